@@ -1,5 +1,6 @@
 # Every target works from a fresh clone. 'make help' lists them.
 .DEFAULT_GOAL := help
+.PHONY: check-versions
 .PHONY: help demo test coverage build protos lint bench bench-rpc bench-shadows bench-segments \
   bench-repair bench-metadata bench-failover bench-restart bench-model eval sim chaos chaos-ci \
   soak fuzz sanitize check-monitoring check-ec2 check-containers deb machines clean
@@ -114,6 +115,11 @@ chaos-ci: ## run a few chaos scenarios in two minutes; skip them without network
 	@cluster/install-dependencies.sh iproute2 nftables || echo 'chaos-ci: packages are missing; trying without them'
 	@$(CHAOS_PROGRAMS)
 	@cluster/chaos/run.py --ci $(ARGUMENTS)
+
+check-versions: ## upgrade and downgrade a cluster, with a build that has one more log command
+	@cluster/install-dependencies.sh
+	@$(CHAOS_PROGRAMS)
+	@cluster/versions/check.py
 
 soak: ## run random calls, cancellations and disconnects; ARGUMENTS='--seconds 60 --seed 7'
 	@cluster/install-dependencies.sh

@@ -100,3 +100,9 @@ int sfm_protect_process(void) {
 }
 
 int sfm_is_dumpable(void) { return prctl(PR_GET_DUMPABLE, 0, 0, 0, 0); }
+
+// cluster/packaging/link.py overrides this. A compiler option would rebuild all modules after each
+// commit.
+__attribute__((weak)) const char sfm_commit[] = "";
+
+const char *sfm_build_commit(void) { return sfm_commit; }

@@ -187,6 +187,51 @@ void   sfmedir__v1__image_record__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__image_record__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   sfmedir__v1__slave_entry__init
+                     (Sfmedir__V1__SlaveEntry         *message)
+{
+  static const Sfmedir__V1__SlaveEntry init_value = SFMEDIR__V1__SLAVE_ENTRY__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__slave_entry__get_packed_size
+                     (const Sfmedir__V1__SlaveEntry *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__slave_entry__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__slave_entry__pack
+                     (const Sfmedir__V1__SlaveEntry *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__slave_entry__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__slave_entry__pack_to_buffer
+                     (const Sfmedir__V1__SlaveEntry *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__slave_entry__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__SlaveEntry *
+       sfmedir__v1__slave_entry__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__SlaveEntry *)
+     protobuf_c_message_unpack (&sfmedir__v1__slave_entry__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__slave_entry__free_unpacked
+                     (Sfmedir__V1__SlaveEntry *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__slave_entry__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 #define sfmedir__v1__empty__field_descriptors NULL
 #define sfmedir__v1__empty__field_indices_by_name NULL
 #define sfmedir__v1__empty__number_ranges NULL
@@ -512,6 +557,96 @@ const ProtobufCMessageDescriptor sfmedir__v1__image_record__descriptor =
   sfmedir__v1__image_record__field_indices_by_name,
   1,  sfmedir__v1__image_record__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__image_record__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__slave_entry__field_descriptors[5] =
+{
+  {
+    "node",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SlaveEntry, node),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "address",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SlaveEntry, address),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "host",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SlaveEntry, host),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "rack",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SlaveEntry, rack),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "zone",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SlaveEntry, zone),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__slave_entry__field_indices_by_name[] = {
+  1,   /* field[1] = address */
+  2,   /* field[2] = host */
+  0,   /* field[0] = node */
+  3,   /* field[3] = rack */
+  4,   /* field[4] = zone */
+};
+static const ProtobufCIntRange sfmedir__v1__slave_entry__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 5 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__slave_entry__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.SlaveEntry",
+  "SlaveEntry",
+  "Sfmedir__V1__SlaveEntry",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__SlaveEntry),
+  5,
+  sfmedir__v1__slave_entry__field_descriptors,
+  sfmedir__v1__slave_entry__field_indices_by_name,
+  1,  sfmedir__v1__slave_entry__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__slave_entry__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCEnumValue sfmedir__v1__picture_remark__enum_values_by_number[3] =

@@ -1042,6 +1042,141 @@ void   sfmedir__v1__cluster_status_reply__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__cluster_status_reply__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   sfmedir__v1__upgrade_cluster_reply__init
+                     (Sfmedir__V1__UpgradeClusterReply         *message)
+{
+  static const Sfmedir__V1__UpgradeClusterReply init_value = SFMEDIR__V1__UPGRADE_CLUSTER_REPLY__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__upgrade_cluster_reply__get_packed_size
+                     (const Sfmedir__V1__UpgradeClusterReply *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__upgrade_cluster_reply__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__upgrade_cluster_reply__pack
+                     (const Sfmedir__V1__UpgradeClusterReply *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__upgrade_cluster_reply__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__upgrade_cluster_reply__pack_to_buffer
+                     (const Sfmedir__V1__UpgradeClusterReply *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__upgrade_cluster_reply__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__UpgradeClusterReply *
+       sfmedir__v1__upgrade_cluster_reply__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__UpgradeClusterReply *)
+     protobuf_c_message_unpack (&sfmedir__v1__upgrade_cluster_reply__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__upgrade_cluster_reply__free_unpacked
+                     (Sfmedir__V1__UpgradeClusterReply *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__upgrade_cluster_reply__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__master_entry__init
+                     (Sfmedir__V1__MasterEntry         *message)
+{
+  static const Sfmedir__V1__MasterEntry init_value = SFMEDIR__V1__MASTER_ENTRY__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__master_entry__get_packed_size
+                     (const Sfmedir__V1__MasterEntry *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__master_entry__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__master_entry__pack
+                     (const Sfmedir__V1__MasterEntry *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__master_entry__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__master_entry__pack_to_buffer
+                     (const Sfmedir__V1__MasterEntry *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__master_entry__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__MasterEntry *
+       sfmedir__v1__master_entry__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__MasterEntry *)
+     protobuf_c_message_unpack (&sfmedir__v1__master_entry__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__master_entry__free_unpacked
+                     (Sfmedir__V1__MasterEntry *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__master_entry__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__list_masters_reply__init
+                     (Sfmedir__V1__ListMastersReply         *message)
+{
+  static const Sfmedir__V1__ListMastersReply init_value = SFMEDIR__V1__LIST_MASTERS_REPLY__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__list_masters_reply__get_packed_size
+                     (const Sfmedir__V1__ListMastersReply *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__list_masters_reply__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__list_masters_reply__pack
+                     (const Sfmedir__V1__ListMastersReply *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__list_masters_reply__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__list_masters_reply__pack_to_buffer
+                     (const Sfmedir__V1__ListMastersReply *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__list_masters_reply__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__ListMastersReply *
+       sfmedir__v1__list_masters_reply__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__ListMastersReply *)
+     protobuf_c_message_unpack (&sfmedir__v1__list_masters_reply__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__list_masters_reply__free_unpacked
+                     (Sfmedir__V1__ListMastersReply *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__list_masters_reply__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   sfmedir__v1__explain_image_request__init
                      (Sfmedir__V1__ExplainImageRequest         *message)
 {
@@ -1357,49 +1492,49 @@ void   sfmedir__v1__set_slave_condition_request__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__set_slave_condition_request__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
-void   sfmedir__v1__forget_slave_request__init
-                     (Sfmedir__V1__ForgetSlaveRequest         *message)
+void   sfmedir__v1__remove_slave_request__init
+                     (Sfmedir__V1__RemoveSlaveRequest         *message)
 {
-  static const Sfmedir__V1__ForgetSlaveRequest init_value = SFMEDIR__V1__FORGET_SLAVE_REQUEST__INIT;
+  static const Sfmedir__V1__RemoveSlaveRequest init_value = SFMEDIR__V1__REMOVE_SLAVE_REQUEST__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__forget_slave_request__get_packed_size
-                     (const Sfmedir__V1__ForgetSlaveRequest *message)
+size_t sfmedir__v1__remove_slave_request__get_packed_size
+                     (const Sfmedir__V1__RemoveSlaveRequest *message)
 {
-  assert(message->base.descriptor == &sfmedir__v1__forget_slave_request__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__remove_slave_request__descriptor);
   return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
 }
-size_t sfmedir__v1__forget_slave_request__pack
-                     (const Sfmedir__V1__ForgetSlaveRequest *message,
+size_t sfmedir__v1__remove_slave_request__pack
+                     (const Sfmedir__V1__RemoveSlaveRequest *message,
                       uint8_t       *out)
 {
-  assert(message->base.descriptor == &sfmedir__v1__forget_slave_request__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__remove_slave_request__descriptor);
   return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
 }
-size_t sfmedir__v1__forget_slave_request__pack_to_buffer
-                     (const Sfmedir__V1__ForgetSlaveRequest *message,
+size_t sfmedir__v1__remove_slave_request__pack_to_buffer
+                     (const Sfmedir__V1__RemoveSlaveRequest *message,
                       ProtobufCBuffer *buffer)
 {
-  assert(message->base.descriptor == &sfmedir__v1__forget_slave_request__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__remove_slave_request__descriptor);
   return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
 }
-Sfmedir__V1__ForgetSlaveRequest *
-       sfmedir__v1__forget_slave_request__unpack
+Sfmedir__V1__RemoveSlaveRequest *
+       sfmedir__v1__remove_slave_request__unpack
                      (ProtobufCAllocator  *allocator,
                       size_t               len,
                       const uint8_t       *data)
 {
-  return (Sfmedir__V1__ForgetSlaveRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__forget_slave_request__descriptor,
+  return (Sfmedir__V1__RemoveSlaveRequest *)
+     protobuf_c_message_unpack (&sfmedir__v1__remove_slave_request__descriptor,
                                 allocator, len, data);
 }
-void   sfmedir__v1__forget_slave_request__free_unpacked
-                     (Sfmedir__V1__ForgetSlaveRequest *message,
+void   sfmedir__v1__remove_slave_request__free_unpacked
+                     (Sfmedir__V1__RemoveSlaveRequest *message,
                       ProtobufCAllocator *allocator)
 {
   if(!message)
     return;
-  assert(message->base.descriptor == &sfmedir__v1__forget_slave_request__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__remove_slave_request__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__set_quota_request__init
@@ -2719,7 +2854,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_images_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__list_images_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__slave_health__field_descriptors[26] =
+static const ProtobufCFieldDescriptor sfmedir__v1__slave_health__field_descriptors[27] =
 {
   {
     "node",
@@ -3033,6 +3168,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__slave_health__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "version",
+    27,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SlaveHealth, version),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__slave_health__field_indices_by_name[] = {
   1,   /* field[1] = address */
@@ -3060,12 +3207,13 @@ static const unsigned sfmedir__v1__slave_health__field_indices_by_name[] = {
   4,   /* field[4] = shadows */
   5,   /* field[5] = stored_bytes */
   21,   /* field[21] = unknown_shadows */
+  26,   /* field[26] = version */
   14,   /* field[14] = zone */
 };
 static const ProtobufCIntRange sfmedir__v1__slave_health__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 26 }
+  { 0, 27 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__slave_health__descriptor =
 {
@@ -3075,7 +3223,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__slave_health__descriptor =
   "Sfmedir__V1__SlaveHealth",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SlaveHealth),
-  26,
+  27,
   sfmedir__v1__slave_health__field_descriptors,
   sfmedir__v1__slave_health__field_indices_by_name,
   1,  sfmedir__v1__slave_health__number_ranges,
@@ -3341,7 +3489,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__repair_status__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__repair_status__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__cluster_status_reply__field_descriptors[9] =
+static const ProtobufCFieldDescriptor sfmedir__v1__cluster_status_reply__field_descriptors[10] =
 {
   {
     "node",
@@ -3451,11 +3599,24 @@ static const ProtobufCFieldDescriptor sfmedir__v1__cluster_status_reply__field_d
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "level",
+    10,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ClusterStatusReply, level),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__cluster_status_reply__field_indices_by_name[] = {
   6,   /* field[6] = applied_index */
   2,   /* field[2] = image_bytes */
   1,   /* field[1] = images */
+  9,   /* field[9] = level */
   0,   /* field[0] = node */
   5,   /* field[5] = pending_deletions */
   4,   /* field[4] = pending_uploads */
@@ -3466,7 +3627,7 @@ static const unsigned sfmedir__v1__cluster_status_reply__field_indices_by_name[]
 static const ProtobufCIntRange sfmedir__v1__cluster_status_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 9 }
+  { 0, 10 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__cluster_status_reply__descriptor =
 {
@@ -3476,11 +3637,151 @@ const ProtobufCMessageDescriptor sfmedir__v1__cluster_status_reply__descriptor =
   "Sfmedir__V1__ClusterStatusReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ClusterStatusReply),
-  9,
+  10,
   sfmedir__v1__cluster_status_reply__field_descriptors,
   sfmedir__v1__cluster_status_reply__field_indices_by_name,
   1,  sfmedir__v1__cluster_status_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__cluster_status_reply__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__upgrade_cluster_reply__field_descriptors[2] =
+{
+  {
+    "previous_level",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__UpgradeClusterReply, previous_level),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "level",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__UpgradeClusterReply, level),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__upgrade_cluster_reply__field_indices_by_name[] = {
+  1,   /* field[1] = level */
+  0,   /* field[0] = previous_level */
+};
+static const ProtobufCIntRange sfmedir__v1__upgrade_cluster_reply__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__upgrade_cluster_reply__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.UpgradeClusterReply",
+  "UpgradeClusterReply",
+  "Sfmedir__V1__UpgradeClusterReply",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__UpgradeClusterReply),
+  2,
+  sfmedir__v1__upgrade_cluster_reply__field_descriptors,
+  sfmedir__v1__upgrade_cluster_reply__field_indices_by_name,
+  1,  sfmedir__v1__upgrade_cluster_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__upgrade_cluster_reply__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__master_entry__field_descriptors[2] =
+{
+  {
+    "node",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MasterEntry, node),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "address",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MasterEntry, address),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__master_entry__field_indices_by_name[] = {
+  1,   /* field[1] = address */
+  0,   /* field[0] = node */
+};
+static const ProtobufCIntRange sfmedir__v1__master_entry__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__master_entry__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.MasterEntry",
+  "MasterEntry",
+  "Sfmedir__V1__MasterEntry",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__MasterEntry),
+  2,
+  sfmedir__v1__master_entry__field_descriptors,
+  sfmedir__v1__master_entry__field_indices_by_name,
+  1,  sfmedir__v1__master_entry__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__master_entry__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__list_masters_reply__field_descriptors[1] =
+{
+  {
+    "masters",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ListMastersReply, n_masters),
+    offsetof(Sfmedir__V1__ListMastersReply, masters),
+    &sfmedir__v1__master_entry__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__list_masters_reply__field_indices_by_name[] = {
+  0,   /* field[0] = masters */
+};
+static const ProtobufCIntRange sfmedir__v1__list_masters_reply__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__list_masters_reply__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ListMastersReply",
+  "ListMastersReply",
+  "Sfmedir__V1__ListMastersReply",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ListMastersReply),
+  1,
+  sfmedir__v1__list_masters_reply__field_descriptors,
+  sfmedir__v1__list_masters_reply__field_indices_by_name,
+  1,  sfmedir__v1__list_masters_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__list_masters_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__explain_image_request__field_descriptors[2] =
@@ -4165,7 +4466,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__set_slave_condition_request__descr
   (ProtobufCMessageInit) sfmedir__v1__set_slave_condition_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__forget_slave_request__field_descriptors[1] =
+static const ProtobufCFieldDescriptor sfmedir__v1__remove_slave_request__field_descriptors[1] =
 {
   {
     "slave",
@@ -4173,34 +4474,34 @@ static const ProtobufCFieldDescriptor sfmedir__v1__forget_slave_request__field_d
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ForgetSlaveRequest, slave),
+    offsetof(Sfmedir__V1__RemoveSlaveRequest, slave),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__forget_slave_request__field_indices_by_name[] = {
+static const unsigned sfmedir__v1__remove_slave_request__field_indices_by_name[] = {
   0,   /* field[0] = slave */
 };
-static const ProtobufCIntRange sfmedir__v1__forget_slave_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__remove_slave_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 1 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__forget_slave_request__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__remove_slave_request__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.ForgetSlaveRequest",
-  "ForgetSlaveRequest",
-  "Sfmedir__V1__ForgetSlaveRequest",
+  "sfmedir.v1.RemoveSlaveRequest",
+  "RemoveSlaveRequest",
+  "Sfmedir__V1__RemoveSlaveRequest",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__ForgetSlaveRequest),
+  sizeof(Sfmedir__V1__RemoveSlaveRequest),
   1,
-  sfmedir__v1__forget_slave_request__field_descriptors,
-  sfmedir__v1__forget_slave_request__field_indices_by_name,
-  1,  sfmedir__v1__forget_slave_request__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__forget_slave_request__init,
+  sfmedir__v1__remove_slave_request__field_descriptors,
+  sfmedir__v1__remove_slave_request__field_indices_by_name,
+  1,  sfmedir__v1__remove_slave_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__remove_slave_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__set_quota_request__field_descriptors[3] =
@@ -4536,7 +4837,7 @@ const ProtobufCEnumDescriptor sfmedir__v1__shadow_state__descriptor =
   sfmedir__v1__shadow_state__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__master_cloud__method_descriptors[17] =
+static const ProtobufCMethodDescriptor sfmedir__v1__master_cloud__method_descriptors[20] =
 {
   { "PutImage", &sfmedir__v1__put_image_header__descriptor, &sfmedir__v1__put_image_reply__descriptor },
   { "HasImages", &sfmedir__v1__has_images_request__descriptor, &sfmedir__v1__has_images_reply__descriptor },
@@ -4550,30 +4851,36 @@ static const ProtobufCMethodDescriptor sfmedir__v1__master_cloud__method_descrip
   { "ExplainImage", &sfmedir__v1__explain_image_request__descriptor, &sfmedir__v1__explain_image_reply__descriptor },
   { "ListEndangered", &sfmedir__v1__list_endangered_request__descriptor, &sfmedir__v1__list_endangered_reply__descriptor },
   { "SetSlaveCondition", &sfmedir__v1__set_slave_condition_request__descriptor, &sfmedir__v1__empty__descriptor },
-  { "ForgetSlave", &sfmedir__v1__forget_slave_request__descriptor, &sfmedir__v1__empty__descriptor },
+  { "AddSlave", &sfmedir__v1__slave_entry__descriptor, &sfmedir__v1__empty__descriptor },
+  { "RemoveSlave", &sfmedir__v1__remove_slave_request__descriptor, &sfmedir__v1__empty__descriptor },
   { "SetQuota", &sfmedir__v1__set_quota_request__descriptor, &sfmedir__v1__empty__descriptor },
   { "AcceptState", &sfmedir__v1__empty__descriptor, &sfmedir__v1__empty__descriptor },
   { "CopyState", &sfmedir__v1__empty__descriptor, &sfmedir__v1__state_copy_header__descriptor },
+  { "ListMasters", &sfmedir__v1__empty__descriptor, &sfmedir__v1__list_masters_reply__descriptor },
+  { "UpgradeCluster", &sfmedir__v1__empty__descriptor, &sfmedir__v1__upgrade_cluster_reply__descriptor },
   { "ListOwners", &sfmedir__v1__empty__descriptor, &sfmedir__v1__list_owners_reply__descriptor },
 };
 const unsigned sfmedir__v1__master_cloud__method_indices_by_name[] = {
-  14,        /* AcceptState */
+  15,        /* AcceptState */
+  12,        /* AddSlave */
   8,        /* ClusterStatus */
-  15,        /* CopyState */
+  16,        /* CopyState */
   6,        /* DeleteImage */
   9,        /* ExplainImage */
   3,        /* FetchImage */
   5,        /* FetchRegions */
-  12,        /* ForgetSlave */
   1,        /* HasImages */
   10,        /* ListEndangered */
   7,        /* ListImages */
-  16,        /* ListOwners */
+  17,        /* ListMasters */
+  19,        /* ListOwners */
   0,        /* PutImage */
+  13,        /* RemoveSlave */
   2,        /* SearchImages */
-  13,        /* SetQuota */
+  14,        /* SetQuota */
   11,        /* SetSlaveCondition */
-  4         /* StreamChanges */
+  4,        /* StreamChanges */
+  18         /* UpgradeCluster */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__master_cloud__descriptor =
 {
@@ -4582,7 +4889,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__master_cloud__descriptor =
   "MasterCloud",
   "Sfmedir__V1__MasterCloud",
   "sfmedir.v1",
-  17,
+  20,
   sfmedir__v1__master_cloud__method_descriptors,
   sfmedir__v1__master_cloud__method_indices_by_name
 };
@@ -4682,13 +4989,21 @@ void sfmedir__v1__master_cloud__set_slave_condition(ProtobufCService *service,
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
   service->invoke(service, 11, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
-void sfmedir__v1__master_cloud__forget_slave(ProtobufCService *service,
-                                             const Sfmedir__V1__ForgetSlaveRequest *input,
+void sfmedir__v1__master_cloud__add_slave(ProtobufCService *service,
+                                          const Sfmedir__V1__SlaveEntry *input,
+                                          Sfmedir__V1__Empty_Closure closure,
+                                          void *closure_data)
+{
+  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
+  service->invoke(service, 12, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void sfmedir__v1__master_cloud__remove_slave(ProtobufCService *service,
+                                             const Sfmedir__V1__RemoveSlaveRequest *input,
                                              Sfmedir__V1__Empty_Closure closure,
                                              void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 12, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 13, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__set_quota(ProtobufCService *service,
                                           const Sfmedir__V1__SetQuotaRequest *input,
@@ -4696,7 +5011,7 @@ void sfmedir__v1__master_cloud__set_quota(ProtobufCService *service,
                                           void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 13, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 14, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__accept_state(ProtobufCService *service,
                                              const Sfmedir__V1__Empty *input,
@@ -4704,7 +5019,7 @@ void sfmedir__v1__master_cloud__accept_state(ProtobufCService *service,
                                              void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 14, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 15, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__copy_state(ProtobufCService *service,
                                            const Sfmedir__V1__Empty *input,
@@ -4712,7 +5027,23 @@ void sfmedir__v1__master_cloud__copy_state(ProtobufCService *service,
                                            void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 15, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 16, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void sfmedir__v1__master_cloud__list_masters(ProtobufCService *service,
+                                             const Sfmedir__V1__Empty *input,
+                                             Sfmedir__V1__ListMastersReply_Closure closure,
+                                             void *closure_data)
+{
+  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
+  service->invoke(service, 17, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void sfmedir__v1__master_cloud__upgrade_cluster(ProtobufCService *service,
+                                                const Sfmedir__V1__Empty *input,
+                                                Sfmedir__V1__UpgradeClusterReply_Closure closure,
+                                                void *closure_data)
+{
+  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
+  service->invoke(service, 18, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__list_owners(ProtobufCService *service,
                                             const Sfmedir__V1__Empty *input,
@@ -4720,7 +5051,7 @@ void sfmedir__v1__master_cloud__list_owners(ProtobufCService *service,
                                             void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 16, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 19, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__init (Sfmedir__V1__MasterCloud_Service *service,
                                       Sfmedir__V1__MasterCloud_ServiceDestroy destroy)

@@ -457,49 +457,139 @@ void   sfmedir__v1__set_slave_condition__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__set_slave_condition__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
-void   sfmedir__v1__forget_slave__init
-                     (Sfmedir__V1__ForgetSlave         *message)
+void   sfmedir__v1__add_slave__init
+                     (Sfmedir__V1__AddSlave         *message)
 {
-  static const Sfmedir__V1__ForgetSlave init_value = SFMEDIR__V1__FORGET_SLAVE__INIT;
+  static const Sfmedir__V1__AddSlave init_value = SFMEDIR__V1__ADD_SLAVE__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__forget_slave__get_packed_size
-                     (const Sfmedir__V1__ForgetSlave *message)
+size_t sfmedir__v1__add_slave__get_packed_size
+                     (const Sfmedir__V1__AddSlave *message)
 {
-  assert(message->base.descriptor == &sfmedir__v1__forget_slave__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__add_slave__descriptor);
   return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
 }
-size_t sfmedir__v1__forget_slave__pack
-                     (const Sfmedir__V1__ForgetSlave *message,
+size_t sfmedir__v1__add_slave__pack
+                     (const Sfmedir__V1__AddSlave *message,
                       uint8_t       *out)
 {
-  assert(message->base.descriptor == &sfmedir__v1__forget_slave__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__add_slave__descriptor);
   return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
 }
-size_t sfmedir__v1__forget_slave__pack_to_buffer
-                     (const Sfmedir__V1__ForgetSlave *message,
+size_t sfmedir__v1__add_slave__pack_to_buffer
+                     (const Sfmedir__V1__AddSlave *message,
                       ProtobufCBuffer *buffer)
 {
-  assert(message->base.descriptor == &sfmedir__v1__forget_slave__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__add_slave__descriptor);
   return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
 }
-Sfmedir__V1__ForgetSlave *
-       sfmedir__v1__forget_slave__unpack
+Sfmedir__V1__AddSlave *
+       sfmedir__v1__add_slave__unpack
                      (ProtobufCAllocator  *allocator,
                       size_t               len,
                       const uint8_t       *data)
 {
-  return (Sfmedir__V1__ForgetSlave *)
-     protobuf_c_message_unpack (&sfmedir__v1__forget_slave__descriptor,
+  return (Sfmedir__V1__AddSlave *)
+     protobuf_c_message_unpack (&sfmedir__v1__add_slave__descriptor,
                                 allocator, len, data);
 }
-void   sfmedir__v1__forget_slave__free_unpacked
-                     (Sfmedir__V1__ForgetSlave *message,
+void   sfmedir__v1__add_slave__free_unpacked
+                     (Sfmedir__V1__AddSlave *message,
                       ProtobufCAllocator *allocator)
 {
   if(!message)
     return;
-  assert(message->base.descriptor == &sfmedir__v1__forget_slave__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__add_slave__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__remove_slave__init
+                     (Sfmedir__V1__RemoveSlave         *message)
+{
+  static const Sfmedir__V1__RemoveSlave init_value = SFMEDIR__V1__REMOVE_SLAVE__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__remove_slave__get_packed_size
+                     (const Sfmedir__V1__RemoveSlave *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__remove_slave__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__remove_slave__pack
+                     (const Sfmedir__V1__RemoveSlave *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__remove_slave__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__remove_slave__pack_to_buffer
+                     (const Sfmedir__V1__RemoveSlave *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__remove_slave__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__RemoveSlave *
+       sfmedir__v1__remove_slave__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__RemoveSlave *)
+     protobuf_c_message_unpack (&sfmedir__v1__remove_slave__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__remove_slave__free_unpacked
+                     (Sfmedir__V1__RemoveSlave *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__remove_slave__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__raise_level__init
+                     (Sfmedir__V1__RaiseLevel         *message)
+{
+  static const Sfmedir__V1__RaiseLevel init_value = SFMEDIR__V1__RAISE_LEVEL__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__raise_level__get_packed_size
+                     (const Sfmedir__V1__RaiseLevel *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__raise_level__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__raise_level__pack
+                     (const Sfmedir__V1__RaiseLevel *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__raise_level__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__raise_level__pack_to_buffer
+                     (const Sfmedir__V1__RaiseLevel *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__raise_level__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__RaiseLevel *
+       sfmedir__v1__raise_level__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__RaiseLevel *)
+     protobuf_c_message_unpack (&sfmedir__v1__raise_level__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__raise_level__free_unpacked
+                     (Sfmedir__V1__RaiseLevel *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__raise_level__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__set_quota__init
@@ -1492,49 +1582,94 @@ void   sfmedir__v1__transfer_leadership_request__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__transfer_leadership_request__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
-void   sfmedir__v1__replace_member_request__init
-                     (Sfmedir__V1__ReplaceMemberRequest         *message)
+void   sfmedir__v1__change_voters_request__init
+                     (Sfmedir__V1__ChangeVotersRequest         *message)
 {
-  static const Sfmedir__V1__ReplaceMemberRequest init_value = SFMEDIR__V1__REPLACE_MEMBER_REQUEST__INIT;
+  static const Sfmedir__V1__ChangeVotersRequest init_value = SFMEDIR__V1__CHANGE_VOTERS_REQUEST__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__replace_member_request__get_packed_size
-                     (const Sfmedir__V1__ReplaceMemberRequest *message)
+size_t sfmedir__v1__change_voters_request__get_packed_size
+                     (const Sfmedir__V1__ChangeVotersRequest *message)
 {
-  assert(message->base.descriptor == &sfmedir__v1__replace_member_request__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__change_voters_request__descriptor);
   return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
 }
-size_t sfmedir__v1__replace_member_request__pack
-                     (const Sfmedir__V1__ReplaceMemberRequest *message,
+size_t sfmedir__v1__change_voters_request__pack
+                     (const Sfmedir__V1__ChangeVotersRequest *message,
                       uint8_t       *out)
 {
-  assert(message->base.descriptor == &sfmedir__v1__replace_member_request__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__change_voters_request__descriptor);
   return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
 }
-size_t sfmedir__v1__replace_member_request__pack_to_buffer
-                     (const Sfmedir__V1__ReplaceMemberRequest *message,
+size_t sfmedir__v1__change_voters_request__pack_to_buffer
+                     (const Sfmedir__V1__ChangeVotersRequest *message,
                       ProtobufCBuffer *buffer)
 {
-  assert(message->base.descriptor == &sfmedir__v1__replace_member_request__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__change_voters_request__descriptor);
   return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
 }
-Sfmedir__V1__ReplaceMemberRequest *
-       sfmedir__v1__replace_member_request__unpack
+Sfmedir__V1__ChangeVotersRequest *
+       sfmedir__v1__change_voters_request__unpack
                      (ProtobufCAllocator  *allocator,
                       size_t               len,
                       const uint8_t       *data)
 {
-  return (Sfmedir__V1__ReplaceMemberRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__replace_member_request__descriptor,
+  return (Sfmedir__V1__ChangeVotersRequest *)
+     protobuf_c_message_unpack (&sfmedir__v1__change_voters_request__descriptor,
                                 allocator, len, data);
 }
-void   sfmedir__v1__replace_member_request__free_unpacked
-                     (Sfmedir__V1__ReplaceMemberRequest *message,
+void   sfmedir__v1__change_voters_request__free_unpacked
+                     (Sfmedir__V1__ChangeVotersRequest *message,
                       ProtobufCAllocator *allocator)
 {
   if(!message)
     return;
-  assert(message->base.descriptor == &sfmedir__v1__replace_member_request__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__change_voters_request__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__check_join_reply__init
+                     (Sfmedir__V1__CheckJoinReply         *message)
+{
+  static const Sfmedir__V1__CheckJoinReply init_value = SFMEDIR__V1__CHECK_JOIN_REPLY__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__check_join_reply__get_packed_size
+                     (const Sfmedir__V1__CheckJoinReply *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__check_join_reply__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__check_join_reply__pack
+                     (const Sfmedir__V1__CheckJoinReply *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__check_join_reply__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__check_join_reply__pack_to_buffer
+                     (const Sfmedir__V1__CheckJoinReply *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__check_join_reply__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__CheckJoinReply *
+       sfmedir__v1__check_join_reply__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__CheckJoinReply *)
+     protobuf_c_message_unpack (&sfmedir__v1__check_join_reply__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__check_join_reply__free_unpacked
+                     (Sfmedir__V1__CheckJoinReply *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__check_join_reply__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 static const ProtobufCFieldDescriptor sfmedir__v1__shadow_placement__field_descriptors[4] =
@@ -2294,7 +2429,58 @@ const ProtobufCMessageDescriptor sfmedir__v1__set_slave_condition__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__set_slave_condition__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__forget_slave__field_descriptors[1] =
+static const ProtobufCFieldDescriptor sfmedir__v1__add_slave__field_descriptors[2] =
+{
+  {
+    "slave",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__AddSlave, slave),
+    &sfmedir__v1__slave_entry__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "configured",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__AddSlave, configured),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__add_slave__field_indices_by_name[] = {
+  1,   /* field[1] = configured */
+  0,   /* field[0] = slave */
+};
+static const ProtobufCIntRange sfmedir__v1__add_slave__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__add_slave__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.AddSlave",
+  "AddSlave",
+  "Sfmedir__V1__AddSlave",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__AddSlave),
+  2,
+  sfmedir__v1__add_slave__field_descriptors,
+  sfmedir__v1__add_slave__field_indices_by_name,
+  1,  sfmedir__v1__add_slave__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__add_slave__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__remove_slave__field_descriptors[1] =
 {
   {
     "slave",
@@ -2302,34 +2488,72 @@ static const ProtobufCFieldDescriptor sfmedir__v1__forget_slave__field_descripto
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ForgetSlave, slave),
+    offsetof(Sfmedir__V1__RemoveSlave, slave),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__forget_slave__field_indices_by_name[] = {
+static const unsigned sfmedir__v1__remove_slave__field_indices_by_name[] = {
   0,   /* field[0] = slave */
 };
-static const ProtobufCIntRange sfmedir__v1__forget_slave__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__remove_slave__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 1 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__forget_slave__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__remove_slave__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.ForgetSlave",
-  "ForgetSlave",
-  "Sfmedir__V1__ForgetSlave",
+  "sfmedir.v1.RemoveSlave",
+  "RemoveSlave",
+  "Sfmedir__V1__RemoveSlave",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__ForgetSlave),
+  sizeof(Sfmedir__V1__RemoveSlave),
   1,
-  sfmedir__v1__forget_slave__field_descriptors,
-  sfmedir__v1__forget_slave__field_indices_by_name,
-  1,  sfmedir__v1__forget_slave__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__forget_slave__init,
+  sfmedir__v1__remove_slave__field_descriptors,
+  sfmedir__v1__remove_slave__field_indices_by_name,
+  1,  sfmedir__v1__remove_slave__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__remove_slave__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__raise_level__field_descriptors[1] =
+{
+  {
+    "level",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RaiseLevel, level),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__raise_level__field_indices_by_name[] = {
+  0,   /* field[0] = level */
+};
+static const ProtobufCIntRange sfmedir__v1__raise_level__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__raise_level__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.RaiseLevel",
+  "RaiseLevel",
+  "Sfmedir__V1__RaiseLevel",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__RaiseLevel),
+  1,
+  sfmedir__v1__raise_level__field_descriptors,
+  sfmedir__v1__raise_level__field_indices_by_name,
+  1,  sfmedir__v1__raise_level__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__raise_level__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__set_quota__field_descriptors[3] =
@@ -2472,7 +2696,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__accept_state__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__accept_state__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptors[16] =
+static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptors[18] =
 {
   {
     "begin_upload",
@@ -2595,13 +2819,13 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptor
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "forget_slave",
+    "remove_slave",
     11,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_MESSAGE,
     offsetof(Sfmedir__V1__LogCommand, command_case),
-    offsetof(Sfmedir__V1__LogCommand, forget_slave),
-    &sfmedir__v1__forget_slave__descriptor,
+    offsetof(Sfmedir__V1__LogCommand, remove_slave),
+    &sfmedir__v1__remove_slave__descriptor,
     NULL,
     0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -2666,20 +2890,46 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptor
     0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "add_slave",
+    17,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__LogCommand, command_case),
+    offsetof(Sfmedir__V1__LogCommand, add_slave),
+    &sfmedir__v1__add_slave__descriptor,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "raise_level",
+    18,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__LogCommand, command_case),
+    offsetof(Sfmedir__V1__LogCommand, raise_level),
+    &sfmedir__v1__raise_level__descriptor,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__log_command__field_indices_by_name[] = {
   8,   /* field[8] = abort_move */
   2,   /* field[2] = abort_upload */
   15,   /* field[15] = accept_state */
+  16,   /* field[16] = add_slave */
   6,   /* field[6] = begin_move */
   0,   /* field[0] = begin_upload */
   12,   /* field[12] = client */
   7,   /* field[7] = commit_move */
   1,   /* field[1] = commit_upload */
   3,   /* field[3] = delete_image */
-  10,   /* field[10] = forget_slave */
   14,   /* field[14] = keep_inventory */
   5,   /* field[5] = proposed_at_milliseconds */
+  17,   /* field[17] = raise_level */
+  10,   /* field[10] = remove_slave */
   13,   /* field[13] = sequence */
   11,   /* field[11] = set_quota */
   9,   /* field[9] = set_slave_condition */
@@ -2688,7 +2938,7 @@ static const unsigned sfmedir__v1__log_command__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__log_command__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 16 }
+  { 0, 18 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__log_command__descriptor =
 {
@@ -2698,7 +2948,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__log_command__descriptor =
   "Sfmedir__V1__LogCommand",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__LogCommand),
-  16,
+  18,
   sfmedir__v1__log_command__field_descriptors,
   sfmedir__v1__log_command__field_indices_by_name,
   1,  sfmedir__v1__log_command__number_ranges,
@@ -3977,7 +4227,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__member_health__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__member_health__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__consensus_status_reply__field_descriptors[12] =
+static const ProtobufCFieldDescriptor sfmedir__v1__consensus_status_reply__field_descriptors[13] =
 {
   {
     "node",
@@ -4123,12 +4373,25 @@ static const ProtobufCFieldDescriptor sfmedir__v1__consensus_status_reply__field
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "highest_level",
+    13,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ConsensusStatusReply, highest_level),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__consensus_status_reply__field_indices_by_name[] = {
   11,   /* field[11] = alarm */
   7,   /* field[7] = applied_index */
   6,   /* field[6] = commit_index */
   10,   /* field[10] = halted */
+  12,   /* field[12] = highest_level */
   5,   /* field[5] = last_index */
   4,   /* field[4] = leader */
   8,   /* field[8] = log_bytes */
@@ -4141,7 +4404,7 @@ static const unsigned sfmedir__v1__consensus_status_reply__field_indices_by_name
 static const ProtobufCIntRange sfmedir__v1__consensus_status_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 12 }
+  { 0, 13 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__consensus_status_reply__descriptor =
 {
@@ -4151,7 +4414,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__consensus_status_reply__descriptor
   "Sfmedir__V1__ConsensusStatusReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ConsensusStatusReply),
-  12,
+  13,
   sfmedir__v1__consensus_status_reply__field_descriptors,
   sfmedir__v1__consensus_status_reply__field_indices_by_name,
   1,  sfmedir__v1__consensus_status_reply__number_ranges,
@@ -4196,7 +4459,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__transfer_leadership_request__descr
   (ProtobufCMessageInit) sfmedir__v1__transfer_leadership_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__replace_member_request__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__change_voters_request__field_descriptors[4] =
 {
   {
     "old_node",
@@ -4204,7 +4467,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__replace_member_request__field
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ReplaceMemberRequest, old_node),
+    offsetof(Sfmedir__V1__ChangeVotersRequest, old_node),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -4216,7 +4479,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__replace_member_request__field
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ReplaceMemberRequest, new_node),
+    offsetof(Sfmedir__V1__ChangeVotersRequest, new_node),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -4228,53 +4491,119 @@ static const ProtobufCFieldDescriptor sfmedir__v1__replace_member_request__field
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ReplaceMemberRequest, address),
+    offsetof(Sfmedir__V1__ChangeVotersRequest, address),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "witness",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ChangeVotersRequest, witness),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__change_voters_request__field_indices_by_name[] = {
+  2,   /* field[2] = address */
+  1,   /* field[1] = new_node */
+  0,   /* field[0] = old_node */
+  3,   /* field[3] = witness */
+};
+static const ProtobufCIntRange sfmedir__v1__change_voters_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__change_voters_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ChangeVotersRequest",
+  "ChangeVotersRequest",
+  "Sfmedir__V1__ChangeVotersRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ChangeVotersRequest),
+  4,
+  sfmedir__v1__change_voters_request__field_descriptors,
+  sfmedir__v1__change_voters_request__field_indices_by_name,
+  1,  sfmedir__v1__change_voters_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__change_voters_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__check_join_reply__field_descriptors[2] =
+{
+  {
+    "highest_level",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CheckJoinReply, highest_level),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "caller_address",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CheckJoinReply, caller_address),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__replace_member_request__field_indices_by_name[] = {
-  2,   /* field[2] = address */
-  1,   /* field[1] = new_node */
-  0,   /* field[0] = old_node */
+static const unsigned sfmedir__v1__check_join_reply__field_indices_by_name[] = {
+  1,   /* field[1] = caller_address */
+  0,   /* field[0] = highest_level */
 };
-static const ProtobufCIntRange sfmedir__v1__replace_member_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__check_join_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 2 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__replace_member_request__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__check_join_reply__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.ReplaceMemberRequest",
-  "ReplaceMemberRequest",
-  "Sfmedir__V1__ReplaceMemberRequest",
+  "sfmedir.v1.CheckJoinReply",
+  "CheckJoinReply",
+  "Sfmedir__V1__CheckJoinReply",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__ReplaceMemberRequest),
-  3,
-  sfmedir__v1__replace_member_request__field_descriptors,
-  sfmedir__v1__replace_member_request__field_indices_by_name,
-  1,  sfmedir__v1__replace_member_request__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__replace_member_request__init,
+  sizeof(Sfmedir__V1__CheckJoinReply),
+  2,
+  sfmedir__v1__check_join_reply__field_descriptors,
+  sfmedir__v1__check_join_reply__field_indices_by_name,
+  1,  sfmedir__v1__check_join_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__check_join_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__consensus__method_descriptors[6] =
+static const ProtobufCMethodDescriptor sfmedir__v1__consensus__method_descriptors[7] =
 {
   { "Exchange", &sfmedir__v1__raft_messages__descriptor, &sfmedir__v1__empty__descriptor },
   { "InstallSnapshot", &sfmedir__v1__raft_snapshot_header__descriptor, &sfmedir__v1__raft_snapshot_reply__descriptor },
   { "ListStateMarks", &sfmedir__v1__empty__descriptor, &sfmedir__v1__state_marks__descriptor },
   { "ConsensusStatus", &sfmedir__v1__empty__descriptor, &sfmedir__v1__consensus_status_reply__descriptor },
   { "TransferLeadership", &sfmedir__v1__transfer_leadership_request__descriptor, &sfmedir__v1__consensus_status_reply__descriptor },
-  { "ReplaceMember", &sfmedir__v1__replace_member_request__descriptor, &sfmedir__v1__empty__descriptor },
+  { "ChangeVoters", &sfmedir__v1__change_voters_request__descriptor, &sfmedir__v1__empty__descriptor },
+  { "CheckJoin", &sfmedir__v1__empty__descriptor, &sfmedir__v1__check_join_reply__descriptor },
 };
 const unsigned sfmedir__v1__consensus__method_indices_by_name[] = {
+  5,        /* ChangeVoters */
+  6,        /* CheckJoin */
   3,        /* ConsensusStatus */
   0,        /* Exchange */
   1,        /* InstallSnapshot */
   2,        /* ListStateMarks */
-  5,        /* ReplaceMember */
   4         /* TransferLeadership */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__consensus__descriptor =
@@ -4284,7 +4613,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__consensus__descriptor =
   "Consensus",
   "Sfmedir__V1__Consensus",
   "sfmedir.v1",
-  6,
+  7,
   sfmedir__v1__consensus__method_descriptors,
   sfmedir__v1__consensus__method_indices_by_name
 };
@@ -4328,13 +4657,21 @@ void sfmedir__v1__consensus__transfer_leadership(ProtobufCService *service,
   assert(service->descriptor == &sfmedir__v1__consensus__descriptor);
   service->invoke(service, 4, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
-void sfmedir__v1__consensus__replace_member(ProtobufCService *service,
-                                            const Sfmedir__V1__ReplaceMemberRequest *input,
-                                            Sfmedir__V1__Empty_Closure closure,
-                                            void *closure_data)
+void sfmedir__v1__consensus__change_voters(ProtobufCService *service,
+                                           const Sfmedir__V1__ChangeVotersRequest *input,
+                                           Sfmedir__V1__Empty_Closure closure,
+                                           void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__consensus__descriptor);
   service->invoke(service, 5, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void sfmedir__v1__consensus__check_join(ProtobufCService *service,
+                                        const Sfmedir__V1__Empty *input,
+                                        Sfmedir__V1__CheckJoinReply_Closure closure,
+                                        void *closure_data)
+{
+  assert(service->descriptor == &sfmedir__v1__consensus__descriptor);
+  service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__consensus__init (Sfmedir__V1__Consensus_Service *service,
                                    Sfmedir__V1__Consensus_ServiceDestroy destroy)

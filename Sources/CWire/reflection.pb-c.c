@@ -502,6 +502,51 @@ void   sfmedir__v1__method_metrics_reply__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__method_metrics_reply__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   sfmedir__v1__version_reply__init
+                     (Sfmedir__V1__VersionReply         *message)
+{
+  static const Sfmedir__V1__VersionReply init_value = SFMEDIR__V1__VERSION_REPLY__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__version_reply__get_packed_size
+                     (const Sfmedir__V1__VersionReply *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__version_reply__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__version_reply__pack
+                     (const Sfmedir__V1__VersionReply *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__version_reply__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__version_reply__pack_to_buffer
+                     (const Sfmedir__V1__VersionReply *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__version_reply__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__VersionReply *
+       sfmedir__v1__version_reply__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__VersionReply *)
+     protobuf_c_message_unpack (&sfmedir__v1__version_reply__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__version_reply__free_unpacked
+                     (Sfmedir__V1__VersionReply *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__version_reply__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 static const ProtobufCFieldDescriptor sfmedir__v1__method_description__field_descriptors[9] =
 {
   {
@@ -1284,6 +1329,44 @@ const ProtobufCMessageDescriptor sfmedir__v1__method_metrics_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__method_metrics_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
+static const ProtobufCFieldDescriptor sfmedir__v1__version_reply__field_descriptors[1] =
+{
+  {
+    "version",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__VersionReply, version),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__version_reply__field_indices_by_name[] = {
+  0,   /* field[0] = version */
+};
+static const ProtobufCIntRange sfmedir__v1__version_reply__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__version_reply__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.VersionReply",
+  "VersionReply",
+  "Sfmedir__V1__VersionReply",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__VersionReply),
+  1,
+  sfmedir__v1__version_reply__field_descriptors,
+  sfmedir__v1__version_reply__field_indices_by_name,
+  1,  sfmedir__v1__version_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__version_reply__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
 static const ProtobufCEnumValue sfmedir__v1__method_idempotency__enum_values_by_number[3] =
 {
   { "METHOD_IDEMPOTENCY_UNKNOWN", "SFMEDIR__V1__METHOD_IDEMPOTENCY__METHOD_IDEMPOTENCY_UNKNOWN", 0 },
@@ -1408,16 +1491,18 @@ const ProtobufCEnumDescriptor sfmedir__v1__field_label__descriptor =
   sfmedir__v1__field_label__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__reflection__method_descriptors[3] =
+static const ProtobufCMethodDescriptor sfmedir__v1__reflection__method_descriptors[4] =
 {
   { "ListMethods", &sfmedir__v1__empty__descriptor, &sfmedir__v1__list_methods_reply__descriptor },
   { "DescribeTypes", &sfmedir__v1__describe_types_request__descriptor, &sfmedir__v1__describe_types_reply__descriptor },
+  { "Version", &sfmedir__v1__empty__descriptor, &sfmedir__v1__version_reply__descriptor },
   { "MethodMetrics", &sfmedir__v1__empty__descriptor, &sfmedir__v1__method_metrics_reply__descriptor },
 };
 const unsigned sfmedir__v1__reflection__method_indices_by_name[] = {
   1,        /* DescribeTypes */
   0,        /* ListMethods */
-  2         /* MethodMetrics */
+  3,        /* MethodMetrics */
+  2         /* Version */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__reflection__descriptor =
 {
@@ -1426,7 +1511,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__reflection__descriptor =
   "Reflection",
   "Sfmedir__V1__Reflection",
   "sfmedir.v1",
-  3,
+  4,
   sfmedir__v1__reflection__method_descriptors,
   sfmedir__v1__reflection__method_indices_by_name
 };
@@ -1446,13 +1531,21 @@ void sfmedir__v1__reflection__describe_types(ProtobufCService *service,
   assert(service->descriptor == &sfmedir__v1__reflection__descriptor);
   service->invoke(service, 1, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
+void sfmedir__v1__reflection__version(ProtobufCService *service,
+                                      const Sfmedir__V1__Empty *input,
+                                      Sfmedir__V1__VersionReply_Closure closure,
+                                      void *closure_data)
+{
+  assert(service->descriptor == &sfmedir__v1__reflection__descriptor);
+  service->invoke(service, 2, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
 void sfmedir__v1__reflection__method_metrics(ProtobufCService *service,
                                              const Sfmedir__V1__Empty *input,
                                              Sfmedir__V1__MethodMetricsReply_Closure closure,
                                              void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__reflection__descriptor);
-  service->invoke(service, 2, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 3, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__reflection__init (Sfmedir__V1__Reflection_Service *service,
                                     Sfmedir__V1__Reflection_ServiceDestroy destroy)

@@ -973,7 +973,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__keep_mark_request__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__keep_mark_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__slave_status_reply__field_descriptors[15] =
+static const ProtobufCFieldDescriptor sfmedir__v1__slave_status_reply__field_descriptors[16] =
 {
   {
     "node",
@@ -1155,6 +1155,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__slave_status_reply__field_des
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "version",
+    16,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SlaveStatusReply, version),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__slave_status_reply__field_indices_by_name[] = {
   11,   /* field[11] = bad_shadows */
@@ -1172,11 +1184,12 @@ static const unsigned sfmedir__v1__slave_status_reply__field_indices_by_name[] =
   9,   /* field[9] = scrubbed_bytes */
   1,   /* field[1] = shadows */
   2,   /* field[2] = stored_bytes */
+  15,   /* field[15] = version */
 };
 static const ProtobufCIntRange sfmedir__v1__slave_status_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 15 }
+  { 0, 16 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__slave_status_reply__descriptor =
 {
@@ -1186,7 +1199,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__slave_status_reply__descriptor =
   "Sfmedir__V1__SlaveStatusReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SlaveStatusReply),
-  15,
+  16,
   sfmedir__v1__slave_status_reply__field_descriptors,
   sfmedir__v1__slave_status_reply__field_indices_by_name,
   1,  sfmedir__v1__slave_status_reply__number_ranges,

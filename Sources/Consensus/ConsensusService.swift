@@ -7,6 +7,8 @@ import Replication
 /// The RPC service through which the nodes of the consensus and operators reach a node.
 public struct ConsensusService<Machine: ReplicatedStateMachine>: Sendable {
   private let driver: ReplicaDriver<Machine>
+  private let links: PeerLinks
+  private let highestLevel: UInt32
   private let directory: String
   private let maximumSnapshotBytes: UInt64
   private let marks: @Sendable () async throws -> [StateMark]
@@ -14,15 +16,19 @@ public struct ConsensusService<Machine: ReplicatedStateMachine>: Sendable {
   private let isReceiving = Locked(false)
 
   /// - Parameters:
+  ///   - highestLevel: the highest level of commands and formats that this node supports.
   ///   - directory: the folder for received snapshots; must exist.
   ///   - marks: the hashes of this node's state; none on a witness.
   public init(
-    driver: ReplicaDriver<Machine>, directory: String, maximumSnapshotBytes: UInt64 = 256 << 30,
+    driver: ReplicaDriver<Machine>, links: PeerLinks, highestLevel: UInt32, directory: String,
+    maximumSnapshotBytes: UInt64 = 256 << 30,
     marks: @escaping @Sendable () async throws -> [StateMark] = { [] },
     alarm: @escaping @Sendable () -> String = { "" }
   ) {
     self.alarm = alarm
     self.driver = driver
+    self.links = links
+    self.highestLevel = highestLevel
     self.directory = directory
     self.maximumSnapshotBytes = maximumSnapshotBytes
     self.marks = marks
@@ -36,7 +42,9 @@ public struct ConsensusService<Machine: ReplicatedStateMachine>: Sendable {
     router.unary(ConsensusMethods.transferLeadership) { request, context in
       try await transfer(request, context)
     }
-    router.unary(ConsensusMethods.replaceMember) { request, _ in try await replace(request) }
+    router.unary(ConsensusMethods.checkJoin) { _, context in
+      try await checkJoin(with: NodeID(context.identity.node))
+    }
   }
 
   // MARK: operators
@@ -47,7 +55,7 @@ public struct ConsensusService<Machine: ReplicatedStateMachine>: Sendable {
       node: status.node.name, witness: status.isWitness, term: status.leadership.term,
       role: status.leadership.role.rawValue, leader: status.leadership.leader?.name ?? "",
       lastIndex: status.last.index, commitIndex: status.commit, appliedIndex: status.applied,
-      logBytes: status.logSizeBytes, halted: status.haltReason ?? "")
+      logBytes: status.logSizeBytes, halted: status.haltReason ?? "", highestLevel: highestLevel)
     let full = "the witness's log is full: restart the unavailable master, or replace it"
     let lost = status.lostEntriesThrough.flatMap { index in
       status.haltReason == nil && index > status.last.index
@@ -95,44 +103,33 @@ public struct ConsensusService<Machine: ReplicatedStateMachine>: Sendable {
     throw RPCError(.deadlineExceeded, "no other master became leader in time")
   }
 
-  private func replace(_ request: ReplaceMemberRequest) async throws -> Empty {
-    guard Identity.isNodeName(request.newNode), Address(request.address) != nil,
-      request.address.utf8.count <= MembershipCodec.maximumAddressBytes
-    else {
-      throw RPCError(
-        .invalidArgument, "\(Identity.nodeNameRule); its address is host:port")
-    }
-    let status = await driver.status()
-    guard status.leadership.role == .leader else { throw notLeader(status) }
-    let new = NodeID(request.newNode)
-    let isDone =
-      status.membership.previous == nil && status.membership.member(NodeID(request.oldNode)) == nil
-      && status.membership.member(new)?.address == request.address
-    // The request is a repetition.
-    if isDone { return Empty() }
-    guard let old = status.membership.members.first(where: { $0.id.name == request.oldNode }) else {
-      throw RPCError(
-        .notFound, "'\(request.oldNode)' is neither a master nor the witness",
-        reason: "NoSuchMember")
-    }
-    guard old.id != driver.node else {
-      throw RPCError(
-        .failedPrecondition, "'\(request.oldNode)' is the leader: transfer the leadership first",
-        reason: "Leads")
-    }
-    do throws(ConsensusFailure) {
-      try await driver.replace(
-        old.id, by: Member(id: new, role: old.role, address: request.address))
-    } catch { throw error.rpcError }
-    return Empty()
-  }
-
   private func notLeader(_ status: ConsensusStatus) -> RPCError {
     let leader = status.leadership.leader.flatMap { status.membership.member($0) }
     return ConsensusFailure.notLeader(leader: leader, term: status.leadership.term).rpcError
   }
 
   // MARK: other nodes
+
+  /// A new voter that cannot answer its leader could stop the cluster, and one with a log of its
+  /// own would keep entries that the others do not have.
+  private func checkJoin(with leader: NodeID) async throws -> CheckJoinReply {
+    let status = await driver.status()
+    guard status.membership.members.isEmpty, status.last.index == 0, status.haltReason == nil else {
+      throw RPCError(
+        .failedPrecondition, "it has a log already; a new voter starts with --initialize --join")
+    }
+    guard let address = status.configured?[leader] else {
+      throw RPCError(.failedPrecondition, "[[masters]] in its configuration lacks \(leader)")
+    }
+    do {
+      _ = try await links.ask(
+        Member(id: leader, role: .data, address: address), ConsensusMethods.consensusStatus,
+        timeout: .seconds(3))
+    } catch {
+      throw RPCError(.failedPrecondition, "it cannot reach \(leader): \(error.message)")
+    }
+    return CheckJoinReply(highestLevel: highestLevel, callerAddress: address)
+  }
 
   private func exchange(_ call: ServerCall<RaftMessages, Empty>) async throws {
     var verified: NodeID?
@@ -187,7 +184,7 @@ public struct ConsensusService<Machine: ReplicatedStateMachine>: Sendable {
     guard status.membership.admits(node, configured: status.configured) else {
       throw RPCError(
         .permissionDenied,
-        "\(node) is not a member: it was replaced, or is not in the configuration of "
+        "\(node) is not a member: it was removed, or is not in the configuration of "
           + "\(driver.node)",
         reason: "NotAMember")
     }
@@ -242,11 +239,15 @@ extension ConsensusFailure {
     case .refused(.overloaded):
       return RPCError(.resourceExhausted, "too many changes are waiting", reason: "Overloaded")
         .asRefusal
-    case .refused(.badReplacement):
+    case .refused(.badChange):
       return RPCError(
         .failedPrecondition,
-        "another replacement is in progress, or these nodes cannot be exchanged",
-        reason: "BadReplacement")
+        "the voters have changed meanwhile", reason: "BadChange")
+    case .refused(.changeLosesQuorum):
+      return RPCError(
+        .failedPrecondition,
+        "too few of the remaining voters answer: start them, or remove the silent ones first",
+        reason: "BadChange")
     case .refused(.notLeader(let leadership)):
       return .notLeader(term: leadership.term)
     case .refused(.transferring), .refused(.notReady):

@@ -50,6 +50,29 @@ public final class PeerLinks: PeerTransport {
     link(to: member)?.send(messages)
   }
 
+  private func channel(to member: Member, at address: Address) -> Channel {
+    dialer.channel(
+      to: address,
+      expecting: PeerExpectation(
+        cluster: cluster, role: member.role == .witness ? .witness : .master,
+        node: member.id.name))
+  }
+
+  /// Calls a node, which need not be a member, on a connection of its own.
+  public func ask<Reply>(
+    _ member: Member, _ method: Method<Empty, Reply>, timeout: Duration
+  ) async throws(RPCError) -> Reply {
+    guard let address = Address(member.address) else {
+      throw RPCError(.failedPrecondition, "the address of \(member.id) is unknown")
+    }
+    let channel = channel(to: member, at: address)
+    defer { channel.close() }
+    // The daemon may be starting.
+    var options = CallOptions(timeout: timeout)
+    options.waitsForReady = true
+    return try await channel.unary(method, Empty(), options)
+  }
+
   private func link(to member: Member) -> PeerLink? {
     state.withLock { state in
       if state.isClosed { return nil }
@@ -60,11 +83,7 @@ public final class PeerLinks: PeerTransport {
       }
       guard let address = Address(member.address) else { return nil }
       state.links[member.id]?.close()
-      let channel = dialer.channel(
-        to: address,
-        expecting: PeerExpectation(
-          cluster: cluster, role: member.role == .witness ? .witness : .master,
-          node: member.id.name))
+      let channel = channel(to: member, at: address)
       let link = PeerLink(
         from: node, to: member, channel: channel, log: log, logger: logger, lost: lost)
       state.links[member.id] = link

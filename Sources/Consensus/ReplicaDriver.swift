@@ -19,7 +19,7 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
     case propose([UInt8], Answer)
     case read(FailureAnswer)
     case readStale(maximumAge: Tick, FailureAnswer)
-    case replace(NodeID, Member, FailureAnswer)
+    case change(MembershipChange, FailureAnswer)
     case journalWritten(Result<Journal.Written, SegmentStoreError>)
     case completed(Replica.Completion)
     /// The state machine has installed the received snapshot, or has failed.
@@ -120,9 +120,9 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
     if let failure { throw failure }
   }
 
-  /// Replaces a member. Returns when the majorities of the old and new members have agreed.
-  public func replace(_ old: NodeID, by new: Member) async throws(ConsensusFailure) {
-    let failure = await withCheckedContinuation { put(.replace(old, new, $0)) }
+  /// Changes the voters. Returns when the majorities of the old and new members have agreed.
+  public func change(_ change: MembershipChange) async throws(ConsensusFailure) {
+    let failure = await withCheckedContinuation { put(.change(change, $0)) }
     if let failure { throw failure }
   }
 
@@ -171,7 +171,7 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
     let failure = ConsensusFailure.halted("the node has stopped")
     switch input {
     case .propose(_, let answer): answer.resume(returning: .failure(failure))
-    case .read(let answer), .readStale(_, let answer), .replace(_, _, let answer):
+    case .read(let answer), .readStale(_, let answer), .change(_, let answer):
       answer.resume(returning: failure)
     case .snapshotArrived(let arrived, _, _):
       unlink(arrived.path)
@@ -252,11 +252,11 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
     case .propose(let command, let answer): propose(command, answer)
     case .read(let answer): read(answer)
     case .readStale(let maximumAge, let answer): readStale(maximumAge, answer)
-    case .replace(let old, let new, let answer):
+    case .change(let change, let answer):
       if let reason = replica.haltReason { return answer.resume(returning: .halted(reason)) }
       let id = makeID()
       changeAnswers[id] = answer
-      perform(replica.step(.replace(id: id, old: old, new: new), at: now))
+      perform(replica.step(.change(id: id, change), at: now))
     case .journalWritten(let result): journalWritten(result)
     case .completed(let work): perform(replica.completed(work, at: now))
     case .snapshotInstalled(let failure): snapshotInstalled(failure)

@@ -16,6 +16,7 @@ public final class Node: Sendable {
   /// After a rotation, nodes use the new keys within this time. Until then a user may miss images
   /// whose codes an owner masked with a new key.
   private static let keyRefreshInterval = Duration.seconds(60)
+  private static let mastersRefreshInterval = Duration.seconds(5)
   private static let joinRetryInterval = Duration.seconds(1)
 
   public init(
@@ -132,22 +133,48 @@ public final class Node: Sendable {
     return keys
   }
 
-  /// Makes a client that sends its calls to the leading master.
-  public func leader(of masters: [ServiceClient.Endpoint]) -> ServiceClient {
-    let client = ServiceClient.masters(
+  /// Makes a client of the leading master, and one for reads that may be stale, which every master
+  /// serves. Both learn of new masters while the node runs.
+  public func clients(
+    of configured: [ServiceClient.Endpoint]
+  ) -> (leader: ServiceClient, anyMaster: ServiceClient) {
+    let known = KnownMasters(configured: configured, stateDirectory: settings.stateDirectory)
+    let masters = known.read()
+    let leader = ServiceClient.masters(
       masters, tls: tls, cluster: settings.cluster, group: group, logger: logger,
       limits: settings.rpc.limits)
-    onClose { client.close() }
-    return client
+    let anyMaster = ServiceClient.anyMaster(
+      masters, tls: tls, cluster: settings.cluster, group: group, logger: logger,
+      limits: settings.rpc.limits)
+    let refreshing = Task { [logger] in
+      while !Task.isCancelled {
+        await Self.refresh(known, leader, anyMaster, logger)
+        try? await Task.sleep(for: Self.mastersRefreshInterval)
+      }
+    }
+    onClose {
+      refreshing.cancel()
+      leader.close()
+      anyMaster.close()
+    }
+    return (leader, anyMaster)
   }
 
-  /// Makes a client for reads that may be stale, which every master serves.
-  public func anyMaster(of masters: [ServiceClient.Endpoint]) -> ServiceClient {
-    let client = ServiceClient.anyMaster(
-      masters, tls: tls, cluster: settings.cluster, group: group, logger: logger,
-      limits: settings.rpc.limits)
-    onClose { client.close() }
-    return client
+  private static func refresh(
+    _ known: KnownMasters, _ leader: ServiceClient, _ anyMaster: ServiceClient, _ logger: Logger
+  ) async {
+    // The node's status reports masters that do not answer.
+    guard
+      let list = try? await leader.unary(
+        MasterCloudMethods.listMasters, Empty(), CallOptions(timeout: mastersRefreshInterval))
+    else { return }
+    for master in known.additions(in: list) {
+      leader.add(master)
+      anyMaster.add(master)
+    }
+    do { try await offload { try known.store(list) } } catch {
+      logger.warning("list of masters not stored", metadata: ["reason": "\(error)"])
+    }
   }
 
   private func onClose(_ body: @escaping @Sendable () -> Void) {

@@ -20,8 +20,8 @@ public enum Event: Sendable {
   case unreachable(NodeID)
   /// Transfers leadership to a data node; nil selects the one with the longest log.
   case transfer(to: NodeID?)
-  /// Replaces a lost node by a new one. Answered by `.accepted` or `.refused`.
-  case replace(id: UInt64, old: NodeID, new: Member)
+  /// Changes the voters. Answered by `.accepted` or `.refused`.
+  case change(id: UInt64, MembershipChange)
 
   public struct Proposal: Sendable, Equatable {
     public var id: UInt64
@@ -105,8 +105,10 @@ public enum Refusal: Sendable, Equatable {
   case overloaded
   /// A data node is down, and the witness's log has reached its limit.
   case logFull
-  /// Another replacement is in progress, or the new node cannot replace the old one.
-  case badReplacement
+  /// The change removes the leader, or ``Membership/obstacle(to:)`` forbids it.
+  case badChange
+  /// Too few of the voters that would remain answer, so the cluster would stop.
+  case changeLosesQuorum
 }
 
 /// The current leader, as far as this node knows.

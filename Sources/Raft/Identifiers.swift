@@ -63,14 +63,14 @@ public struct Member: Hashable, Sendable {
   }
 }
 
-/// The voters. During a replacement, decisions need a majority of both the new and the previous
+/// The voters. During a change, decisions need a majority of both the new and the previous
 /// members (joint consensus, section 6 of the paper).
 public struct Membership: Hashable, Sendable {
   /// Sorted by name.
   public let members: [Member]
-  /// The members before the replacement in progress; nil if there is none.
+  /// The members before the change in progress; nil if there is none.
   public let previous: [Member]?
-  /// Replaced nodes, the latest last. Their certificates may still be valid.
+  /// Removed and replaced nodes, the latest last. Their certificates may still be valid.
   public let removed: [NodeID]
   /// The identity of the log. A recovery from a lost quorum draws a new one, so that voters of the
   /// old log can be refused.
@@ -81,6 +81,7 @@ public struct Membership: Hashable, Sendable {
 
   /// The list drops its oldest names above this number.
   public static let maximumRemoved = 255
+  private static let maximumMembers = 15
 
   public init(
     _ members: [Member], previous: [Member]? = nil, removed: [NodeID] = [],
@@ -100,8 +101,8 @@ public struct Membership: Hashable, Sendable {
 
   public func member(_ id: NodeID) -> Member? { everyone.first { $0.id == id } }
 
-  /// The membership after the replacement in progress.
-  public var afterReplacement: Membership {
+  /// The membership after the change in progress.
+  public var afterChange: Membership {
     let gone = (previous ?? []).map(\.id).filter { old in !members.contains { $0.id == old } }
     return Membership(members, removed: removed + gone, logIdentity: logIdentity)
   }
@@ -146,7 +147,7 @@ public struct Membership: Hashable, Sendable {
   }
 
   /// Whether the nodes for which `agrees` returns true are a majority, of both sets during a
-  /// replacement.
+  /// change.
   public func isQuorum(_ agrees: (NodeID) -> Bool) -> Bool {
     func isMajority(_ set: [Member]) -> Bool { set.count { agrees($0.id) } * 2 > set.count }
     return isMajority(members) && (previous.map(isMajority) ?? true)
@@ -160,15 +161,46 @@ public struct Membership: Hashable, Sendable {
     return min(of(members), previous.map(of) ?? .max)
   }
 
-  /// Returns the joint membership for a replacement. Nil if another one is in progress, `old` is no
-  /// member, `new` is or was one, or their roles differ.
-  public func replacing(_ old: NodeID, by new: Member) -> Membership? {
-    guard previous == nil, let found = members.first(where: { $0.id == old }),
-      !members.contains(where: { $0.id == new.id }), !removed.contains(new.id),
-      found.role == new.role
-    else { return nil }
+  /// Returns the joint membership for a change; nil if ``obstacle(to:)`` finds one.
+  public func joint(_ change: MembershipChange) -> Membership? {
+    guard obstacle(to: change) == nil else { return nil }
     return Membership(
-      members.filter { $0.id != old } + [new], previous: members, removed: removed,
-      logIdentity: logIdentity)
+      members(after: change), previous: members, removed: removed, logIdentity: logIdentity
+    ).located(by: change.addresses)
+  }
+
+  /// Says why a change is impossible; nil if it is possible.
+  public func obstacle(to change: MembershipChange) -> String? {
+    if previous != nil { return "another change of the voters is in progress" }
+    if change.old == nil && change.new == nil { return "the change names no node" }
+    if let old = change.old, member(old) == nil { return "\(old) is no voter" }
+    if let new = change.new {
+      if member(new.id) != nil { return "\(new.id) is a voter already" }
+      if removed.contains(new.id) { return "\(new.id) was removed before: use another name" }
+      if let old = change.old, member(old)?.role != new.role {
+        return "\(old) and \(new.id) have different roles"
+      }
+    }
+    let after = members(after: change)
+    if after.count > Self.maximumMembers { return "at most \(Self.maximumMembers) nodes can vote" }
+    if after.count(where: { $0.role == .witness }) > 1 { return "there is a witness already" }
+    return after.contains { $0.role == .data } ? nil : "the last node with the state must stay"
+  }
+
+  private func members(after change: MembershipChange) -> [Member] {
+    members.filter { $0.id != change.old } + (change.new.map { [$0] } ?? [])
+  }
+}
+
+/// Adds a voter, removes one, or replaces one by the other.
+public struct MembershipChange: Hashable, Sendable {
+  public var old: NodeID?
+  public var new: Member?
+  /// Addresses to record for members that stay. A single voter has none before it gets a second.
+  public var addresses: [NodeID: String] = [:]
+
+  public init(old: NodeID? = nil, new: Member? = nil) {
+    self.old = old
+    self.new = new
   }
 }

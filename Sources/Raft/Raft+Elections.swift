@@ -12,10 +12,12 @@ extension Raft {
     postponeElection()
     // The leader is silent. Forget it even if this node does not start an election.
     if role == .follower { leader = nil }
-    // A node that is being replaced may still be the only one that can lead.
-    guard let member = membership.member(id) else { return }
+    // Until its removal commits, a node may be the only one that can lead (dissertation, section
+    // 4.2.2).
+    let isLeaving = membership.removed.last == id && commit < log.latestMembership.index
+    guard membership.member(id) != nil || isLeaving else { return }
     // A witness helps only if a data node is behind and cannot win.
-    guard member.role == .data || hasRefusedStaleCandidate, !hasLostEntries else { return }
+    guard !isWitness || hasRefusedStaleCandidate, !hasLostEntries else { return }
     start(.pre)
   }
 

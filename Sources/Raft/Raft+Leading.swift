@@ -9,14 +9,16 @@ extension Raft {
     heartbeat()
   }
 
+  /// Whether this leader has heard the node within an election timeout.
+  private func hears(_ node: NodeID) -> Bool {
+    node == id
+      || leading!.progress[node].map {
+        now < $0.lastHeard + configuration.longestElectionTicks
+      } ?? false
+  }
+
   mutating func leaderTick() {
-    let isHeard = membership.isQuorum { node in
-      node == id
-        || leading!.progress[node].map {
-          now < $0.lastHeard + configuration.longestElectionTicks
-        } ?? false
-    }
-    guard isHeard else {
+    guard membership.isQuorum(hears) else {
       // Check-quorum: the others may have elected a new leader (dissertation, section 6.2).
       becomeFollower(of: nil)
       return
@@ -88,21 +90,14 @@ extension Raft {
     if case .membership = payload { return nil }
     let isFull = leading!.progress.contains { $0.value.isFull }
     // While the witness's log is full, commits need all other nodes.
-    if isFull
-      && !membership.isQuorum({ node in
-        node == id
-          || leading!.progress[node].map {
-            !$0.isFull && now < $0.lastHeard + configuration.longestElectionTicks
-          } ?? false
-      })
-    {
+    if isFull && !membership.isQuorum({ hears($0) && leading!.progress[$0]?.isFull != true }) {
       return .logFull
     }
     let uncommitted = log.sizeBytes - log.bytes(through: commit)
     return uncommitted >= configuration.maximumUncommittedBytes ? .overloaded : nil
   }
 
-  mutating func replace(_ request: UInt64, _ old: NodeID, _ new: Member) {
+  mutating func propose(_ request: UInt64, _ change: MembershipChange) {
     guard role == .leader, !isWitness else {
       actions.append(.refused(id: request, .notLeader(leadership)))
       return
@@ -113,8 +108,13 @@ extension Raft {
       actions.append(.refused(id: request, .notReady))
       return
     }
-    guard old != id, let changed = membership.replacing(old, by: new) else {
-      actions.append(.refused(id: request, .badReplacement))
+    guard change.old != id, let changed = membership.joint(change) else {
+      actions.append(.refused(id: request, .badChange))
+      return
+    }
+    // The entry takes effect at once, and only a quorum of the new members could undo it.
+    guard changed.afterChange.isQuorum({ hears($0) || $0 == change.new?.id }) else {
+      actions.append(.refused(id: request, .changeLosesQuorum))
       return
     }
     propose(request, .membership(changed))
@@ -134,7 +134,7 @@ extension Raft {
     if commit >= change && membership.previous != nil {
       // Both majorities have the joint membership. An entry ends it, so that nodes need no commit
       // index to know the members.
-      append([Entry(term: hardState.term, payload: .membership(membership.afterReplacement))])
+      append([Entry(term: hardState.term, payload: .membership(membership.afterChange))])
     } else if commit >= change && !membership.members.contains(where: { $0.id == id }) {
       // This node was replaced, and the entry that says so is committed.
       becomeFollower(of: nil)

@@ -130,7 +130,7 @@ public struct Raft: Sendable {
     case .snapshotSent(let node, let installed): snapshotSent(node, installed)
     case .unreachable(let node): unreachable(node)
     case .transfer(let target): transfer(to: target)
-    case .replace(let id, let old, let new): replace(id, old, new)
+    case .change(let id, let change): propose(id, change)
     }
     if !isHalted { finish() }
     if before != (hardState.term, role, leader) { actions.append(.leadership(leadership)) }

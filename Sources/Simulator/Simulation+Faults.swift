@@ -155,7 +155,7 @@ extension Simulation {
       let number = nextRequest
       nextRequest += 1
       let member = Member(id: new, role: self.node(new)!.role)
-      try step(node, .replace(id: number, old: old, new: member))
+      try step(node, .change(id: number, .init(old: old, new: member)))
     }
     queue.add(.repair(.replace), at: time + 300)
   }

@@ -196,7 +196,7 @@ public final class SlaveService: Sendable {
     var reply = SlaveStatusReply(
       node: node, shadows: UInt64(statistics.keys), storedBytes: statistics.liveSizeBytes,
       diskBytes: statistics.totalSizeBytes, freeBytes: free ?? 0, reserveBytes: reserveBytes,
-      instance: segments.instance, mark: masters.mark)
+      instance: segments.instance, mark: masters.mark, version: Build.version)
     if case .readOnly(let reason) = store.status {
       reply.readOnly = true
       reply.readOnlyReason = "\(reason)"

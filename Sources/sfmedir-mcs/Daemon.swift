@@ -43,7 +43,7 @@ struct MasterCommand: AsyncParsableCommand {
   var initialize = false
 
   @Flag(
-    name: .long, help: "With --initialize: join an existing cluster in place of a lost node.")
+    name: .long, help: "With --initialize: join an existing cluster ('sfmedir node add').")
   var join = false
 
   @Option(

@@ -10,11 +10,13 @@ struct MasterSettings: Sendable {
   var common: CommonConfiguration
   var master: MasterConfiguration
   var isWitness: Bool
+  private let path: String
   /// Seals the copy of this master's keys, with which it starts while the KCE is unreachable.
   var sealKeyFile: String
 
   init(path: String, isWitness: Bool) throws(ConfigurationError) {
     self.isWitness = isWitness
+    self.path = path
     let file = try ConfigurationFile(path: path)
     common = try CommonConfiguration(file)
     sealKeyFile =
@@ -22,7 +24,7 @@ struct MasterSettings: Sendable {
     master = MasterConfiguration(slaves: try Self.slaves(file))
     master.members = try Self.members(file, node: common.node, isWitness: isWitness)
     master.consensus = try Self.consensus(file)
-    master.placement = try Self.placement(file, slaves: master.slaves.count)
+    master.placement = try Self.placement(file)
     let scheme = try file.string("shadow_scheme", default: master.shadowScheme)
     guard ShadowSchemes.names.contains(scheme) else {
       throw file.invalid(
@@ -65,7 +67,7 @@ struct MasterSettings: Sendable {
       zone: try table.optionalName("zone"))
   }
 
-  /// The masters and the witness; empty if this master is alone.
+  /// The masters and the witness that the file lists.
   private static func members(
     _ file: ConfigurationFile, node: String, isWitness: Bool
   ) throws(ConfigurationError) -> [Member] {
@@ -80,24 +82,30 @@ struct MasterSettings: Sendable {
           Member(id: id, role: role, address: "\(try table.address("address"))"))
       }
     }
-    if members.isEmpty && !isWitness { return [] }
-    let (masters, witnesses) = (
-      members.count { $0.role == .data }, members.count { $0.role == .witness }
-    )
-    guard witnesses <= 1, masters >= 1, (masters + witnesses) % 2 == 1 else {
-      throw file.invalid(
-        "masters",
-        "\(masters) masters and \(witnesses) witnesses cannot vote;"
-          + " use two masters and a witness, or an odd number of masters")
-    }
-    let role = members.first { $0.id.name == node }?.role
-    switch (role, isWitness) {
-    case (.data, false), (.witness, true): return members
+    switch (members.first { $0.id.name == node }?.role, isWitness) {
+    case (nil, _), (.data, false), (.witness, true): return members
     case (.witness, false):
       throw file.invalid("witness", "this node is the witness: start it with --witness")
-    default:
-      throw file.invalid(
-        isWitness ? "witness" : "masters", "this node, '\(node)', is not listed")
+    case (.data, true):
+      throw file.invalid("masters", "this node is a master: start it without --witness")
+    }
+  }
+
+  /// Checks the file's voters before a log begins with them. Afterwards the log says who votes.
+  func checkFirstVoters() throws(ConfigurationError) {
+    let witnesses = master.members.count { $0.role == .witness }
+    let masters = master.members.count - witnesses
+    guard witnesses <= 1, masters >= 1, (masters + witnesses) % 2 == 1 else {
+      throw .invalid(
+        path: path, key: "masters", line: nil,
+        reason: "\(masters) masters and \(witnesses) witnesses cannot vote;"
+          + " use two masters and a witness, or an odd number of masters")
+    }
+    guard master.members.contains(where: { $0.id.name == common.node }) else {
+      throw .invalid(
+        path: path, key: isWitness ? "witness" : "masters", line: nil,
+        reason: "does not list this node, '\(common.node)'; a node of an existing cluster needs"
+          + " --initialize --join")
     }
   }
 
@@ -119,7 +127,7 @@ struct MasterSettings: Sendable {
   }
 
   private static func placement(
-    _ file: ConfigurationFile, slaves: Int
+    _ file: ConfigurationFile
   ) throws(ConfigurationError) -> PlacementPolicy {
     var policy = PlacementPolicy()
     policy.minimumTolerance = try file.integer("minimum_tolerance", default: 1, in: 1...250)
@@ -127,23 +135,23 @@ struct MasterSettings: Sendable {
       "maximum_threshold", default: BaiScheme.maximumThreshold, in: 2...BaiScheme.maximumThreshold)
     policy.spareSlaves = try file.integer("spare_slaves", default: 1, in: 0...250)
     policy.surviveLossOf = try file.choice("survive_loss_of", default: policy.surviveLossOf)
-    policy.fixedSharing = try fixedSharing(file, slaves: slaves)
+    policy.fixedSharing = try fixedSharing(file)
     policy.balanceThreshold =
       Double(try file.integer("rebalance_threshold_percent", default: 10, in: 0...100)) / 100
     return policy
   }
 
   private static func fixedSharing(
-    _ file: ConfigurationFile, slaves: Int
+    _ file: ConfigurationFile
   ) throws(ConfigurationError) -> Sharing? {
     let threshold = try file.integer(
       "fixed_threshold", default: 0, in: 0...BaiScheme.maximumThreshold)
     let shadows = try file.integer("fixed_shadows", default: 0, in: 0...255)
     if threshold == 0 && shadows == 0 { return nil }
-    guard threshold >= 2, shadows > threshold, shadows <= slaves else {
+    guard threshold >= 2, shadows > threshold else {
       throw file.invalid(
         "fixed_shadows",
-        "(r, s) = (\(threshold), \(shadows)) is invalid: 2 <= r < s <= \(slaves) slaves is required"
+        "(r, s) = (\(threshold), \(shadows)) is invalid: 2 <= r < s is required"
       )
     }
     return Sharing(threshold: threshold, shadowCount: shadows)
@@ -170,9 +178,12 @@ struct MasterSettings: Sendable {
   func initialize(joins: Bool) async throws {
     guard !master.members.isEmpty else {
       throw ConfigurationError.invalid(
-        path: common.stateDirectory, key: "masters", line: nil,
-        reason: "a master that is alone creates its log by itself: start it without --initialize")
+        path: path, key: "masters", line: nil,
+        reason: joins || isWitness
+          ? "is missing: add [[masters]] with node and address"
+          : "is missing: a master that is alone creates its log itself, without --initialize")
     }
+    if !joins { try checkFirstVoters() }
     _ = try SystemDisk().createDirectory(common.stateDirectory)
     // A state without a log means that the disk with the log was lost. The node's votes are lost
     // with it, so it must not vote again under this name.

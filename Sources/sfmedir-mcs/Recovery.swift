@@ -19,6 +19,7 @@ struct RecoveryRequest: Sendable {
 extension MasterSettings {
   /// Prepares the recovery, prints what it will lose, and carries it out if it is confirmed.
   func recover(_ request: RecoveryRequest) async throws {
+    if !master.members.isEmpty { try checkFirstVoters() }
     let recovery = try MasterRecovery(
       directory: common.stateDirectory, cluster: common.cluster, node: common.node)
     let members =
@@ -30,7 +31,7 @@ extension MasterSettings {
       let others = RecoverySurvey(dialer: try await dialer(), cluster: common.cluster)
       let silent = try await others.refuseIfQuorumAnswers(
         plan, node: common.node, members: members)
-      mark = try await others.commonMark(of: master.slaves)
+      mark = try await others.commonMark(of: plan.slaves(with: master.slaves))
       for line in plan.lines(node: common.node, mark: mark) { print(line) }
       if !silent.isEmpty {
         print(

@@ -48,12 +48,13 @@ struct ImageOwnerCommand: AsyncParsableCommand {
           return (model, "model \(model.version), codes of \(model.codeBits) bits")
         }
       ) { node, router, model in
+        let (leader, anyMaster) = node.clients(of: masters)
         let owner = ImageOwner(
           identity: node.identity,
           certificateExpiresAtMilliseconds: {
             node.certificates.identity.expiresAtMilliseconds
-          }, model: model, keys: try await node.keys(), master: node.leader(of: masters),
-          anyMaster: node.anyMaster(of: masters), limits: limits, logger: node.logger)
+          }, model: model, keys: try await node.keys(), master: leader,
+          anyMaster: anyMaster, limits: limits, logger: node.logger)
         owner.register(in: &router)
         return owner
       }

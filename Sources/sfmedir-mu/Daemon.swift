@@ -48,12 +48,13 @@ struct ImageUserCommand: AsyncParsableCommand {
           return (model, "model \(model.version), codes of \(model.codeBits) bits")
         }
       ) { node, router, model in
+        let (leader, anyMaster) = node.clients(of: masters)
         let user = ImageUser(
           identity: node.identity,
           certificateExpiresAtMilliseconds: {
             node.certificates.identity.expiresAtMilliseconds
-          }, model: model, keys: try await node.keys(), master: node.leader(of: masters),
-          anyMaster: node.anyMaster(of: masters), limits: limits,
+          }, model: model, keys: try await node.keys(), master: leader,
+          anyMaster: anyMaster, limits: limits,
           indexPath: settings.stateDirectory + "/pictures.index", logger: node.logger)
         user.register(in: &router)
         return user

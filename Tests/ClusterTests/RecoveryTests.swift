@@ -11,32 +11,35 @@ import Testing
     case backup = "Only a backup is left"
   }
 
-  @Test(arguments: Remains.allCases) func aClusterContinuesWithWhatIsLeft(
-    _ remains: Remains
+  @Test(arguments: Remains.allCases.map { ($0, true) } + [(.master, false)])
+  func aClusterContinuesWithWhatIsLeft(
+    _ remains: Remains, onFormerLeader: Bool
   ) async throws {
     try await TestCluster.run(slaves: 3) { cluster in
       let runbook = try Runbook("quorum-lost")
       var ids = try await cluster.upload(try await cluster.phantoms(3))
-      try await follow(try Runbook("backup").commands("Steps"), on: cluster)
+      try await cluster.require(try Runbook("backup").commands("Steps"))
       let folder = try await cluster.phantoms(2, seed: 2)
       let later = try await cluster.upload(folder)
-      let leading = try await cluster.leader()
-      let following = leading == "mcs-1" ? "mcs-2" : "mcs-1"
-      try await cluster.kill(following)
-      try await cluster.kill(leading)
+      // All voters have the whole log afterwards.
+      try await cluster.lines(of: ["status", "--wait", "60"])
+      let isFirst = try await (cluster.leader() == "mcs-1") == onFormerLeader
+      let (recovering, joining) = isFirst ? ("mcs-1", "mcs-2") : ("mcs-2", "mcs-1")
+      try await cluster.kill(joining)
+      try await cluster.kill(recovering)
       let recovery = try runbook.commands(remains.rawValue)
       if remains == .master {
         // This master and the witness are still a majority.
-        let refused = try await cluster.follow(recovery, master: leading)
+        let refused = try await cluster.follow(recovery, master: recovering)
         #expect(refused.status != 0)
         #expect(refused.text.contains("witness-1 can still vote"), "\(refused.text)")
       }
       try await cluster.kill("witness-1")
-      if remains != .master { try clear(leading, of: cluster) }
-      let recovered = try await follow(recovery, on: cluster, master: leading)
+      if remains != .master { try clear(recovering, of: cluster) }
+      let recovered = try await cluster.require(recovery, master: recovering)
       #expect(recovered.contains("has \(remains == .backup ? 3 : 5) images"), "\(recovered)")
-      for node in [following, "witness-1"] { try clear(node, of: cluster) }
-      try await follow(try runbook.commands("The other voters"), on: cluster, master: following)
+      for node in [joining, "witness-1"] { try clear(node, of: cluster) }
+      try await cluster.require(try runbook.commands("The other voters"), master: joining)
       try await cluster.up()
       #expect(try await images(cluster) == (remains == .backup ? 3 : 5))
       if remains == .backup {
@@ -62,7 +65,7 @@ import Testing
       // Daemons fetch new keys when they start, or within a minute.
       for node in ["mo-1", "mu-1", "mcs-1", "mcs-2"] { try await restart(node, of: cluster) }
       ids.merge(try await cluster.upload(try await cluster.phantoms(2, seed: 2))) { $1 }
-      try await follow(try Runbook("backup").commands("Steps"), on: cluster)
+      try await cluster.require(try Runbook("backup").commands("Steps"))
 
       for node in ["mo-1", "mu-1", "kce-1"] { try await cluster.kill(node) }
       try older.write(to: store)
@@ -81,21 +84,12 @@ import Testing
       #expect(refusal.contains("restore the newest copy"), "\(refusal)")
 
       try await cluster.kill("kce-1")
-      try await follow(try Runbook("key-store-old").commands("Restore a backup"), on: cluster)
+      try await cluster.require(try Runbook("key-store-old").commands("Restore a backup"))
       // Running masters would notice it within a minute.
       for node in ["kce-1", "mcs-1", "mcs-2"] { try await restart(node, of: cluster) }
       try await cluster.up()
       for (path, id) in ids { #expect(try await cluster.get(id, like: path).isIdentical) }
     }
-  }
-
-  @discardableResult
-  private func follow(
-    _ commands: [String], on cluster: TestCluster, master: String = "mcs-1"
-  ) async throws -> String {
-    let (status, text) = try await cluster.follow(commands, master: master)
-    try #require(status == 0, "\(text)")
-    return text
   }
 
   private func restart(_ node: String, of cluster: TestCluster) async throws {

@@ -45,8 +45,8 @@ extension InspectionTests {
       // The drained slave returns and takes them.
       #expect(try await cluster.run(["node", "activate", "scs-2"]).status == 0)
       try await cluster.waitForRun(["endangered"], status: 0)
-      #expect(try await cluster.run(["node", "forget", "scs-1"]).status == 0)
-      #expect(try await cluster.run(["node", "forget", "scs-2"]).status == 69)
+      #expect(try await cluster.run(["node", "remove", "scs-1"]).status == 0)
+      #expect(try await cluster.run(["node", "remove", "scs-2"]).status == 69)
       #expect(try await cluster.run(["node", "drain", "scs-9"]).status == 66)
       #expect(try await cluster.run(["node", "scrub", "scs-3"]).status == 0)
       for (path, id) in ids { #expect(try await cluster.get(id, like: path).isIdentical) }

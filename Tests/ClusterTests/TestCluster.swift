@@ -103,12 +103,12 @@ final class TestCluster: Sendable {
   /// Runs commands of a runbook in the cluster's folder until one fails. Returns the exit status
   /// and all output.
   ///
-  /// - Parameter master: the node that `mcs.toml` in the commands means.
+  /// - Parameter master: the node that `mcs.toml` in the commands means; `witness` likewise.
   func follow(
-    _ commands: [String], master: String = "mcs-1"
+    _ commands: [String], master: String = "mcs-1", witness: String = "witness-1"
   ) async throws -> (status: Int32, text: String) {
     var script = "set -e; cd '\(directory.path)'\n" + commands.joined(separator: "\n")
-    for (file, node) in [("mcs", master), ("witness", "witness-1"), ("kce", "kce-1")] {
+    for (file, node) in [("mcs", master), ("witness", witness), ("kce", "kce-1")] {
       script = script.replacingOccurrences(
         of: "/etc/sfmedir/\(file).toml", with: "dev/config/\(node).toml"
       ).replacingOccurrences(of: "/var/lib/sfmedir/\(file)/", with: "dev/state/\(node)/")
@@ -120,6 +120,23 @@ final class TestCluster: Sendable {
         "PATH": "\(programs):/usr/bin:/bin", "SFMEDIR_CONFIG": directory.path("dev/cli.toml"),
       ])
     return (ended.status, String(decoding: ended.output + ended.errors, as: UTF8.self))
+  }
+
+  /// Runs commands of a runbook, which must succeed. Returns all output.
+  @discardableResult
+  func require(
+    _ commands: [String], master: String = "mcs-1", witness: String = "witness-1"
+  ) async throws -> String {
+    let (status, text) = try await follow(commands, master: master, witness: witness)
+    try #require(status == 0, "\(commands): \(text)")
+    return text
+  }
+
+  /// The address at which a node listens.
+  func address(_ node: String) throws -> String {
+    let lines = try directory.text("dev/config/\(node).toml").split(separator: "\n")
+    let line = lines.first { $0.hasPrefix("listen") }
+    return String(try #require(line?.split(separator: "\"").last))
   }
 
   /// Starts an additional daemon. The caller must end the process.

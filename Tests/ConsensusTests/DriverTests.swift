@@ -138,7 +138,7 @@ import Testing
         == stopped)
     #expect(
       await failure { () throws(ConsensusFailure) in
-        try await voter.driver.replace("b", by: Member(id: "c", role: .data))
+        try await voter.driver.change(.init(old: "b", new: Member(id: "c", role: .data)))
       } == stopped)
     #expect(await voter.driver.status().applied == 1)
     let path = voter.directory.path("arrived")

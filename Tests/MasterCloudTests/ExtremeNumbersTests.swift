@@ -49,7 +49,7 @@ import Testing
     await person.storm(
       ConsensusMethods.transferLeadership, like: TransferLeadershipRequest(), limit: Self.limit)
     await person.storm(
-      ConsensusMethods.replaceMember, like: ReplaceMemberRequest(), limit: Self.limit)
+      ConsensusMethods.changeVoters, like: ChangeVotersRequest(), limit: Self.limit)
     let messages = RaftMessages(from: "mcs-9", to: "mcs-1", messages: [RaftMessage()])
     #expect(await master.storm(ConsensusMethods.exchange, like: messages, limit: Self.limit) == 0)
     let snapshot = RaftSnapshotHeader(from: "mcs-9", to: "mcs-1", logBase: RaftBase())

@@ -80,30 +80,30 @@ extension RepairTests {
     await harness.stopAll()
   }
 
-  @Test func aSlaveCanBeForgottenOnlyAfterItsShadowsMoved() async throws {
+  @Test func aSlaveCanBeRemovedOnlyAfterItsShadowsMoved() async throws {
     let harness = try await Self.harness(slaves: 4, sharing: Sharing(threshold: 2, shadowCount: 3))
     _ = try await Self.put(4, on: harness)
     let channel = try harness.channel(.operatorTool, "operator-1")
-    let request = ForgetSlaveRequest(slave: "scs-1")
+    let request = RemoveSlaveRequest(slave: "scs-1")
     let options = CallOptions(timeout: .seconds(60))
-    func forget() async -> RPCError? {
+    func remove() async -> RPCError? {
       await rpcError {
-        try await channel.unary(MasterCloudMethods.forgetSlave, request, options)
+        try await channel.unary(MasterCloudMethods.removeSlave, request, options)
       }
     }
-    #expect(await forget()?.reason == "SlaveAnswers")
+    #expect(await remove()?.reason == "SlaveInUse")
     await harness.slaves[0].kill()
     await harness.master.pollSlaves()
     // The slave may only be restarting.
-    #expect(await forget()?.reason == "SlaveInUse")
+    #expect(await remove()?.reason == "SlaveInUse")
     try await Self.set("scs-1", .lost, on: harness)
     await harness.master.pollSlaves()
-    #expect(await forget()?.reason == "SlaveInUse")
+    #expect(await remove()?.reason == "SlaveInUse")
     await harness.repairRound()
     #expect(try await !harness.master.state.garbage(on: "scs-1", limit: 10).isEmpty)
     // Garbage on a lost slave does not count as a pending deletion.
     #expect(try await harness.status().pendingDeletions == 0)
-    #expect(await forget() == nil)
+    #expect(await remove() == nil)
     #expect(try await harness.master.state.garbage(on: "scs-1", limit: 10).isEmpty)
     await harness.stopAll()
   }

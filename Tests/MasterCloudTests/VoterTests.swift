@@ -67,7 +67,8 @@ import Testing
         dialer: TestServers.network.dialer(as: identity, group: cluster.group, logger: logger),
         logger: logger, onLeadership: { _ in }, onHalt: { Issue.record("halted: \($0)") })
       var router = Router()
-      ConsensusService(driver: node.driver, directory: folder).register(on: &router)
+      ConsensusService(driver: node.driver, links: node.links, highestLevel: 1, directory: folder)
+        .register(on: &router)
       server = try TestServers.serve(
         router, as: identity, at: Address(member.address), cluster.group, logger)
       node.start()

@@ -49,7 +49,7 @@ import Testing
   /// protobuf's rules: the last case in the bytes counts, and a case of a later version is ignored.
   @Test func aOneofHasAtMostOneCase() throws {
     let delete = LogCommand(command: .deleteImage(DeleteImage(owner: "mo-1")), sequence: 7)
-    let forget = LogCommand(command: .forgetSlave(ForgetSlave(slave: "scs-1")))
+    let forget = LogCommand(command: .removeSlave(RemoveSlave(slave: "scs-1")))
     #expect(try LogCommand(decoding: delete.encoded()) == delete)
     #expect(try LogCommand(decoding: forget.encoded() + delete.encoded()) == delete)
     let both = try LogCommand(decoding: delete.encoded() + forget.encoded())

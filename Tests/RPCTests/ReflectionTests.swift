@@ -12,6 +12,7 @@ import Testing
       ReflectionMethods.listMethods.name: [.operatorTool],
       ReflectionMethods.describeTypes.name: [.operatorTool],
       ReflectionMethods.methodMetrics.name: [.operatorTool],
+      ReflectionMethods.version.name: [.operatorTool],
       KeyControlMethods.listKeys.name: [.operatorTool],
       SlaveCloudMethods.putShadow.name: [.master],
       ImageUserMethods.queryImages.name: [.operatorTool],
@@ -46,6 +47,7 @@ import Testing
         "sfmedir.v1.ImageUser/QueryImages", "sfmedir.v1.KeyControl/Join",
         "sfmedir.v1.KeyControl/ListKeys", "sfmedir.v1.Reflection/DescribeTypes",
         "sfmedir.v1.Reflection/ListMethods", "sfmedir.v1.Reflection/MethodMetrics",
+        "sfmedir.v1.Reflection/Version",
         "sfmedir.v1.SlaveCloud/PutShadow",
       ])
     func method(_ name: String) throws -> MethodDescription {

@@ -43,13 +43,13 @@ import Testing
 
   @Test func aReplacedNodeIsNeverAdmittedAgain() throws {
     let new = Member(id: "c", role: .data)
-    let joint = try #require(Membership(SingleNode.trio).replacing("b", by: new))
+    let joint = try #require(Membership(SingleNode.trio).joint(.init(old: "b", new: new)))
     #expect(joint.admits("b", configured: nil))
-    let completed = joint.afterReplacement
+    let completed = joint.afterChange
     #expect(completed.removed == ["b"])
     // Configuration files may still name the replaced node.
     #expect(!completed.admits("b", configured: Self.addresses))
-    #expect(completed.replacing("c", by: Member(id: "b", role: .data)) == nil)
+    #expect(completed.joint(.init(old: "c", new: Member(id: "b", role: .data))) == nil)
     // A log that is behind may lack a new member which the configuration has.
     #expect(Membership(SingleNode.trio).admits("c", configured: ["c": "h:4"]))
     #expect(!Membership(SingleNode.trio).admits("c", configured: Self.addresses))

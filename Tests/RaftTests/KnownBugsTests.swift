@@ -190,10 +190,10 @@ import Testing
     var node = SingleNode("a", terms: [1])
     node.lead()
     let new = Member(id: "d", role: .data)
-    node.step(.replace(id: 1, old: "b", new: new))
+    node.step(.change(id: 1, .init(old: "b", new: new)))
     #expect(node.actions == [.refused(id: 1, .notReady)])
     node.receive(.appended(.matched(2)), from: "b", term: 2)
-    node.step(.replace(id: 2, old: "b", new: new))
+    node.step(.change(id: 2, .init(old: "b", new: new)))
     #expect(node.actions.contains(.accepted(id: 2, position: position(2, 3))))
   }
 

@@ -29,10 +29,11 @@ struct RandomSchedule {
   private var random: RandomNumbers
   private var configuration = RaftConfiguration()
   private var requests: UInt64 = 0
-  private var replacements = 0
+  private var changes = 0
   private let bug: InjectedBug?
   /// Leaders fail often.
   private let hasFailingLeaders: Bool
+  private let changesOften: Bool
 
   init(seed: UInt64, bug: InjectedBug? = nil) {
     random = RandomNumbers(seed: seed &* 0x2545_F491_4F6C_DD1D)
@@ -43,6 +44,7 @@ struct RandomSchedule {
     configuration.readsUseLease = random.chance(70)
     configuration.maximumAppendBytes = [40, 100, 1000].randomElement(using: &random)!
     hasFailingLeaders = random.chance(40)
+    changesOften = seed.isMultiple(of: 3)
     configuration.maximumInFlight = random.chance(50) ? 2 : 8
     configuration.retainedLogBytes = random.chance(50) ? 400 : 4000
     configuration.maximumWitnessLogBytes = random.chance(30) ? 600 : 1 << 20
@@ -75,6 +77,7 @@ struct RandomSchedule {
       deposeLeader()
       return
     }
+    if changesOften && random.chance(3) { return changeMembers() }
     switch Int.random(in: 0..<1000, using: &random) {
     case ..<560: deliverOne()
     case ..<700: advance(UInt64.random(in: 1...30, using: &random), ticking: 95)
@@ -91,7 +94,7 @@ struct RandomSchedule {
     case ..<982: cluster.submit(.transfer(to: random.chance(50) ? anyNode() : nil), to: leader())
     case ..<986: cluster.submit(.unreachable(anyNode()), to: anyNode())
     case ..<988: partitionLeader()
-    case ..<990: replace()
+    case ..<990: changeMembers()
     case ..<994: advance(UInt64.random(in: 100...700, using: &random), ticking: 40)
     default: advance(UInt64.random(in: 200...300, using: &random), ticking: 95)
     }
@@ -212,17 +215,24 @@ struct RandomSchedule {
     }
   }
 
-  private mutating func replace() {
+  /// Adds, removes or replaces a voter.
+  private mutating func changeMembers() {
     let id = leader()
-    guard cluster.isUp(id), replacements < 3,
-      let old = cluster.raft(id).membership.members.filter({ $0.id != id })
-        .randomElement(using: &random)
+    guard cluster.isUp(id), cluster.raft(id).role == .leader,
+      cluster.raft(id).membership.previous == nil, changes < 8
     else { return }
-    replacements += 1
-    let new = Member(id: NodeID("n\(replacements)"), role: old.role)
-    cluster.add(new, configuration)
+    changes += 1
+    let others = cluster.raft(id).membership.members.filter { $0.id != id }
+    let old = random.chance(75) ? others.randomElement(using: &random) : nil
+    var change = MembershipChange(old: old?.id)
+    if old == nil || random.chance(40) {
+      let role = old?.role ?? (random.chance(50) ? .data : .witness)
+      let new = Member(id: NodeID("n\(changes)"), role: role)
+      cluster.add(new, configuration)
+      change.new = new
+    }
     requests += 1
-    cluster.submit(.replace(id: requests, old: old.id, new: new), to: id)
+    cluster.submit(.change(id: requests, change), to: id)
   }
 
   /// Ends all faults. Returns a problem if no data node leads soon or if a command does not commit

@@ -17,8 +17,8 @@ import Testing
 
   /// The new log has a new identity, so the empty voter has no votes that it could have forgotten.
   @Test func theNameOfALostVoterCanBeUsedAgain() throws {
-    let replaced = try #require(Self.old.replacing("b", by: Member(id: "c", role: .data)))
-      .afterReplacement
+    let replaced = try #require(Self.old.joint(.init(old: "b", new: Member(id: "c", role: .data))))
+      .afterChange
     #expect(replaced.removed == ["b"])
     let again = replaced.recovered(with: [Member(id: "c", role: .data)], logIdentity: 7)
     #expect(again.removed == ["b", "a", "w"])
@@ -37,8 +37,8 @@ import Testing
 
   @Test func aReplacementKeepsTheIdentity() throws {
     let new = Self.old.recovered(with: Self.old.members, logIdentity: 7)
-    let joint = try #require(new.replacing("b", by: Member(id: "c", role: .data)))
+    let joint = try #require(new.joint(.init(old: "b", new: Member(id: "c", role: .data))))
     #expect(joint.logIdentity == 7)
-    #expect(joint.afterReplacement.logIdentity == 7)
+    #expect(joint.afterChange.logIdentity == 7)
   }
 }

@@ -219,7 +219,7 @@ struct Script {
       }
       requests += 1
       cluster.submit(
-        .replace(id: requests, old: NodeID(words[1]), new: member(words[3])), to: id)
+        .change(id: requests, .init(old: NodeID(words[1]), new: member(words[3]))), to: id)
     case "crash": cluster.crash(id)
     case "start": cluster.start(id)
     case "restart":

@@ -46,7 +46,7 @@ struct State: Hashable {
     switch entry.payload {
     case .nothing: break
     case .command(let bytes): commands.append(bytes)
-    case .membership(let membership): base.membership = membership.afterReplacement
+    case .membership(let membership): base.membership = membership.afterChange
     }
   }
 }

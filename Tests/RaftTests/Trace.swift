@@ -107,7 +107,8 @@ struct Trace {
     case .notReady: "its first entry has not committed"
     case .overloaded: "overloaded"
     case .logFull: "the witness's log is full"
-    case .badReplacement: "bad replacement"
+    case .badChange: "bad change"
+    case .changeLosesQuorum: "the change loses the quorum"
     }
   }
 

@@ -5,6 +5,9 @@
 #include <stddef.h>
 #include <stdint.h>
 
+/// Returns the commit that this program was built from; empty unless it comes from a package.
+const char *sfm_build_commit(void);
+
 /// Returns the CRC32C (Castagnoli, RFC 3720, appendix B.4) of `count` bytes after bytes with the
 /// checksum `crc`; 0 to begin. Uses the SSE4.2 instruction if the processor has it, else tables.
 uint32_t sfm_crc32c(uint32_t crc, const void *bytes, size_t count);

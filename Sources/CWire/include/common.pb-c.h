@@ -19,6 +19,7 @@ typedef struct Sfmedir__V1__Empty Sfmedir__V1__Empty;
 typedef struct Sfmedir__V1__MaskedCode Sfmedir__V1__MaskedCode;
 typedef struct Sfmedir__V1__SearchablePicture Sfmedir__V1__SearchablePicture;
 typedef struct Sfmedir__V1__ImageRecord Sfmedir__V1__ImageRecord;
+typedef struct Sfmedir__V1__SlaveEntry Sfmedir__V1__SlaveEntry;
 
 
 /* --- enums --- */
@@ -175,6 +176,29 @@ struct  Sfmedir__V1__ImageRecord
     , {0,NULL}, (char *)protobuf_c_empty_string, 0,NULL, {0,NULL}, 0, {0,NULL}, 0, {0,NULL}, 0, {0,NULL} }
 
 
+/*
+ * A slave of the cluster.
+ */
+struct  Sfmedir__V1__SlaveEntry
+{
+  ProtobufCMessage base;
+  char *node;
+  /*
+   * host:port
+   */
+  char *address;
+  /*
+   * Its failure domains. Empty: a domain of its own.
+   */
+  char *host;
+  char *rack;
+  char *zone;
+};
+#define SFMEDIR__V1__SLAVE_ENTRY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__slave_entry__descriptor) \
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
+
+
 /* Sfmedir__V1__Empty methods */
 void   sfmedir__v1__empty__init
                      (Sfmedir__V1__Empty         *message);
@@ -251,6 +275,25 @@ Sfmedir__V1__ImageRecord *
 void   sfmedir__v1__image_record__free_unpacked
                      (Sfmedir__V1__ImageRecord *message,
                       ProtobufCAllocator *allocator);
+/* Sfmedir__V1__SlaveEntry methods */
+void   sfmedir__v1__slave_entry__init
+                     (Sfmedir__V1__SlaveEntry         *message);
+size_t sfmedir__v1__slave_entry__get_packed_size
+                     (const Sfmedir__V1__SlaveEntry   *message);
+size_t sfmedir__v1__slave_entry__pack
+                     (const Sfmedir__V1__SlaveEntry   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__slave_entry__pack_to_buffer
+                     (const Sfmedir__V1__SlaveEntry   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__SlaveEntry *
+       sfmedir__v1__slave_entry__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__slave_entry__free_unpacked
+                     (Sfmedir__V1__SlaveEntry *message,
+                      ProtobufCAllocator *allocator);
 /* --- per-message closures --- */
 
 typedef void (*Sfmedir__V1__Empty_Closure)
@@ -265,6 +308,9 @@ typedef void (*Sfmedir__V1__SearchablePicture_Closure)
 typedef void (*Sfmedir__V1__ImageRecord_Closure)
                  (const Sfmedir__V1__ImageRecord *message,
                   void *closure_data);
+typedef void (*Sfmedir__V1__SlaveEntry_Closure)
+                 (const Sfmedir__V1__SlaveEntry *message,
+                  void *closure_data);
 
 /* --- services --- */
 
@@ -277,6 +323,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__empty__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__masked_code__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__searchable_picture__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__image_record__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__slave_entry__descriptor;
 
 PROTOBUF_C__END_DECLS
 

@@ -39,6 +39,9 @@ typedef struct Sfmedir__V1__ListImagesReply Sfmedir__V1__ListImagesReply;
 typedef struct Sfmedir__V1__SlaveHealth Sfmedir__V1__SlaveHealth;
 typedef struct Sfmedir__V1__RepairStatus Sfmedir__V1__RepairStatus;
 typedef struct Sfmedir__V1__ClusterStatusReply Sfmedir__V1__ClusterStatusReply;
+typedef struct Sfmedir__V1__UpgradeClusterReply Sfmedir__V1__UpgradeClusterReply;
+typedef struct Sfmedir__V1__MasterEntry Sfmedir__V1__MasterEntry;
+typedef struct Sfmedir__V1__ListMastersReply Sfmedir__V1__ListMastersReply;
 typedef struct Sfmedir__V1__ExplainImageRequest Sfmedir__V1__ExplainImageRequest;
 typedef struct Sfmedir__V1__ExplainedShadow Sfmedir__V1__ExplainedShadow;
 typedef struct Sfmedir__V1__ExplainImageReply Sfmedir__V1__ExplainImageReply;
@@ -46,7 +49,7 @@ typedef struct Sfmedir__V1__ListEndangeredRequest Sfmedir__V1__ListEndangeredReq
 typedef struct Sfmedir__V1__EndangeredImage Sfmedir__V1__EndangeredImage;
 typedef struct Sfmedir__V1__ListEndangeredReply Sfmedir__V1__ListEndangeredReply;
 typedef struct Sfmedir__V1__SetSlaveConditionRequest Sfmedir__V1__SetSlaveConditionRequest;
-typedef struct Sfmedir__V1__ForgetSlaveRequest Sfmedir__V1__ForgetSlaveRequest;
+typedef struct Sfmedir__V1__RemoveSlaveRequest Sfmedir__V1__RemoveSlaveRequest;
 typedef struct Sfmedir__V1__SetQuotaRequest Sfmedir__V1__SetQuotaRequest;
 typedef struct Sfmedir__V1__OwnerUsage Sfmedir__V1__OwnerUsage;
 typedef struct Sfmedir__V1__ListOwnersReply Sfmedir__V1__ListOwnersReply;
@@ -466,10 +469,14 @@ struct  Sfmedir__V1__SlaveHealth
    * not since the master started.
    */
   uint64_t last_audit_milliseconds;
+  /*
+   * The version of its program.
+   */
+  char *version;
 };
 #define SFMEDIR__V1__SLAVE_HEALTH__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__slave_health__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, SFMEDIR__V1__SLAVE_CONDITION__SLAVE_CONDITION_UNSPECIFIED, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0 }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, SFMEDIR__V1__SLAVE_CONDITION__SLAVE_CONDITION_UNSPECIFIED, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string }
 
 
 /*
@@ -557,10 +564,53 @@ struct  Sfmedir__V1__ClusterStatusReply
   size_t n_slaves;
   Sfmedir__V1__SlaveHealth **slaves;
   Sfmedir__V1__RepairStatus *repair;
+  /*
+   * The cluster's level: masters use only commands and formats up to it.
+   */
+  uint32_t level;
 };
 #define SFMEDIR__V1__CLUSTER_STATUS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__cluster_status_reply__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0,NULL, NULL }
+    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0,NULL, NULL, 0 }
+
+
+struct  Sfmedir__V1__UpgradeClusterReply
+{
+  ProtobufCMessage base;
+  uint32_t previous_level;
+  uint32_t level;
+};
+#define SFMEDIR__V1__UPGRADE_CLUSTER_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__upgrade_cluster_reply__descriptor) \
+    , 0, 0 }
+
+
+struct  Sfmedir__V1__MasterEntry
+{
+  ProtobufCMessage base;
+  char *node;
+  /*
+   * host:port
+   */
+  char *address;
+};
+#define SFMEDIR__V1__MASTER_ENTRY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__master_entry__descriptor) \
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
+
+
+struct  Sfmedir__V1__ListMastersReply
+{
+  ProtobufCMessage base;
+  /*
+   * Empty if the cluster has only ever had a single master, which does not know its address.
+   */
+  size_t n_masters;
+  Sfmedir__V1__MasterEntry **masters;
+};
+#define SFMEDIR__V1__LIST_MASTERS_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_masters_reply__descriptor) \
+    , 0,NULL }
 
 
 struct  Sfmedir__V1__ExplainImageRequest
@@ -714,13 +764,13 @@ struct  Sfmedir__V1__SetSlaveConditionRequest
     , (char *)protobuf_c_empty_string, SFMEDIR__V1__SLAVE_CONDITION__SLAVE_CONDITION_UNSPECIFIED, (char *)protobuf_c_empty_string }
 
 
-struct  Sfmedir__V1__ForgetSlaveRequest
+struct  Sfmedir__V1__RemoveSlaveRequest
 {
   ProtobufCMessage base;
   char *slave;
 };
-#define SFMEDIR__V1__FORGET_SLAVE_REQUEST__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__forget_slave_request__descriptor) \
+#define SFMEDIR__V1__REMOVE_SLAVE_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__remove_slave_request__descriptor) \
     , (char *)protobuf_c_empty_string }
 
 
@@ -1234,6 +1284,63 @@ Sfmedir__V1__ClusterStatusReply *
 void   sfmedir__v1__cluster_status_reply__free_unpacked
                      (Sfmedir__V1__ClusterStatusReply *message,
                       ProtobufCAllocator *allocator);
+/* Sfmedir__V1__UpgradeClusterReply methods */
+void   sfmedir__v1__upgrade_cluster_reply__init
+                     (Sfmedir__V1__UpgradeClusterReply         *message);
+size_t sfmedir__v1__upgrade_cluster_reply__get_packed_size
+                     (const Sfmedir__V1__UpgradeClusterReply   *message);
+size_t sfmedir__v1__upgrade_cluster_reply__pack
+                     (const Sfmedir__V1__UpgradeClusterReply   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__upgrade_cluster_reply__pack_to_buffer
+                     (const Sfmedir__V1__UpgradeClusterReply   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__UpgradeClusterReply *
+       sfmedir__v1__upgrade_cluster_reply__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__upgrade_cluster_reply__free_unpacked
+                     (Sfmedir__V1__UpgradeClusterReply *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__MasterEntry methods */
+void   sfmedir__v1__master_entry__init
+                     (Sfmedir__V1__MasterEntry         *message);
+size_t sfmedir__v1__master_entry__get_packed_size
+                     (const Sfmedir__V1__MasterEntry   *message);
+size_t sfmedir__v1__master_entry__pack
+                     (const Sfmedir__V1__MasterEntry   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__master_entry__pack_to_buffer
+                     (const Sfmedir__V1__MasterEntry   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__MasterEntry *
+       sfmedir__v1__master_entry__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__master_entry__free_unpacked
+                     (Sfmedir__V1__MasterEntry *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__ListMastersReply methods */
+void   sfmedir__v1__list_masters_reply__init
+                     (Sfmedir__V1__ListMastersReply         *message);
+size_t sfmedir__v1__list_masters_reply__get_packed_size
+                     (const Sfmedir__V1__ListMastersReply   *message);
+size_t sfmedir__v1__list_masters_reply__pack
+                     (const Sfmedir__V1__ListMastersReply   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__list_masters_reply__pack_to_buffer
+                     (const Sfmedir__V1__ListMastersReply   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__ListMastersReply *
+       sfmedir__v1__list_masters_reply__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__list_masters_reply__free_unpacked
+                     (Sfmedir__V1__ListMastersReply *message,
+                      ProtobufCAllocator *allocator);
 /* Sfmedir__V1__ExplainImageRequest methods */
 void   sfmedir__v1__explain_image_request__init
                      (Sfmedir__V1__ExplainImageRequest         *message);
@@ -1367,24 +1474,24 @@ Sfmedir__V1__SetSlaveConditionRequest *
 void   sfmedir__v1__set_slave_condition_request__free_unpacked
                      (Sfmedir__V1__SetSlaveConditionRequest *message,
                       ProtobufCAllocator *allocator);
-/* Sfmedir__V1__ForgetSlaveRequest methods */
-void   sfmedir__v1__forget_slave_request__init
-                     (Sfmedir__V1__ForgetSlaveRequest         *message);
-size_t sfmedir__v1__forget_slave_request__get_packed_size
-                     (const Sfmedir__V1__ForgetSlaveRequest   *message);
-size_t sfmedir__v1__forget_slave_request__pack
-                     (const Sfmedir__V1__ForgetSlaveRequest   *message,
+/* Sfmedir__V1__RemoveSlaveRequest methods */
+void   sfmedir__v1__remove_slave_request__init
+                     (Sfmedir__V1__RemoveSlaveRequest         *message);
+size_t sfmedir__v1__remove_slave_request__get_packed_size
+                     (const Sfmedir__V1__RemoveSlaveRequest   *message);
+size_t sfmedir__v1__remove_slave_request__pack
+                     (const Sfmedir__V1__RemoveSlaveRequest   *message,
                       uint8_t             *out);
-size_t sfmedir__v1__forget_slave_request__pack_to_buffer
-                     (const Sfmedir__V1__ForgetSlaveRequest   *message,
+size_t sfmedir__v1__remove_slave_request__pack_to_buffer
+                     (const Sfmedir__V1__RemoveSlaveRequest   *message,
                       ProtobufCBuffer     *buffer);
-Sfmedir__V1__ForgetSlaveRequest *
-       sfmedir__v1__forget_slave_request__unpack
+Sfmedir__V1__RemoveSlaveRequest *
+       sfmedir__v1__remove_slave_request__unpack
                      (ProtobufCAllocator  *allocator,
                       size_t               len,
                       const uint8_t       *data);
-void   sfmedir__v1__forget_slave_request__free_unpacked
-                     (Sfmedir__V1__ForgetSlaveRequest *message,
+void   sfmedir__v1__remove_slave_request__free_unpacked
+                     (Sfmedir__V1__RemoveSlaveRequest *message,
                       ProtobufCAllocator *allocator);
 /* Sfmedir__V1__SetQuotaRequest methods */
 void   sfmedir__v1__set_quota_request__init
@@ -1533,6 +1640,15 @@ typedef void (*Sfmedir__V1__RepairStatus_Closure)
 typedef void (*Sfmedir__V1__ClusterStatusReply_Closure)
                  (const Sfmedir__V1__ClusterStatusReply *message,
                   void *closure_data);
+typedef void (*Sfmedir__V1__UpgradeClusterReply_Closure)
+                 (const Sfmedir__V1__UpgradeClusterReply *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__MasterEntry_Closure)
+                 (const Sfmedir__V1__MasterEntry *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__ListMastersReply_Closure)
+                 (const Sfmedir__V1__ListMastersReply *message,
+                  void *closure_data);
 typedef void (*Sfmedir__V1__ExplainImageRequest_Closure)
                  (const Sfmedir__V1__ExplainImageRequest *message,
                   void *closure_data);
@@ -1554,8 +1670,8 @@ typedef void (*Sfmedir__V1__ListEndangeredReply_Closure)
 typedef void (*Sfmedir__V1__SetSlaveConditionRequest_Closure)
                  (const Sfmedir__V1__SetSlaveConditionRequest *message,
                   void *closure_data);
-typedef void (*Sfmedir__V1__ForgetSlaveRequest_Closure)
-                 (const Sfmedir__V1__ForgetSlaveRequest *message,
+typedef void (*Sfmedir__V1__RemoveSlaveRequest_Closure)
+                 (const Sfmedir__V1__RemoveSlaveRequest *message,
                   void *closure_data);
 typedef void (*Sfmedir__V1__SetQuotaRequest_Closure)
                  (const Sfmedir__V1__SetQuotaRequest *message,
@@ -1624,8 +1740,12 @@ struct Sfmedir__V1__MasterCloud_Service
                               const Sfmedir__V1__SetSlaveConditionRequest *input,
                               Sfmedir__V1__Empty_Closure closure,
                               void *closure_data);
-  void (*forget_slave)(Sfmedir__V1__MasterCloud_Service *service,
-                       const Sfmedir__V1__ForgetSlaveRequest *input,
+  void (*add_slave)(Sfmedir__V1__MasterCloud_Service *service,
+                    const Sfmedir__V1__SlaveEntry *input,
+                    Sfmedir__V1__Empty_Closure closure,
+                    void *closure_data);
+  void (*remove_slave)(Sfmedir__V1__MasterCloud_Service *service,
+                       const Sfmedir__V1__RemoveSlaveRequest *input,
                        Sfmedir__V1__Empty_Closure closure,
                        void *closure_data);
   void (*set_quota)(Sfmedir__V1__MasterCloud_Service *service,
@@ -1640,6 +1760,14 @@ struct Sfmedir__V1__MasterCloud_Service
                      const Sfmedir__V1__Empty *input,
                      Sfmedir__V1__StateCopyHeader_Closure closure,
                      void *closure_data);
+  void (*list_masters)(Sfmedir__V1__MasterCloud_Service *service,
+                       const Sfmedir__V1__Empty *input,
+                       Sfmedir__V1__ListMastersReply_Closure closure,
+                       void *closure_data);
+  void (*upgrade_cluster)(Sfmedir__V1__MasterCloud_Service *service,
+                          const Sfmedir__V1__Empty *input,
+                          Sfmedir__V1__UpgradeClusterReply_Closure closure,
+                          void *closure_data);
   void (*list_owners)(Sfmedir__V1__MasterCloud_Service *service,
                       const Sfmedir__V1__Empty *input,
                       Sfmedir__V1__ListOwnersReply_Closure closure,
@@ -1664,10 +1792,13 @@ void sfmedir__v1__master_cloud__init (Sfmedir__V1__MasterCloud_Service *service,
       function_prefix__ ## explain_image,\
       function_prefix__ ## list_endangered,\
       function_prefix__ ## set_slave_condition,\
-      function_prefix__ ## forget_slave,\
+      function_prefix__ ## add_slave,\
+      function_prefix__ ## remove_slave,\
       function_prefix__ ## set_quota,\
       function_prefix__ ## accept_state,\
       function_prefix__ ## copy_state,\
+      function_prefix__ ## list_masters,\
+      function_prefix__ ## upgrade_cluster,\
       function_prefix__ ## list_owners  }
 void sfmedir__v1__master_cloud__put_image(ProtobufCService *service,
                                           const Sfmedir__V1__PutImageHeader *input,
@@ -1717,8 +1848,12 @@ void sfmedir__v1__master_cloud__set_slave_condition(ProtobufCService *service,
                                                     const Sfmedir__V1__SetSlaveConditionRequest *input,
                                                     Sfmedir__V1__Empty_Closure closure,
                                                     void *closure_data);
-void sfmedir__v1__master_cloud__forget_slave(ProtobufCService *service,
-                                             const Sfmedir__V1__ForgetSlaveRequest *input,
+void sfmedir__v1__master_cloud__add_slave(ProtobufCService *service,
+                                          const Sfmedir__V1__SlaveEntry *input,
+                                          Sfmedir__V1__Empty_Closure closure,
+                                          void *closure_data);
+void sfmedir__v1__master_cloud__remove_slave(ProtobufCService *service,
+                                             const Sfmedir__V1__RemoveSlaveRequest *input,
                                              Sfmedir__V1__Empty_Closure closure,
                                              void *closure_data);
 void sfmedir__v1__master_cloud__set_quota(ProtobufCService *service,
@@ -1733,6 +1868,14 @@ void sfmedir__v1__master_cloud__copy_state(ProtobufCService *service,
                                            const Sfmedir__V1__Empty *input,
                                            Sfmedir__V1__StateCopyHeader_Closure closure,
                                            void *closure_data);
+void sfmedir__v1__master_cloud__list_masters(ProtobufCService *service,
+                                             const Sfmedir__V1__Empty *input,
+                                             Sfmedir__V1__ListMastersReply_Closure closure,
+                                             void *closure_data);
+void sfmedir__v1__master_cloud__upgrade_cluster(ProtobufCService *service,
+                                                const Sfmedir__V1__Empty *input,
+                                                Sfmedir__V1__UpgradeClusterReply_Closure closure,
+                                                void *closure_data);
 void sfmedir__v1__master_cloud__list_owners(ProtobufCService *service,
                                             const Sfmedir__V1__Empty *input,
                                             Sfmedir__V1__ListOwnersReply_Closure closure,
@@ -1764,6 +1907,9 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__list_images_reply__descript
 extern const ProtobufCMessageDescriptor sfmedir__v1__slave_health__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__repair_status__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__cluster_status_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__upgrade_cluster_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__master_entry__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__list_masters_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__explain_image_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__explained_shadow__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__explain_image_reply__descriptor;
@@ -1771,7 +1917,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__list_endangered_request__de
 extern const ProtobufCMessageDescriptor sfmedir__v1__endangered_image__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_endangered_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__set_slave_condition_request__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__forget_slave_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__remove_slave_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__set_quota_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__owner_usage__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_owners_reply__descriptor;

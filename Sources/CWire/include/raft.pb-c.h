@@ -27,7 +27,9 @@ typedef struct Sfmedir__V1__BeginMove Sfmedir__V1__BeginMove;
 typedef struct Sfmedir__V1__CommitMove Sfmedir__V1__CommitMove;
 typedef struct Sfmedir__V1__AbortMove Sfmedir__V1__AbortMove;
 typedef struct Sfmedir__V1__SetSlaveCondition Sfmedir__V1__SetSlaveCondition;
-typedef struct Sfmedir__V1__ForgetSlave Sfmedir__V1__ForgetSlave;
+typedef struct Sfmedir__V1__AddSlave Sfmedir__V1__AddSlave;
+typedef struct Sfmedir__V1__RemoveSlave Sfmedir__V1__RemoveSlave;
+typedef struct Sfmedir__V1__RaiseLevel Sfmedir__V1__RaiseLevel;
 typedef struct Sfmedir__V1__SetQuota Sfmedir__V1__SetQuota;
 typedef struct Sfmedir__V1__KeepInventory Sfmedir__V1__KeepInventory;
 typedef struct Sfmedir__V1__AcceptState Sfmedir__V1__AcceptState;
@@ -50,7 +52,8 @@ typedef struct Sfmedir__V1__StateMarks Sfmedir__V1__StateMarks;
 typedef struct Sfmedir__V1__MemberHealth Sfmedir__V1__MemberHealth;
 typedef struct Sfmedir__V1__ConsensusStatusReply Sfmedir__V1__ConsensusStatusReply;
 typedef struct Sfmedir__V1__TransferLeadershipRequest Sfmedir__V1__TransferLeadershipRequest;
-typedef struct Sfmedir__V1__ReplaceMemberRequest Sfmedir__V1__ReplaceMemberRequest;
+typedef struct Sfmedir__V1__ChangeVotersRequest Sfmedir__V1__ChangeVotersRequest;
+typedef struct Sfmedir__V1__CheckJoinReply Sfmedir__V1__CheckJoinReply;
 
 
 /* --- enums --- */
@@ -256,17 +259,46 @@ struct  Sfmedir__V1__SetSlaveCondition
 
 
 /*
- * The slave will not return, so the names of its garbage are removed. Refused while images have
- * shadows there.
+ * Adds a slave, or changes its address and failure domains.
  */
-struct  Sfmedir__V1__ForgetSlave
+struct  Sfmedir__V1__AddSlave
+{
+  ProtobufCMessage base;
+  Sfmedir__V1__SlaveEntry *slave;
+  /*
+   * The entry comes from a master's file. It is ignored if an operator has removed the slave.
+   */
+  protobuf_c_boolean configured;
+};
+#define SFMEDIR__V1__ADD_SLAVE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__add_slave__descriptor) \
+    , NULL, 0 }
+
+
+/*
+ * Removes a slave and the names of its garbage. Refused while images have shadows there.
+ */
+struct  Sfmedir__V1__RemoveSlave
 {
   ProtobufCMessage base;
   char *slave;
 };
-#define SFMEDIR__V1__FORGET_SLAVE__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__forget_slave__descriptor) \
+#define SFMEDIR__V1__REMOVE_SLAVE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__remove_slave__descriptor) \
     , (char *)protobuf_c_empty_string }
+
+
+/*
+ * Permits the commands of this level from now on (docs/design/membership.md).
+ */
+struct  Sfmedir__V1__RaiseLevel
+{
+  ProtobufCMessage base;
+  uint32_t level;
+};
+#define SFMEDIR__V1__RAISE_LEVEL__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__raise_level__descriptor) \
+    , 0 }
 
 
 struct  Sfmedir__V1__SetQuota
@@ -326,10 +358,12 @@ typedef enum {
   SFMEDIR__V1__LOG_COMMAND__COMMAND_COMMIT_MOVE = 8,
   SFMEDIR__V1__LOG_COMMAND__COMMAND_ABORT_MOVE = 9,
   SFMEDIR__V1__LOG_COMMAND__COMMAND_SET_SLAVE_CONDITION = 10,
-  SFMEDIR__V1__LOG_COMMAND__COMMAND_FORGET_SLAVE = 11,
+  SFMEDIR__V1__LOG_COMMAND__COMMAND_REMOVE_SLAVE = 11,
   SFMEDIR__V1__LOG_COMMAND__COMMAND_SET_QUOTA = 12,
   SFMEDIR__V1__LOG_COMMAND__COMMAND_KEEP_INVENTORY = 15,
-  SFMEDIR__V1__LOG_COMMAND__COMMAND_ACCEPT_STATE = 16
+  SFMEDIR__V1__LOG_COMMAND__COMMAND_ACCEPT_STATE = 16,
+  SFMEDIR__V1__LOG_COMMAND__COMMAND_ADD_SLAVE = 17,
+  SFMEDIR__V1__LOG_COMMAND__COMMAND_RAISE_LEVEL = 18
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__LOG_COMMAND__COMMAND__CASE)
 } Sfmedir__V1__LogCommand__CommandCase;
 
@@ -357,10 +391,12 @@ struct  Sfmedir__V1__LogCommand
     Sfmedir__V1__CommitMove *commit_move;
     Sfmedir__V1__AbortMove *abort_move;
     Sfmedir__V1__SetSlaveCondition *set_slave_condition;
-    Sfmedir__V1__ForgetSlave *forget_slave;
+    Sfmedir__V1__RemoveSlave *remove_slave;
     Sfmedir__V1__SetQuota *set_quota;
     Sfmedir__V1__KeepInventory *keep_inventory;
     Sfmedir__V1__AcceptState *accept_state;
+    Sfmedir__V1__AddSlave *add_slave;
+    Sfmedir__V1__RaiseLevel *raise_level;
   };
 };
 #define SFMEDIR__V1__LOG_COMMAND__INIT \
@@ -660,7 +696,7 @@ struct  Sfmedir__V1__MemberHealth
    */
   uint64_t milliseconds_since_heard;
   /*
-   * The node is being replaced.
+   * The node is being replaced or removed.
    */
   protobuf_c_boolean leaving;
 };
@@ -697,10 +733,14 @@ struct  Sfmedir__V1__ConsensusStatusReply
    * A problem that an operator must examine, or empty.
    */
   char *alarm;
+  /*
+   * The highest level that this node's program supports.
+   */
+  uint32_t highest_level;
 };
 #define SFMEDIR__V1__CONSENSUS_STATUS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__consensus_status_reply__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
+    , (char *)protobuf_c_empty_string, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0 }
 
 
 struct  Sfmedir__V1__TransferLeadershipRequest
@@ -716,19 +756,49 @@ struct  Sfmedir__V1__TransferLeadershipRequest
     , (char *)protobuf_c_empty_string }
 
 
-struct  Sfmedir__V1__ReplaceMemberRequest
+/*
+ * Adds a voter, removes one, or replaces one by the other.
+ */
+struct  Sfmedir__V1__ChangeVotersRequest
 {
   ProtobufCMessage base;
+  /*
+   * Empty: no voter is removed.
+   */
   char *old_node;
+  /*
+   * Empty: no voter is added.
+   */
   char *new_node;
   /*
-   * host:port
+   * host:port of the new node.
    */
   char *address;
+  /*
+   * The new node is the witness. A replacement ignores this, and keeps the role of the old node.
+   */
+  protobuf_c_boolean witness;
 };
-#define SFMEDIR__V1__REPLACE_MEMBER_REQUEST__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__replace_member_request__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
+#define SFMEDIR__V1__CHANGE_VOTERS_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__change_voters_request__descriptor) \
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0 }
+
+
+struct  Sfmedir__V1__CheckJoinReply
+{
+  ProtobufCMessage base;
+  /*
+   * The highest level that the new node's program supports.
+   */
+  uint32_t highest_level;
+  /*
+   * The address at which the new node has reached the caller.
+   */
+  char *caller_address;
+};
+#define SFMEDIR__V1__CHECK_JOIN_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__check_join_reply__descriptor) \
+    , 0, (char *)protobuf_c_empty_string }
 
 
 /* Sfmedir__V1__ShadowPlacement methods */
@@ -921,24 +991,62 @@ Sfmedir__V1__SetSlaveCondition *
 void   sfmedir__v1__set_slave_condition__free_unpacked
                      (Sfmedir__V1__SetSlaveCondition *message,
                       ProtobufCAllocator *allocator);
-/* Sfmedir__V1__ForgetSlave methods */
-void   sfmedir__v1__forget_slave__init
-                     (Sfmedir__V1__ForgetSlave         *message);
-size_t sfmedir__v1__forget_slave__get_packed_size
-                     (const Sfmedir__V1__ForgetSlave   *message);
-size_t sfmedir__v1__forget_slave__pack
-                     (const Sfmedir__V1__ForgetSlave   *message,
+/* Sfmedir__V1__AddSlave methods */
+void   sfmedir__v1__add_slave__init
+                     (Sfmedir__V1__AddSlave         *message);
+size_t sfmedir__v1__add_slave__get_packed_size
+                     (const Sfmedir__V1__AddSlave   *message);
+size_t sfmedir__v1__add_slave__pack
+                     (const Sfmedir__V1__AddSlave   *message,
                       uint8_t             *out);
-size_t sfmedir__v1__forget_slave__pack_to_buffer
-                     (const Sfmedir__V1__ForgetSlave   *message,
+size_t sfmedir__v1__add_slave__pack_to_buffer
+                     (const Sfmedir__V1__AddSlave   *message,
                       ProtobufCBuffer     *buffer);
-Sfmedir__V1__ForgetSlave *
-       sfmedir__v1__forget_slave__unpack
+Sfmedir__V1__AddSlave *
+       sfmedir__v1__add_slave__unpack
                      (ProtobufCAllocator  *allocator,
                       size_t               len,
                       const uint8_t       *data);
-void   sfmedir__v1__forget_slave__free_unpacked
-                     (Sfmedir__V1__ForgetSlave *message,
+void   sfmedir__v1__add_slave__free_unpacked
+                     (Sfmedir__V1__AddSlave *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__RemoveSlave methods */
+void   sfmedir__v1__remove_slave__init
+                     (Sfmedir__V1__RemoveSlave         *message);
+size_t sfmedir__v1__remove_slave__get_packed_size
+                     (const Sfmedir__V1__RemoveSlave   *message);
+size_t sfmedir__v1__remove_slave__pack
+                     (const Sfmedir__V1__RemoveSlave   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__remove_slave__pack_to_buffer
+                     (const Sfmedir__V1__RemoveSlave   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__RemoveSlave *
+       sfmedir__v1__remove_slave__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__remove_slave__free_unpacked
+                     (Sfmedir__V1__RemoveSlave *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__RaiseLevel methods */
+void   sfmedir__v1__raise_level__init
+                     (Sfmedir__V1__RaiseLevel         *message);
+size_t sfmedir__v1__raise_level__get_packed_size
+                     (const Sfmedir__V1__RaiseLevel   *message);
+size_t sfmedir__v1__raise_level__pack
+                     (const Sfmedir__V1__RaiseLevel   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__raise_level__pack_to_buffer
+                     (const Sfmedir__V1__RaiseLevel   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__RaiseLevel *
+       sfmedir__v1__raise_level__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__raise_level__free_unpacked
+                     (Sfmedir__V1__RaiseLevel *message,
                       ProtobufCAllocator *allocator);
 /* Sfmedir__V1__SetQuota methods */
 void   sfmedir__v1__set_quota__init
@@ -1358,24 +1466,43 @@ Sfmedir__V1__TransferLeadershipRequest *
 void   sfmedir__v1__transfer_leadership_request__free_unpacked
                      (Sfmedir__V1__TransferLeadershipRequest *message,
                       ProtobufCAllocator *allocator);
-/* Sfmedir__V1__ReplaceMemberRequest methods */
-void   sfmedir__v1__replace_member_request__init
-                     (Sfmedir__V1__ReplaceMemberRequest         *message);
-size_t sfmedir__v1__replace_member_request__get_packed_size
-                     (const Sfmedir__V1__ReplaceMemberRequest   *message);
-size_t sfmedir__v1__replace_member_request__pack
-                     (const Sfmedir__V1__ReplaceMemberRequest   *message,
+/* Sfmedir__V1__ChangeVotersRequest methods */
+void   sfmedir__v1__change_voters_request__init
+                     (Sfmedir__V1__ChangeVotersRequest         *message);
+size_t sfmedir__v1__change_voters_request__get_packed_size
+                     (const Sfmedir__V1__ChangeVotersRequest   *message);
+size_t sfmedir__v1__change_voters_request__pack
+                     (const Sfmedir__V1__ChangeVotersRequest   *message,
                       uint8_t             *out);
-size_t sfmedir__v1__replace_member_request__pack_to_buffer
-                     (const Sfmedir__V1__ReplaceMemberRequest   *message,
+size_t sfmedir__v1__change_voters_request__pack_to_buffer
+                     (const Sfmedir__V1__ChangeVotersRequest   *message,
                       ProtobufCBuffer     *buffer);
-Sfmedir__V1__ReplaceMemberRequest *
-       sfmedir__v1__replace_member_request__unpack
+Sfmedir__V1__ChangeVotersRequest *
+       sfmedir__v1__change_voters_request__unpack
                      (ProtobufCAllocator  *allocator,
                       size_t               len,
                       const uint8_t       *data);
-void   sfmedir__v1__replace_member_request__free_unpacked
-                     (Sfmedir__V1__ReplaceMemberRequest *message,
+void   sfmedir__v1__change_voters_request__free_unpacked
+                     (Sfmedir__V1__ChangeVotersRequest *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__CheckJoinReply methods */
+void   sfmedir__v1__check_join_reply__init
+                     (Sfmedir__V1__CheckJoinReply         *message);
+size_t sfmedir__v1__check_join_reply__get_packed_size
+                     (const Sfmedir__V1__CheckJoinReply   *message);
+size_t sfmedir__v1__check_join_reply__pack
+                     (const Sfmedir__V1__CheckJoinReply   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__check_join_reply__pack_to_buffer
+                     (const Sfmedir__V1__CheckJoinReply   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__CheckJoinReply *
+       sfmedir__v1__check_join_reply__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__check_join_reply__free_unpacked
+                     (Sfmedir__V1__CheckJoinReply *message,
                       ProtobufCAllocator *allocator);
 /* --- per-message closures --- */
 
@@ -1409,8 +1536,14 @@ typedef void (*Sfmedir__V1__AbortMove_Closure)
 typedef void (*Sfmedir__V1__SetSlaveCondition_Closure)
                  (const Sfmedir__V1__SetSlaveCondition *message,
                   void *closure_data);
-typedef void (*Sfmedir__V1__ForgetSlave_Closure)
-                 (const Sfmedir__V1__ForgetSlave *message,
+typedef void (*Sfmedir__V1__AddSlave_Closure)
+                 (const Sfmedir__V1__AddSlave *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__RemoveSlave_Closure)
+                 (const Sfmedir__V1__RemoveSlave *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__RaiseLevel_Closure)
+                 (const Sfmedir__V1__RaiseLevel *message,
                   void *closure_data);
 typedef void (*Sfmedir__V1__SetQuota_Closure)
                  (const Sfmedir__V1__SetQuota *message,
@@ -1478,8 +1611,11 @@ typedef void (*Sfmedir__V1__ConsensusStatusReply_Closure)
 typedef void (*Sfmedir__V1__TransferLeadershipRequest_Closure)
                  (const Sfmedir__V1__TransferLeadershipRequest *message,
                   void *closure_data);
-typedef void (*Sfmedir__V1__ReplaceMemberRequest_Closure)
-                 (const Sfmedir__V1__ReplaceMemberRequest *message,
+typedef void (*Sfmedir__V1__ChangeVotersRequest_Closure)
+                 (const Sfmedir__V1__ChangeVotersRequest *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__CheckJoinReply_Closure)
+                 (const Sfmedir__V1__CheckJoinReply *message,
                   void *closure_data);
 
 /* --- services --- */
@@ -1508,10 +1644,14 @@ struct Sfmedir__V1__Consensus_Service
                               const Sfmedir__V1__TransferLeadershipRequest *input,
                               Sfmedir__V1__ConsensusStatusReply_Closure closure,
                               void *closure_data);
-  void (*replace_member)(Sfmedir__V1__Consensus_Service *service,
-                         const Sfmedir__V1__ReplaceMemberRequest *input,
-                         Sfmedir__V1__Empty_Closure closure,
-                         void *closure_data);
+  void (*change_voters)(Sfmedir__V1__Consensus_Service *service,
+                        const Sfmedir__V1__ChangeVotersRequest *input,
+                        Sfmedir__V1__Empty_Closure closure,
+                        void *closure_data);
+  void (*check_join)(Sfmedir__V1__Consensus_Service *service,
+                     const Sfmedir__V1__Empty *input,
+                     Sfmedir__V1__CheckJoinReply_Closure closure,
+                     void *closure_data);
 };
 typedef void (*Sfmedir__V1__Consensus_ServiceDestroy)(Sfmedir__V1__Consensus_Service *);
 void sfmedir__v1__consensus__init (Sfmedir__V1__Consensus_Service *service,
@@ -1525,7 +1665,8 @@ void sfmedir__v1__consensus__init (Sfmedir__V1__Consensus_Service *service,
       function_prefix__ ## list_state_marks,\
       function_prefix__ ## consensus_status,\
       function_prefix__ ## transfer_leadership,\
-      function_prefix__ ## replace_member  }
+      function_prefix__ ## change_voters,\
+      function_prefix__ ## check_join  }
 void sfmedir__v1__consensus__exchange(ProtobufCService *service,
                                       const Sfmedir__V1__RaftMessages *input,
                                       Sfmedir__V1__Empty_Closure closure,
@@ -1546,10 +1687,14 @@ void sfmedir__v1__consensus__transfer_leadership(ProtobufCService *service,
                                                  const Sfmedir__V1__TransferLeadershipRequest *input,
                                                  Sfmedir__V1__ConsensusStatusReply_Closure closure,
                                                  void *closure_data);
-void sfmedir__v1__consensus__replace_member(ProtobufCService *service,
-                                            const Sfmedir__V1__ReplaceMemberRequest *input,
-                                            Sfmedir__V1__Empty_Closure closure,
-                                            void *closure_data);
+void sfmedir__v1__consensus__change_voters(ProtobufCService *service,
+                                           const Sfmedir__V1__ChangeVotersRequest *input,
+                                           Sfmedir__V1__Empty_Closure closure,
+                                           void *closure_data);
+void sfmedir__v1__consensus__check_join(ProtobufCService *service,
+                                        const Sfmedir__V1__Empty *input,
+                                        Sfmedir__V1__CheckJoinReply_Closure closure,
+                                        void *closure_data);
 
 /* --- descriptors --- */
 
@@ -1563,7 +1708,9 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__begin_move__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__commit_move__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__abort_move__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__set_slave_condition__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__forget_slave__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__add_slave__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__remove_slave__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__raise_level__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__set_quota__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__keep_inventory__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__accept_state__descriptor;
@@ -1586,7 +1733,8 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__state_marks__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__member_health__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__consensus_status_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__transfer_leadership_request__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__replace_member_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__change_voters_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__check_join_reply__descriptor;
 extern const ProtobufCServiceDescriptor sfmedir__v1__consensus__descriptor;
 
 PROTOBUF_C__END_DECLS

@@ -27,6 +27,7 @@ typedef struct Sfmedir__V1__DescribeTypesReply Sfmedir__V1__DescribeTypesReply;
 typedef struct Sfmedir__V1__StatusCount Sfmedir__V1__StatusCount;
 typedef struct Sfmedir__V1__MethodFigures Sfmedir__V1__MethodFigures;
 typedef struct Sfmedir__V1__MethodMetricsReply Sfmedir__V1__MethodMetricsReply;
+typedef struct Sfmedir__V1__VersionReply Sfmedir__V1__VersionReply;
 
 
 /* --- enums --- */
@@ -276,6 +277,19 @@ struct  Sfmedir__V1__MethodMetricsReply
     , 0,NULL }
 
 
+struct  Sfmedir__V1__VersionReply
+{
+  ProtobufCMessage base;
+  /*
+   * For example "0.1.0+1a2b3c4". Only programs from packages name their commit.
+   */
+  char *version;
+};
+#define SFMEDIR__V1__VERSION_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__version_reply__descriptor) \
+    , (char *)protobuf_c_empty_string }
+
+
 /* Sfmedir__V1__MethodDescription methods */
 void   sfmedir__v1__method_description__init
                      (Sfmedir__V1__MethodDescription         *message);
@@ -485,6 +499,25 @@ Sfmedir__V1__MethodMetricsReply *
 void   sfmedir__v1__method_metrics_reply__free_unpacked
                      (Sfmedir__V1__MethodMetricsReply *message,
                       ProtobufCAllocator *allocator);
+/* Sfmedir__V1__VersionReply methods */
+void   sfmedir__v1__version_reply__init
+                     (Sfmedir__V1__VersionReply         *message);
+size_t sfmedir__v1__version_reply__get_packed_size
+                     (const Sfmedir__V1__VersionReply   *message);
+size_t sfmedir__v1__version_reply__pack
+                     (const Sfmedir__V1__VersionReply   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__version_reply__pack_to_buffer
+                     (const Sfmedir__V1__VersionReply   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__VersionReply *
+       sfmedir__v1__version_reply__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__version_reply__free_unpacked
+                     (Sfmedir__V1__VersionReply *message,
+                      ProtobufCAllocator *allocator);
 /* --- per-message closures --- */
 
 typedef void (*Sfmedir__V1__MethodDescription_Closure)
@@ -520,6 +553,9 @@ typedef void (*Sfmedir__V1__MethodFigures_Closure)
 typedef void (*Sfmedir__V1__MethodMetricsReply_Closure)
                  (const Sfmedir__V1__MethodMetricsReply *message,
                   void *closure_data);
+typedef void (*Sfmedir__V1__VersionReply_Closure)
+                 (const Sfmedir__V1__VersionReply *message,
+                  void *closure_data);
 
 /* --- services --- */
 
@@ -535,6 +571,10 @@ struct Sfmedir__V1__Reflection_Service
                          const Sfmedir__V1__DescribeTypesRequest *input,
                          Sfmedir__V1__DescribeTypesReply_Closure closure,
                          void *closure_data);
+  void (*version)(Sfmedir__V1__Reflection_Service *service,
+                  const Sfmedir__V1__Empty *input,
+                  Sfmedir__V1__VersionReply_Closure closure,
+                  void *closure_data);
   void (*method_metrics)(Sfmedir__V1__Reflection_Service *service,
                          const Sfmedir__V1__Empty *input,
                          Sfmedir__V1__MethodMetricsReply_Closure closure,
@@ -549,6 +589,7 @@ void sfmedir__v1__reflection__init (Sfmedir__V1__Reflection_Service *service,
     { SFMEDIR__V1__REFLECTION__BASE_INIT,\
       function_prefix__ ## list_methods,\
       function_prefix__ ## describe_types,\
+      function_prefix__ ## version,\
       function_prefix__ ## method_metrics  }
 void sfmedir__v1__reflection__list_methods(ProtobufCService *service,
                                            const Sfmedir__V1__Empty *input,
@@ -558,6 +599,10 @@ void sfmedir__v1__reflection__describe_types(ProtobufCService *service,
                                              const Sfmedir__V1__DescribeTypesRequest *input,
                                              Sfmedir__V1__DescribeTypesReply_Closure closure,
                                              void *closure_data);
+void sfmedir__v1__reflection__version(ProtobufCService *service,
+                                      const Sfmedir__V1__Empty *input,
+                                      Sfmedir__V1__VersionReply_Closure closure,
+                                      void *closure_data);
 void sfmedir__v1__reflection__method_metrics(ProtobufCService *service,
                                              const Sfmedir__V1__Empty *input,
                                              Sfmedir__V1__MethodMetricsReply_Closure closure,
@@ -579,6 +624,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__describe_types_reply__descr
 extern const ProtobufCMessageDescriptor sfmedir__v1__status_count__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__method_figures__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__method_metrics_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__version_reply__descriptor;
 extern const ProtobufCServiceDescriptor sfmedir__v1__reflection__descriptor;
 
 PROTOBUF_C__END_DECLS

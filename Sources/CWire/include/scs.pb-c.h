@@ -214,10 +214,14 @@ struct  Sfmedir__V1__SlaveStatusReply
    * The newest mark on the slave's disk.
    */
   Sfmedir__V1__MasterMark *mark;
+  /*
+   * The version of its program.
+   */
+  char *version;
 };
 #define SFMEDIR__V1__SLAVE_STATUS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__slave_status_reply__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, NULL }
+    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, NULL, (char *)protobuf_c_empty_string }
 
 
 /* Sfmedir__V1__PutShadowHeader methods */

@@ -1,4 +1,5 @@
 import DaemonSupport
+import Enrollment
 import Glibc
 import RPC
 import Terminal
@@ -16,6 +17,8 @@ package struct ClientConfiguration: Sendable {
   /// The names that these daemons' certificates must have; nil accepts any node with the role.
   var imageOwnerNode: String?
   var imageUserNode: String?
+  var knownMasters: KnownMasters
+  /// Those in the file, and those that earlier commands have learned.
   package var masters: [ServiceClient.Endpoint]
 
   package static let developmentPath = "./sfmedir-dev/cli.toml"
@@ -73,7 +76,8 @@ package struct ClientConfiguration: Sendable {
     imageUser = try file.optionalAddress("image_user")
     imageOwnerNode = try file.optionalNodeName("image_owner_node")
     imageUserNode = try file.optionalNodeName("image_user_node")
-    masters = try file.masters()
+    knownMasters = KnownMasters(configured: try file.masters(), stateDirectory: stateDirectory)
+    masters = knownMasters.read()
     try file.finish()
   }
 }

@@ -1,6 +1,7 @@
 import Base
 import Enrollment
 import Logging
+import Messages
 import RPC
 import Terminal
 
@@ -96,6 +97,16 @@ package final class ClusterConnection: Sendable {
         logger: logger, interceptors: interceptors)
       client = made
       return made
+    }
+  }
+
+  /// Stores the masters among these voters for later commands.
+  package func remember(_ voters: [MemberHealth]) {
+    let masters = voters.filter { !$0.witness }.map {
+      MasterEntry(node: $0.node, address: $0.address)
+    }
+    do { try configuration.knownMasters.store(ListMastersReply(masters: masters)) } catch {
+      logger.warning("list of masters not stored", metadata: ["reason": "\(error)"])
     }
   }
 

@@ -17,12 +17,13 @@ package struct LeaderCalls: Sendable {
     self.cluster = cluster
     // Only a leader answers this call. The client waits for an election if there is one.
     _ = try await MasterCalls(cluster, timeouts).call(
-      MasterCloudMethods.listOwners, Empty(), during: "finding the leader")
+      MasterCloudMethods.listMasters, Empty(), during: "finding the leader")
     let answers = await Self.ask(
       cluster.configuration.masters.map { ($0.address, $0.node) }, cluster, timeouts)
     let known = answers.compactMap { try? $0.get() }
     if let found = known.first(where: Self.leads) {
       (status, channel) = found
+      cluster.remember(status.members)
       return
     }
     let members = known.max { $0.status.commitIndex < $1.status.commitIndex }?.status.members ?? []
@@ -41,6 +42,7 @@ package struct LeaderCalls: Sendable {
         advice: "'sfmedir status' shows which masters answer")
     }
     (status, channel) = found
+    cluster.remember(status.members)
   }
 
   private typealias Answer = (status: ConsensusStatusReply, channel: Channel)
@@ -105,14 +107,7 @@ package struct LeaderCalls: Sendable {
     do {
       return try await channel.unary(method, request, CallOptions(timeout: timeouts.small))
     } catch {
-      var failure = CommandFailure(error, during: action)
-      switch error.reason {
-      case "NoSuchMaster", "NoSuchMember":
-        failure.advice = "'sfmedir node masters' lists the masters and the witness"
-      case "Leads": failure.advice = "'sfmedir node transfer' lets another master lead"
-      default: break
-      }
-      throw failure
+      throw MasterCalls.failure(error, during: action)
     }
   }
 }

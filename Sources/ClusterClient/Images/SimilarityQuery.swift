@@ -28,27 +28,35 @@ package struct SimilarityQuery {
     _ handle: (QueryResult, Call) async throws -> Void
   ) async throws -> QuerySummary {
     do {
-      // The sizes of the originals are not known yet: allow 16 MiB for each.
-      let expected = sizeBytes + (header.withImages ? UInt64(header.count) << 24 : 0)
-      let call = try await channel.open(
-        ImageUserMethods.queryImages,
-        CallOptions(timeout: timeouts.transfer(sizeBytes: expected)))
-      var request = header
-      request.fileBytes = sizeBytes
-      try await call.send(request)
-      try await call.sendFile(path, sizeBytes: sizeBytes)
-      var summary = QuerySummary()
-      while let reply = try await call.receiveMessage() {
-        switch reply.content {
-        case .summary(let received): summary = received
-        case .result(let result): try await handle(result, call)
-        case nil: break
-        }
+      return try await RestartPatience.run(timeouts) {
+        try await attempt(path: path, sizeBytes: sizeBytes, handle)
       }
-      return summary
     } catch let error as RPCError {
       throw CommandFailure(error, during: "querying with \(printable(path))")
     }
+  }
+
+  private func attempt(
+    path: String, sizeBytes: UInt64, _ handle: (QueryResult, Call) async throws -> Void
+  ) async throws -> QuerySummary {
+    // The sizes of the originals are not known yet: allow 16 MiB for each.
+    let expected = sizeBytes + (header.withImages ? UInt64(header.count) << 24 : 0)
+    let call = try await channel.open(
+      ImageUserMethods.queryImages,
+      CallOptions(timeout: timeouts.transfer(sizeBytes: expected)))
+    var request = header
+    request.fileBytes = sizeBytes
+    try await call.send(request)
+    try await call.sendFile(path, sizeBytes: sizeBytes)
+    var summary = QuerySummary()
+    while let reply = try await call.receiveMessage() {
+      switch reply.content {
+      case .summary(let received): summary = received
+      case .result(let result): try await handle(result, call)
+      case nil: break
+      }
+    }
+    return summary
   }
 }
 

@@ -16,6 +16,8 @@ struct ClusterReport: Sendable {
     /// Empty if there is no problem.
     var problem = ""
     var isReachable = true
+    /// Empty if it is unknown.
+    var version = ""
 
     var leads: Bool { consensus.map { !$0.node.isEmpty && $0.leader == $0.node } ?? false }
 
@@ -58,6 +60,13 @@ struct ClusterReport: Sendable {
     return report
   }
 
+  private static func version(
+    _ channel: Channel, _ timeout: Duration
+  ) async throws(RPCError) -> String {
+    try await channel.unary(ReflectionMethods.version, Empty(), CallOptions(timeout: timeout))
+      .version.shortened(toBytes: 40)
+  }
+
   private static func keyControl(
     _ cluster: ClusterConnection, _ timeout: Duration
   ) async -> Daemon {
@@ -65,6 +74,7 @@ struct ClusterReport: Sendable {
     do {
       _ = try await cluster.keyControl().unary(
         KeyControlMethods.listKeys, Empty(), CallOptions(timeout: timeout))
+      daemon.version = try await version(cluster.keyControl(), timeout)
     } catch {
       daemon.isReachable = false
       daemon.problem = error.message
@@ -79,19 +89,29 @@ struct ClusterReport: Sendable {
       MasterCloudMethods.clusterStatus, Empty(), CallOptions(timeout: timeout))
   }
 
-  /// The masters in the configuration, and the witness that they know.
+  /// The voters that the known masters name; the known masters if none answers.
   private static func masters(_ cluster: ClusterConnection, _ timeout: Duration) async -> [Daemon] {
-    var daemons = await cluster.configuration.masters.concurrentMap { endpoint in
+    let daemons = await cluster.configuration.masters.concurrentMap { endpoint in
       let channel = cluster.channel(to: endpoint.address, role: .master, node: endpoint.node)
       return await voter(.master, endpoint.address, endpoint.node ?? "", channel, timeout)
     }
     let newest = daemons.compactMap(\.consensus).max { $0.commitIndex < $1.commitIndex }
-    for member in newest?.members ?? [] where member.witness && !member.leaving {
-      guard let address = Address(member.address) else { continue }
-      let channel = cluster.channel(to: address, role: .witness, node: member.node)
-      daemons.append(await voter(.witness, address, member.node, channel, timeout))
+    guard let members = newest?.members.filter({ !$0.leaving }), !members.isEmpty else {
+      return daemons
     }
-    return daemons
+    if newest?.problem == nil { cluster.remember(members) }
+    return await (members.filter { !$0.witness } + members.filter(\.witness)).concurrentMap {
+      member -> Daemon in
+      if let asked = daemons.first(where: { $0.node == member.node }) { return asked }
+      let role = member.witness ? Role.witness : .master
+      guard let address = Address(member.address) else {
+        return Daemon(
+          role: role, address: "-", node: member.node, problem: "its address is unknown",
+          isReachable: false)
+      }
+      let channel = cluster.channel(to: address, role: role, node: member.node)
+      return await voter(role, address, member.node, channel, timeout)
+    }
   }
 
   private static func voter(
@@ -104,6 +124,7 @@ struct ClusterReport: Sendable {
       if !status.node.isEmpty { daemon.node = status.node }
       daemon.consensus = status
       daemon.problem = status.problem ?? ""
+      daemon.version = try await version(channel, timeout)
     } catch {
       daemon.isReachable = false
       daemon.problem = error.message
@@ -123,6 +144,7 @@ struct ClusterReport: Sendable {
       daemon.node = status.node
       daemon.status = status
       daemon.problem = status.problem
+      daemon.version = try await version(cluster.channel(to: address, role: role), timeout)
     } catch {
       daemon.isReachable = false
       daemon.problem = error.message
@@ -162,6 +184,10 @@ struct ClusterReport: Sendable {
       output.print(Self.summary(of: state))
       printRepair(state, to: output)
     }
+    for line in versionLines { output.print(printable(line)) }
+    if let leader = daemons.first(where: \.leads)?.consensus {
+      VoterReport.printParity(of: leader, to: output)
+    }
     for daemon in daemons where daemon.role == .imageUser {
       if let status = daemon.status { output.print(Self.indexText(status)) }
     }
@@ -171,6 +197,25 @@ struct ClusterReport: Sendable {
       output.print(
         output.styled("\(daemon.role) \(daemon.address): \(printable(daemon.problem))", .red))
     }
+  }
+
+  /// The versions, with their nodes if they differ, and the cluster's level.
+  var versionLines: [String] {
+    let nodes =
+      daemons.map { (name: $0.node.isEmpty ? $0.role.rawValue : $0.node, version: $0.version) }
+      + (state?.slaves ?? []).map { (name: $0.node, version: $0.version) }
+    let groups = Dictionary(grouping: nodes.filter { !$0.version.isEmpty }, by: \.version)
+    var lines = groups.sorted { $0.key < $1.key }.map { version, nodes in
+      "version \(version)"
+        + (groups.count > 1 ? ": " + nodes.map(\.name).joined(separator: ", ") : "")
+    }
+    guard let level = state?.level else { return lines }
+    let voters = daemons.filter { $0.role == .master || $0.role == .witness }
+    let supported = voters.map { $0.consensus?.highestLevel ?? 0 }.min() ?? 0
+    lines.append(
+      "cluster level \(level)"
+        + (supported > level ? "; 'sfmedir cluster upgrade' raises it to \(supported)" : ""))
+    return groups.count == 1 ? [lines.joined(separator: ", ")] : lines
   }
 
   /// The progress of a user's index.
@@ -274,6 +319,7 @@ struct ClusterReport: Sendable {
       line["pending_uploads"] = JSONValue(state.pendingUploads)
       line["pending_deletions"] = JSONValue(state.pendingDeletions)
       line["applied_index"] = JSONValue(state.appliedIndex)
+      line["level"] = JSONValue(state.level)
     }
     if let repair = state?.repair { line["repair"] = .object(Self.line(of: repair)) }
     line["operator_certificate_expires_milliseconds"] = JSONValue(operatorExpiresMilliseconds)
@@ -285,6 +331,7 @@ struct ClusterReport: Sendable {
     var line: JSONObject = [
       "type": "daemon", "role": .string(daemon.role.rawValue), "address": .string(daemon.address),
       "state": .string(daemon.state), "node": .string(daemon.node),
+      "version": .string(daemon.version),
     ]
     if let status = daemon.status {
       line["master"] = .string(status.master)
@@ -330,7 +377,7 @@ struct ClusterReport: Sendable {
       "unknown_shadows": JSONValue(slave.unknownShadows),
       "last_full_scrub_milliseconds": JSONValue(slave.lastFullScrubMilliseconds),
       "scrubbed_bytes": JSONValue(slave.scrubbedBytes),
-      "scrub_findings": JSONValue(slave.scrubFindings),
+      "scrub_findings": JSONValue(slave.scrubFindings), "version": .string(slave.version),
     ]
   }
 

@@ -68,12 +68,15 @@ struct GetCommand: ToolCommand {
     let cluster = try await connection.connect(output)
     let request = GetImageRequest(imageID: id.bytes, maximumAgeMilliseconds: age.milliseconds)
     do {
-      let call = try await cluster.imageUser().open(
-        ImageUserMethods.getImage,
-        CallOptions(timeout: connection.timeouts.transfer(sizeBytes: Self.expectedBytes)))
-      try await call.sendLast(request)
-      guard let header = try await call.receiveMessage() else {
-        throw RPCError(.internalError, "the reply is empty")
+      let (call, header) = try await RestartPatience.run(connection.timeouts) {
+        let call = try await cluster.imageUser().open(
+          ImageUserMethods.getImage,
+          CallOptions(timeout: connection.timeouts.transfer(sizeBytes: Self.expectedBytes)))
+        try await call.sendLast(request)
+        guard let header = try await call.receiveMessage() else {
+          throw RPCError(.internalError, "the reply is empty")
+        }
+        return (call, header)
       }
       try await receive(header, over: call, to: path)
       var line: JSONObject = [

@@ -38,8 +38,9 @@ struct ListCommand: ToolCommand {
     while true {
       let reply: ListOwnImagesReply
       do {
-        reply = try await channel.unary(
-          method, request, CallOptions(timeout: connection.timeouts.small))
+        reply = try await RestartPatience.run(connection.timeouts) {
+          try await channel.unary(method, request, CallOptions(timeout: connection.timeouts.small))
+        }
       } catch {
         throw CommandFailure(error, during: "listing the images")
       }

@@ -16,14 +16,16 @@ struct NodeCommand: AsyncParsableCommand {
 
       EXAMPLE
         sfmedir node list
+        sfmedir node add scs-11 --role scs --address 10.0.0.11:7431
         sfmedir node drain scs-3 --wait
         sfmedir node replace scs-4 --with scs-11
         sfmedir node masters
         sfmedir node transfer mcs-2
       """,
     subcommands: [
-      NodeListCommand.self, NodeDrainCommand.self, NodeReplaceCommand.self,
-      NodeActivateCommand.self, NodeForgetCommand.self, NodeScrubCommand.self,
+      NodeListCommand.self, NodeAddCommand.self, NodeRemoveCommand.self, NodeDrainCommand.self,
+      NodeReplaceCommand.self,
+      NodeActivateCommand.self, NodeScrubCommand.self,
       NodeMastersCommand.self, NodeTransferCommand.self, NodeAcceptStateCommand.self,
     ],
     defaultSubcommand: NodeListCommand.self)
@@ -72,7 +74,7 @@ struct NodeDrainCommand: ToolCommand {
     commandName: "drain",
     abstract: "Move all shadows off a slave while it keeps serving.",
     discussion: """
-      The slave gets no new shadows. When it is empty, you may stop it and then forget it. \
+      The slave gets no new shadows. When it is empty, you may remove it and stop it. \
       'sfmedir node activate' cancels the drain.
 
       EXAMPLE
@@ -102,7 +104,7 @@ struct NodeReplaceCommand: ToolCommand {
     abstract: "Declare a slave lost, or replace a lost master or witness.",
     discussion: """
       All shadows of a lost slave are rebuilt on other slaves at once, even if it still replies. \
-      Its replacement must be in the masters' configuration first.
+      Add its replacement first, with 'sfmedir node add'.
 
       With --address, the lost node is a master or the witness. The new node needs a different \
       name and a log that was created with 'sfmedir-mcs --initialize --join', and it must be \
@@ -147,15 +149,10 @@ struct NodeReplaceCommand: ToolCommand {
       return try await options.apply(node, .lost, connection, output)
     }
     let cluster = try await connection.connect(output)
-    let leader = try await LeaderCalls(cluster, connection.timeouts)
-    let request = ReplaceMemberRequest(oldNode: node, newNode: new, address: address)
-    _ = try await leader.call(
-      ConsensusMethods.replaceMember, request, during: "replacing \(node) with \(new)")
-    // The replacement is done, even if the masters cannot be queried right now.
-    if let after = try? await LeaderCalls(cluster, connection.timeouts) {
-      VoterReport.show(after.status, to: output)
-    }
-    output.print("\(new) has replaced \(node); remove \(node) from all configurations")
+    try await VoterReport.change(
+      ChangeVotersRequest(oldNode: node, newNode: new, address: address),
+      during: "replacing \(node) with \(new)", cluster, connection.timeouts, output)
+    output.print("\(new) has replaced \(node)")
     return .success
   }
 }
@@ -185,36 +182,6 @@ struct NodeActivateCommand: ToolCommand {
     let state = try await calls.slave(slave)
     output.emit(DrainOptions.line(of: state))
     output.print("\(slave) is active")
-    return .success
-  }
-}
-
-struct NodeForgetCommand: ToolCommand {
-  static let configuration = CommandConfiguration(
-    commandName: "forget",
-    abstract: "Remove a stopped slave from the masters' state.",
-    discussion: """
-      Fails if images still have shadows there. Remove the slave from the masters' configuration \
-      afterwards.
-
-      EXAMPLE
-        sfmedir node forget scs-3
-
-      JSON: one line {"type":"slave"} with node.
-      """)
-
-  @OptionGroup var outputOptions: OutputOptions
-  @OptionGroup var connection: ConnectionOptions
-
-  @Argument(help: "The slave's node name.") var slave: String
-
-  func execute(_ output: Output) async throws -> ExitStatus {
-    let calls = MasterCalls(try await connection.connect(output), connection.timeouts)
-    let request = ForgetSlaveRequest(slave: slave)
-    _ = try await calls.call(
-      MasterCloudMethods.forgetSlave, request, during: "forgetting \(slave)")
-    output.emit(["type": "slave", "node": .string(slave)])
-    output.print("\(slave) was removed")
     return .success
   }
 }

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Base
+import ClusterClient
 import Messages
 import RPC
 import Terminal
@@ -77,8 +78,10 @@ struct RemoveCommand: ToolCommand {
   private func remove(_ id: ImageIDArgument, from owner: Channel) async -> CommandFailure? {
     let request = RemoveImageRequest(imageID: id.bytes)
     do {
-      let reply = try await owner.unary(
-        ImageOwnerMethods.removeImage, request, CallOptions(timeout: connection.timeouts.small))
+      let reply = try await RestartPatience.run(connection.timeouts) {
+        try await owner.unary(
+          ImageOwnerMethods.removeImage, request, CallOptions(timeout: connection.timeouts.small))
+      }
       if reply.existed { return nil }
       return CommandFailure(
         RPCError(.notFound, "this owner has no such image"), during: "removing \(id.bytes.hex)")

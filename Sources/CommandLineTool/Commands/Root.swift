@@ -24,7 +24,8 @@ public struct SFMedIR: AsyncParsableCommand {
     subcommands: [
       UploadCommand.self, QueryCommand.self, GetCommand.self, RemoveCommand.self,
       ListCommand.self, StatusCommand.self, WhyCommand.self, EndangeredCommand.self,
-      NodeCommand.self, QuotaCommand.self, KeysCommand.self, BackupCommand.self,
+      NodeCommand.self, ClusterCommand.self, QuotaCommand.self, KeysCommand.self,
+      BackupCommand.self,
       RestoreCommand.self, RPCCommand.self, DevCommand.self, SegmentsCommand.self,
       ModelCommand.self, BenchCommand.self, PhantomCommand.self, VersionCommand.self,
     ])

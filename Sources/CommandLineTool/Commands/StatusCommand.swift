@@ -14,7 +14,7 @@ struct StatusCommand: ToolCommand {
         sfmedir status
 
       JSON: a line {"type":"daemon"} for each daemon with role, address, state (ok, unreachable, \
-      problem), node, master, model_version, image_key_version, index_key_version, \
+      problem), node, version, master, model_version, image_key_version, index_key_version, \
       certificate_expires_milliseconds, problem, and for masters and the witness leads, leader, \
       term, commit_index, applied_index, log_bytes; a line {"type":"slave"} for each slave with \
       node, address, state (ok, full, bad shadows, distrusted, read-only, draining, drained, \
@@ -22,9 +22,9 @@ struct StatusCommand: ToolCommand {
       read_only, corrupt_shadows, bad_shadows, placed_shadows, unknown_shadows, garbage_shadows, \
       distrusted, condition, replacement, given_up, host, rack, zone, last_seen_milliseconds, \
       last_audit_milliseconds, last_full_scrub_milliseconds, scrubbed_bytes, scrub_findings, \
-      message; one {"type":"cluster"} with cluster, images, image_bytes, shadows, pending_uploads, \
-      pending_deletions, applied_index, repair (pending_images, pending_shadows, \
-      pending_bytes, balancing_shadows, waiting_shadows, done_shadows, done_bytes, \
+      message, version; one {"type":"cluster"} with cluster, images, image_bytes, shadows, \
+      pending_uploads, pending_deletions, applied_index, level, repair (pending_images, \
+      pending_shadows, pending_bytes, balancing_shadows, waiting_shadows, done_shadows, done_bytes, \
       failed_attempts, bytes_per_second, seconds_left, fewest_losses_survived, lost_images, \
       rebuilt_shadows, copied_shadows, made_bytes, passes, off, last_problem), \
       operator_certificate_expires_milliseconds, healthy.

@@ -72,6 +72,27 @@ struct NodeTransferCommand: ToolCommand {
 
 /// The masters and the witness as the leader sees them.
 enum VoterReport {
+  /// Changes the voters and shows the result.
+  static func change(
+    _ request: ChangeVotersRequest, during action: String, _ cluster: ClusterConnection,
+    _ timeouts: CallTimeouts, _ output: Output
+  ) async throws {
+    _ = try await MasterCalls(cluster, timeouts).call(
+      ConsensusMethods.changeVoters, request, during: action)
+    // The change is done, even if the masters cannot be queried right now.
+    if let after = try? await LeaderCalls(cluster, timeouts) { show(after.status, to: output) }
+  }
+
+  /// Warns of an even number of voters, which survives no more failures than one voter less.
+  static func printParity(of status: ConsensusStatusReply, to output: Output) {
+    let count = status.members.count { !$0.leaving }
+    guard count > 0, count.isMultiple(of: 2) else { return }
+    output.print(
+      output.styled(
+        "the cluster stops if \(count / 2) of its \(count) voters \(count == 2 ? "fails" : "fail"):"
+          + " add or remove one", .yellow))
+  }
+
   static func show(_ status: ConsensusStatusReply, to output: Output) {
     var table = Table([
       .init("node"), .init("role"), .init("address"), .init("state"), .init("behind", .right),
@@ -94,6 +115,7 @@ enum VoterReport {
     output.emit(line(of: status))
     output.print(table)
     output.print("term \(status.term), \(status.commitIndex) entries committed")
+    printParity(of: status, to: output)
     if !status.alarm.isEmpty { output.print(output.styled(printable(status.alarm), .red)) }
   }
 
@@ -101,7 +123,7 @@ enum VoterReport {
   private static let silenceMilliseconds: UInt64 = 1000
 
   private static func state(of member: MemberHealth) -> String {
-    if member.leaving { return "being replaced" }
+    if member.leaving { return "leaving" }
     if member.leader { return "leads" }
     return member.millisecondsSinceHeard < silenceMilliseconds ? "follows" : "silent"
   }

@@ -2,6 +2,7 @@ import Raft
 
 /// What an operator sets for a master.
 public struct MasterConfiguration: Sendable {
+  /// The slaves in the file. The leader adds them to those in the log.
   public var slaves: [SlaveAddress]
   /// How many shadows an image gets, and on which slaves.
   public var placement = PlacementPolicy()
@@ -18,11 +19,13 @@ public struct MasterConfiguration: Sendable {
   /// The same bound for images that users fetch.
   public var maximumFetchBytesInMemory = 1 << 30
   public var repair = RepairConfiguration()
-  /// All masters and the witness, including this master. Empty: this master is alone.
+  /// The voters in the file; the log says who votes. If it is empty, a new master starts alone.
   public var members: [Member] = []
   public var consensus = RaftConfiguration()
   /// See ``StateMachine/keptChanges``.
   var keptChanges = StateMachine.defaultKeptChanges
+  /// Tests raise it to run as a later version.
+  var highestLevel = ClusterLevel.highest
 
   public init(slaves: [SlaveAddress]) { self.slaves = slaves }
 }

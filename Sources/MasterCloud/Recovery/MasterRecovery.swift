@@ -24,6 +24,12 @@ public final class MasterRecovery: Sendable {
     public var before: Membership
     /// Whether this node has a log, so that it can still vote with the others.
     public var hasOwnLog: Bool
+    var roster: SlaveRoster
+
+    /// The slaves of the recovered state and those in this master's file.
+    public func slaves(with configured: [SlaveAddress]) -> [SlaveAddress] {
+      Array(roster.members(with: configured).values)
+    }
   }
 
   private let directory: String
@@ -74,7 +80,8 @@ public final class MasterRecovery: Sendable {
       images: try await state.counts().images, last: base.position, applied: applied,
       acknowledged: logs.flatMap { [$0.log.base.position.index] + $0.log.acknowledged.values }
         .max() ?? 0,
-      before: base.membership, hasOwnLog: logs.contains { $0.isOwn })
+      before: base.membership, hasOwnLog: logs.contains { $0.isOwn },
+      roster: try await state.roster())
     if let replaced = members.first(where: { base.membership.removed.contains($0.id) }) {
       throw RPCError(
         .invalidArgument, "\(replaced.id) was replaced, so slaves refuse it: use another name",

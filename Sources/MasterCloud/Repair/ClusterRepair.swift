@@ -86,16 +86,17 @@ actor ClusterRepair {
 
   /// Inspects each slave in a task of its own, so that a slow one delays no other.
   private func inspectPeriodically() async {
-    await withTaskGroup(of: Void.self) { group in
-      for slave in slaves.slaves.keys {
-        group.addTask {
-          while !Task.isCancelled {
-            if self.slaves.isReachable(slave) {
-              await self.inspect(slave)
-            }
-            try? await Task.sleep(for: Self.pause)
+    let running = Locked<Set<String>>([])
+    await withDiscardingTaskGroup { group in
+      while !Task.isCancelled {
+        for slave in slaves.slaves.keys where slaves.isReachable(slave) {
+          guard running.withLock({ $0.insert(slave).inserted }) else { continue }
+          group.addTask {
+            await self.inspect(slave)
+            running.withLock { _ = $0.remove(slave) }
           }
         }
+        try? await Task.sleep(for: Self.pause)
       }
     }
   }

@@ -11,7 +11,7 @@ import Replication
 /// links to the other voters.
 final class ConsensusNode<Machine: ReplicatedStateMachine>: Sendable {
   let driver: ReplicaDriver<Machine>
-  private let links: PeerLinks
+  let links: PeerLinks
 
   /// Opens the journal in `directory`, which ``ConsensusFolder/create(in:cluster:node:members:)``
   /// created.
@@ -46,7 +46,9 @@ final class ConsensusNode<Machine: ReplicatedStateMachine>: Sendable {
     }
     if let state = machine as? ClusterState { try await state.adopt(stored.base.membership) }
     var configuration = configuration
-    configuration.addresses = Dictionary(members.map { ($0.id, $0.address) }) { first, _ in first }
+    configuration.addresses = Dictionary(
+      members.filter { !$0.address.isEmpty }.map { ($0.id, $0.address) }
+    ) { first, _ in first }
     let raft = Raft(
       id: id, role: role, configuration: configuration, hardState: stored.hardState,
       base: stored.base, entries: stored.entries, acknowledged: stored.acknowledged,
@@ -65,6 +67,11 @@ final class ConsensusNode<Machine: ReplicatedStateMachine>: Sendable {
   }
 
   func start() { driver.start(links) }
+
+  /// Whether the log names no other voter.
+  var isAlone: Bool {
+    get async { await driver.status().membership.everyone.map(\.id) == [driver.node] }
+  }
 
   /// The state marks of the other masters that answer, by node name.
   func marksOfOthers() async -> [String: [StateMark]] {
@@ -94,7 +101,7 @@ public enum ConsensusFolder {
   /// must come back under another name.
   ///
   /// - Parameter members: All voters if the cluster is new, the same list on each node; empty if
-  ///   the node replaces another one.
+  ///   the node joins an existing cluster.
   public static func create(
     in directory: String, cluster: String, node: String, members: [Member]
   ) async throws {

@@ -89,7 +89,7 @@ extension MasterService {
       case .away: "its slave does not answer; repair begins if it stays away"
       case .lost:
         slaves.slaves[placement.slave] == nil
-          ? "its slave is not in the configuration"
+          ? "its slave is not in the cluster"
           : slaves.decision(on: placement.slave).condition == .lost
             ? "its slave was declared lost" : "its slave has not answered for too long"
       case .leaving: "its slave is being drained"

@@ -11,7 +11,7 @@ extension MasterService {
   /// to detect a restored copy.
   static let pollsForEachMark = 10
 
-  /// Requests the status of every slave and reads the operators' decisions from the state.
+  /// Reads the slaves from the state and requests the status of each.
   ///
   /// - Parameter sendsMark: Also send the slaves the position of the masters' state and the names
   ///   of replaced masters.
@@ -19,7 +19,7 @@ extension MasterService {
     timeout: Duration = SlaveDirectory.statusTimeout, sendsMark: Bool = true
   ) async {
     do {
-      slaves.set(try await state.decisions())
+      slaves.set(try await state.roster())
     } catch {
       logger.error("the state cannot be read", metadata: ["reason": "\(error)"])
     }
@@ -53,6 +53,7 @@ extension MasterService {
     let (repair, log) = (repair, log)
     let tasks = [
       Task { await sweepPeriodically() },
+      Task { await recordConfiguredSlaves() },
       Task(priority: .utility) { await compareStatesPeriodically() },
       Task(priority: .utility) { await storeInventoryPeriodically() },
     ]

@@ -2,18 +2,12 @@ import Base
 import Messages
 import RPC
 
-/// Operators' calls: status, endangered images, conditions of slaves, quotas.
+/// Operators' calls: status, endangered images, quotas.
 extension MasterService {
   func registerOperatorMethods(on router: inout Router) {
     router.unary(MasterCloudMethods.explainImage) { try await self.explainImage($0, $1) }
     router.unary(MasterCloudMethods.listEndangered) { request, _ in
       try await self.listEndangered(request)
-    }
-    router.unary(MasterCloudMethods.setSlaveCondition) { request, _ in
-      try await self.setSlaveCondition(request)
-    }
-    router.unary(MasterCloudMethods.forgetSlave) { request, _ in
-      try await self.forgetSlave(request)
     }
     router.unary(MasterCloudMethods.setQuota) { request, _ in try await self.setQuota(request) }
     router.unary(MasterCloudMethods.acceptState) { _, context in
@@ -38,7 +32,7 @@ extension MasterService {
     var reply = ClusterStatusReply(
       node: node, images: counts.images, imageBytes: counts.imageBytes, shadows: counts.shadows,
       pendingUploads: counts.pendingUploads, pendingDeletions: counts.pendingDeletions,
-      appliedIndex: try await state.appliedIndex())
+      appliedIndex: try await state.appliedIndex(), level: try await state.level())
     var onSlaves: [String: (placed: Int, garbage: Int)] = [:]
     for (slave, decision) in try await state.decisions() where decision.condition != .active {
       onSlaves[slave] = (
@@ -50,54 +44,6 @@ extension MasterService {
     progress.off = !configuration.repair.isOn
     reply.repair = progress
     return reply
-  }
-
-  // MARK: Slaves and owners
-
-  private func setSlaveCondition(_ request: SetSlaveConditionRequest) async throws -> Empty {
-    let named = [request.slave] + (request.replacement.isEmpty ? [] : [request.replacement])
-    for slave in named where slaves.slaves[slave] == nil {
-      throw RPCError(
-        .notFound, "slave '\(slave)' is not in the configuration", reason: "NoSuchSlave")
-    }
-    guard request.replacement != request.slave else {
-      throw RPCError(.invalidArgument, "slave '\(request.slave)' cannot replace itself")
-    }
-    let set = SetSlaveCondition(
-      slave: request.slave, condition: request.condition, replacement: request.replacement)
-    try await log.propose(.setSlaveCondition(set)).check()
-    if request.condition == .active { bad.resetLosses(of: request.slave) }
-    slaves.set(try await state.decisions())
-    logger.notice(
-      "operator changed a slave's condition",
-      metadata: ["slave": "\(request.slave)", "condition": "\(request.condition.rawValue)"])
-    return Empty()
-  }
-
-  private func forgetSlave(_ request: ForgetSlaveRequest) async throws -> Empty {
-    guard Identity.isNodeName(request.slave) else {
-      throw RPCError(.invalidArgument, Identity.nodeNameRule)
-    }
-    // The masters forget the names of the slave's garbage, so a running slave would never delete
-    // it.
-    guard !slaves.isReachable(request.slave) else {
-      throw RPCError(
-        .failedPrecondition, "slave '\(request.slave)' still answers: stop it first",
-        reason: "SlaveAnswers")
-    }
-    // An active slave may only be restarting. It would come back with garbage whose names the
-    // masters have forgotten.
-    guard
-      slaves.slaves[request.slave] == nil
-        || slaves.decision(on: request.slave).condition != .active
-    else {
-      throw RPCError(
-        .failedPrecondition, "slave '\(request.slave)' is active: drain or replace it first",
-        reason: "SlaveInUse")
-    }
-    try await log.propose(.forgetSlave(ForgetSlave(slave: request.slave))).check()
-    slaves.set(try await state.decisions())
-    return Empty()
   }
 
   private func setQuota(_ request: SetQuotaRequest) async throws -> Empty {

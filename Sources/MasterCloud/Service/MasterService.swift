@@ -38,6 +38,8 @@ public final class MasterService: Sendable {
     name: "queries of the state", places: 16, bytes: 1, queueLimit: 4096)
   /// Whether the state is being copied for a backup.
   let isCopying = Locked(false)
+  /// Whether the voters or the level are being changed.
+  let isChangingVoters = Locked(false)
   private let background = Locked<[Task<Void, Never>]>([])
 
   private static let maximumImagesInMemory = 1024
@@ -99,9 +101,10 @@ public final class MasterService: Sendable {
     let restores = RestoreGuard(log: consensusLog, state: state, slaves: slaves, logger: logger)
     self.restores = restores
     reported.withLock { $0 = restores }
-    log = GuardedLog(log: consensusLog, restores: restores)
+    log = GuardedLog(log: consensusLog, restores: restores, state: state)
     consensus = ConsensusService(
-      driver: voter.driver, directory: directory, marks: { await state.marks() },
+      driver: voter.driver, links: voter.links, highestLevel: configuration.highestLevel,
+      directory: directory, marks: { await state.marks() },
       alarm: {
         [restores.alarm, comparison.alarm, keys.alarm].filter { !$0.isEmpty }
           .joined(separator: "; ")
@@ -142,7 +145,9 @@ public final class MasterService: Sendable {
         in: directory, cluster: cluster, node: node, members: members(node, configuration))
     }
     return try await offload {
-      try ClusterState(path: directory + "/state.sqlite", keptChanges: configuration.keptChanges)
+      try ClusterState(
+        path: directory + "/state.sqlite", keptChanges: configuration.keptChanges,
+        highestLevel: configuration.highestLevel)
     }
   }
 
@@ -198,7 +203,7 @@ public final class MasterService: Sendable {
     voter.start()
     let indexing = Task { [state, logger] in await Self.fillIndex(of: state, logger) }
     background.withLock { $0.append(indexing) }
-    guard configuration.members.isEmpty else { return }
+    guard await voter.isAlone else { return }
     await leadership.waitUntilLeading()
     await Self.waitUntilCurrent(log)
   }
@@ -214,7 +219,7 @@ public final class MasterService: Sendable {
   /// Transfers the leadership to another master before the server drains, so that clients need not
   /// wait for an election.
   public func handOver() async {
-    guard !configuration.members.isEmpty else { return }
+    guard await !voter.isAlone else { return }
     let driver = voter.driver
     guard await driver.status().leadership.role == .leader else { return }
     driver.transfer(to: nil)
@@ -254,6 +259,8 @@ public final class MasterService: Sendable {
     router.unary(MasterCloudMethods.listImages) { try await self.listImages($0, $1) }
     router.unary(MasterCloudMethods.clusterStatus) { _, _ in try await self.status() }
     registerOperatorMethods(on: &router)
+    registerSlaveMethods(on: &router)
+    registerVoterMethods(on: &router)
     consensus.register(on: &router)
   }
 }

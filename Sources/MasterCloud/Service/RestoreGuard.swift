@@ -58,9 +58,12 @@ final class RestoreGuard: Sendable {
     // Read the marks before the barrier. If a new leader has sent slaves a newer mark, the barrier
     // fails because this master no longer leads.
     try await log.readBarrier(noOlderThan: ageMilliseconds)
-    // No slave has answered yet.
-    if answers.isEmpty && !slaves.slaves.isEmpty { return }
     do {
+      // A new leader passes here before its first call. It must know the slaves that its
+      // predecessor added, or their shadows would count as lost.
+      slaves.set(try await state.roster())
+      // No slave has answered yet.
+      if answers.isEmpty && !slaves.slaves.isEmpty { return }
       // Ignore absurd marks, because slaves are not trusted. Generations grow by one when an
       // operator accepts a state.
       let own = try await state.mark()
@@ -124,10 +127,12 @@ extension MasterMark {
   }
 }
 
-/// The log as the rest of the master uses it: closed while the state is an older copy.
+/// The log as the rest of the master uses it: closed while the state is an older copy, and for
+/// commands above the cluster's level.
 struct GuardedLog: ReplicatedLog {
   let log: any ReplicatedLog
   let restores: RestoreGuard
+  let state: ClusterState
 
   func propose(_ command: LogCommand) async throws(RPCError) -> LogOutcome {
     if !restores.isSound {
@@ -135,7 +140,20 @@ struct GuardedLog: ReplicatedLog {
       try await log.readBarrier()
       try await restores.admit()
     }
+    if command.level > ClusterLevel.first { try await require(level: command.level) }
     return try await log.propose(command)
+  }
+
+  private func require(level needed: UInt32) async throws(RPCError) {
+    try await log.readBarrier()
+    let level: UInt32
+    do { level = try await state.level() } catch { throw RPCError(answering: error) }
+    guard level < needed else { return }
+    throw RPCError(
+      .failedPrecondition,
+      "this needs level \(needed), and the cluster is at level \(level): install this version on"
+        + " all voters, then run 'sfmedir cluster upgrade'",
+      reason: "LevelTooLow")
   }
 
   func readBarrier() async throws(RPCError) {

@@ -31,7 +31,9 @@ public final class WitnessService: Sendable {
       node: node, cluster: cluster, directory: directory, role: .witness, members: members,
       configuration: configuration, machine: NoStateMachine(), state: nil, dialer: peers,
       logger: logger, onLeadership: { _ in }, onHalt: onHalt)
-    consensus = ConsensusService(driver: voter.driver, directory: directory)
+    consensus = ConsensusService(
+      driver: voter.driver, links: voter.links, highestLevel: ClusterLevel.highest,
+      directory: directory)
   }
 
   public func start() async { voter.start() }

@@ -1,6 +1,7 @@
+import Messages
 import RPC
 
-/// A slave in the configuration.
+/// The name, address and failure domains of a slave.
 public struct SlaveAddress: Sendable, Hashable {
   public var node: String
   public var address: Address
@@ -11,5 +12,29 @@ public struct SlaveAddress: Sendable, Hashable {
     self.node = node
     self.address = address
     self.location = location ?? SlaveLocation(host: node)
+  }
+}
+
+extension SlaveAddress {
+  static let rule =
+    "a slave has an address host:port; it and its host, rack and zone have names of 1 to 63 of"
+    + " a-z, 0-9 and hyphens"
+  private static let maximumAddressBytes = 255
+
+  /// Returns nil if the entry breaks the ``rule``.
+  init?(_ entry: SlaveEntry) {
+    let domains = [entry.host, entry.rack, entry.zone].map { $0.isEmpty ? nil : $0 }
+    guard ([entry.node] + domains.compactMap { $0 }).allSatisfy(Identity.isNodeName),
+      entry.address.utf8.count <= Self.maximumAddressBytes, let address = Address(entry.address)
+    else { return nil }
+    self.init(
+      node: entry.node, address: address,
+      location: SlaveLocation(host: domains[0] ?? entry.node, rack: domains[1], zone: domains[2]))
+  }
+
+  var entry: SlaveEntry {
+    SlaveEntry(
+      node: node, address: "\(address)", host: location.host, rack: location.rack,
+      zone: location.zone)
   }
 }

@@ -10,7 +10,7 @@ enum SlaveAvailability: Hashable, Sendable {
   case away
   /// An operator is draining it.
   case leaving
-  /// An operator declared it lost, it was silent for too long, or it is not in the configuration.
+  /// An operator declared it lost, it was silent for too long, or it is no member.
   case lost
 }
 
@@ -45,15 +45,19 @@ final class SlaveDirectory: Sendable {
   }
 
   private struct State {
-    var health: [String: Health]
-    var decisions: [String: SlaveDecision] = [:]
+    var roster = SlaveRoster()
+    var slaves: [String: Slave] = [:]
+    /// Invariant: it has the keys of `slaves`.
+    var health: [String: Health] = [:]
     var unknownShadows: [String: UInt64] = [:]
     /// When the last poll of all slaves ended.
     var lastPollNanoseconds: UInt64 = 0
   }
 
-  let slaves: [String: Slave]
-  private let state: Locked<State>
+  private let configured: [SlaveAddress]
+  private let cluster: String
+  private let dialer: Dialer
+  private let state = Locked(State())
   private let repairAfter: Duration
   private let bad: BadShadows
   private let logger: Logger
@@ -66,29 +70,54 @@ final class SlaveDirectory: Sendable {
 
   /// - Parameter repairAfter: A slave that is silent for longer counts as lost.
   init(
-    _ addresses: [SlaveAddress], cluster: String, dialer: Dialer, repairAfter: Duration,
+    _ configured: [SlaveAddress], cluster: String, dialer: Dialer, repairAfter: Duration,
     bad: BadShadows, clock: any Clock = SystemClock(), logger: Logger
   ) {
-    var slaves: [String: Slave] = [:]
-    for address in addresses {
-      let channel = dialer.channel(
-        to: address.address,
-        expecting: PeerExpectation(cluster: cluster, role: .slave, node: address.node))
-      slaves[address.node] = Slave(address: address, channel: channel)
-    }
-    self.slaves = slaves
+    self.configured = configured
+    self.cluster = cluster
+    self.dialer = dialer
     self.logger = logger
     self.clock = clock
     self.repairAfter = repairAfter
     self.bad = bad
+    set(SlaveRoster())
+  }
+
+  // MARK: Members
+
+  var slaves: [String: Slave] { state.withLock { $0.slaves } }
+
+  /// Takes over the slaves and the operators' decisions from the replicated state.
+  func set(_ roster: SlaveRoster) {
+    let members = roster.members(with: configured)
     let now = clock.monotonicNanoseconds()
-    state = Locked(
-      State(health: slaves.mapValues { _ in Health(silentSinceNanoseconds: now) }))
+    state.withLock { state in
+      // A concurrent task may have read a later state.
+      guard roster.index >= state.roster.index else { return }
+      state.roster = roster
+      for (node, slave) in state.slaves where members[node]?.address != slave.address.address {
+        slave.channel.close()
+        state.slaves[node] = nil
+      }
+      state.health = state.health.filter { members[$0.key] != nil }
+      for (node, address) in members {
+        state.slaves[node] = Slave(
+          address: address, channel: state.slaves[node]?.channel ?? connect(to: address))
+        state.health[node] = state.health[node] ?? Health(silentSinceNanoseconds: now)
+      }
+    }
+  }
+
+  /// Makes a new channel, which the caller closes.
+  func connect(to slave: SlaveAddress) -> Channel {
+    dialer.channel(
+      to: slave.address,
+      expecting: PeerExpectation(cluster: cluster, role: .slave, node: slave.node))
   }
 
   func channel(to node: String) throws(RPCError) -> Channel {
     guard let slave = slaves[node] else {
-      throw RPCError(.failedPrecondition, "slave '\(node)' is not in the configuration")
+      throw RPCError(.failedPrecondition, "the cluster has no slave '\(node)'")
     }
     return slave.channel
   }
@@ -99,11 +128,8 @@ final class SlaveDirectory: Sendable {
 
   // MARK: Health
 
-  /// Takes over the operators' decisions from the replicated state.
-  func set(_ decisions: [String: SlaveDecision]) { state.withLock { $0.decisions = decisions } }
-
   func decision(on node: String) -> SlaveDecision {
-    state.withLock { $0.decisions[node] ?? SlaveDecision() }
+    state.withLock { $0.roster.decisions[node] ?? SlaveDecision() }
   }
 
   func isReachable(_ node: String) -> Bool {
@@ -114,14 +140,14 @@ final class SlaveDirectory: Sendable {
     availability(of: [node])[node] ?? .lost
   }
 
-  /// The availability of all configured slaves and of `others`.
+  /// The availability of all members and of `others`.
   func availability(of others: some Sequence<String> = []) -> [String: SlaveAvailability] {
     let now = clock.monotonicNanoseconds()
     return state.withLock { state in
       var result: [String: SlaveAvailability] = [:]
       for node in others { result[node] = .lost }
       for (node, health) in state.health {
-        let decision = state.decisions[node] ?? SlaveDecision()
+        let decision = state.roster.decisions[node] ?? SlaveDecision()
         result[node] =
           if decision.condition == .lost {
             .lost
@@ -135,12 +161,14 @@ final class SlaveDirectory: Sendable {
     }
   }
 
-  /// All slaves as ``PlacementPolicy`` sees them: those in the configuration and those about which
-  /// an operator decided.
+  /// All slaves as ``PlacementPolicy`` sees them: the members and those about which an operator
+  /// decided.
   func snapshots() -> [SlaveSnapshot] {
     let now = clock.monotonicNanoseconds()
     return state.withLock { state in
-      Set(slaves.keys).union(state.decisions.keys).map { snapshot(of: $0, in: state, at: now) }
+      Set(state.slaves.keys).union(state.roster.decisions.keys).map {
+        snapshot(of: $0, in: state, at: now)
+      }
     }
   }
 
@@ -148,8 +176,8 @@ final class SlaveDirectory: Sendable {
     let health = state.health[node] ?? Health()
     let status = health.status ?? SlaveStatusReply()
     return SlaveSnapshot(
-      node: node, location: location(of: node),
-      decision: state.decisions[node] ?? SlaveDecision(), isReachable: health.reachable,
+      node: node, location: state.slaves[node]?.address.location ?? SlaveLocation(host: node),
+      decision: state.roster.decisions[node] ?? SlaveDecision(), isReachable: health.reachable,
       isReadOnly: status.readOnly, isResting: now < health.restsUntilNanoseconds,
       freeBytes: status.freeBytes, reserveBytes: status.reserveBytes,
       storedBytes: status.storedBytes, shadows: status.shadows, lostShadows: bad.losses(on: node))
@@ -235,7 +263,8 @@ final class SlaveDirectory: Sendable {
       // The reason becomes part of every cluster status reply, which must fit a message.
       status.readOnlyReason = status.readOnlyReason.shortened(toBytes: Self.maximumReasonBytes)
       let wasReachable = state.withLock { [status] state in
-        var health = state.health[node] ?? Health()
+        // The slave may have been removed during the call.
+        guard var health = state.health[node] else { return true }
         let wasReachable = health.reachable
         health.reachable = true
         health.silentSinceNanoseconds = nil
@@ -333,9 +362,9 @@ final class SlaveDirectory: Sendable {
     let now = clock.monotonicNanoseconds()
     let availability = self.availability()
     let state = self.state.withLock { $0 }
-    return slaves.sorted { $0.key.compareNumerically(to: $1.key) }.map { node, slave in
+    return state.slaves.sorted { $0.key.compareNumerically(to: $1.key) }.map { node, slave in
       let known = state.health[node] ?? Health()
-      let decision = state.decisions[node] ?? SlaveDecision()
+      let decision = state.roster.decisions[node] ?? SlaveDecision()
       let location = slave.address.location
       var summary = SlaveHealth(
         node: node, address: slave.address.address.description, reachable: known.reachable,
@@ -371,6 +400,7 @@ extension SlaveHealth {
     lastFullScrubMilliseconds = status.lastFullScrubMilliseconds
     scrubbedBytes = status.scrubbedBytes
     scrubFindings = status.scrubFindings
+    version = status.version.shortened(toBytes: 40)
   }
 }
 

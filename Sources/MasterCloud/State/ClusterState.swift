@@ -14,7 +14,7 @@ actor ClusterState: ReplicatedStateMachine {
 
   private let thread = SerialThread()
   private let path: String
-  private let keptChanges: Int
+  private let open: @Sendable (_ path: String) throws -> StateMachine
   private var machine: StateMachine
   /// The state's hashes at the last indices that are multiples of ``markInterval``.
   private var recentMarks: [StateMark] = []
@@ -35,12 +35,13 @@ actor ClusterState: ReplicatedStateMachine {
   /// - Parameter indexedAtOnce: Images that are read in one step to fill the index. Everything else
   ///   waits during a step.
   init(
-    path: String, keptChanges: Int = StateMachine.defaultKeptChanges, indexedAtOnce: Int = 1000
+    path: String, keptChanges: Int = StateMachine.defaultKeptChanges, indexedAtOnce: Int = 1000,
+    highestLevel: UInt32 = ClusterLevel.highest
   ) throws {
     self.path = path
-    self.keptChanges = keptChanges
+    open = { try StateMachine(path: $0, keptChanges: keptChanges, highestLevel: highestLevel) }
     self.indexedAtOnce = indexedAtOnce
-    machine = try StateMachine(path: path, keptChanges: keptChanges)
+    machine = try open(path)
   }
 
   deinit { thread.stop() }
@@ -259,10 +260,12 @@ actor ClusterState: ReplicatedStateMachine {
     try machine.imageIDs(after: id, limit: limit)
   }
 
-  /// The slaves on which images have shadows, whether or not they are in the configuration.
+  /// The slaves on which images have shadows, whether or not they are members.
   func holders() throws -> [String] { try machine.holders() }
 
   func decisions() throws -> [String: SlaveDecision] { try machine.decisions() }
+  func roster() throws -> SlaveRoster { try machine.roster() }
+  func level() throws -> UInt32 { try machine.level() }
   func owners() throws -> [OwnerUsage] { try machine.owners() }
 
   func checkpoint() throws -> Index {
@@ -282,25 +285,25 @@ actor ClusterState: ReplicatedStateMachine {
 
   /// Reads through a separate connection, which sees a consistent state while entries are applied.
   nonisolated func writeSnapshot(to target: String) async throws -> LogBase {
-    let path = path
+    let (path, open) = (path, open)
     try await commit()
     return try await offload {
       unlink(target)
       try Database(path: path).execute("VACUUM INTO '\(target.replacing("'", with: "''"))'")
-      return try StateMachine(path: target).base()
+      return try open(target).base()
     }
   }
 
   func install(_ file: String, base: LogBase) throws {
     // A crash may have left files of an earlier snapshot, which SQLite would use with this one.
     for suffix in ["-wal", "-shm"] { unlink(file + suffix) }
-    guard try StateMachine(path: file).base().position == base.position else {
+    guard try open(file).base().position == base.position else {
       throw DatabaseError(code: 0, description: "the snapshot is not at position \(base.position)")
     }
     // Move the write-ahead log into the old state file and delete it before the rename. Otherwise
     // SQLite would apply it to the new file.
     try machine.checkpoint()
-    machine = try StateMachine(path: file, keptChanges: keptChanges)
+    machine = try open(file)
     let disk = SystemDisk()
     let directory = path.parentFolder
     for suffix in ["-wal", "-shm"] { unlink(path + suffix) }
@@ -312,7 +315,7 @@ actor ClusterState: ReplicatedStateMachine {
     try disk.open(file, mode: .readWrite).synchronize()
     try disk.rename(file, to: path)
     try disk.synchronizeDirectory(directory)
-    machine = try StateMachine(path: path, keptChanges: keptChanges)
+    machine = try open(path)
     index = SearchIndex()
     indexFailure = nil
     indexGeneration += 1

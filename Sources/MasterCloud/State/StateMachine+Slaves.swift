@@ -2,7 +2,7 @@ import Base
 import Messages
 import RPC
 
-/// Operators' decisions about slaves.
+/// The slaves, and operators' decisions about them.
 extension StateMachine {
   func apply(_ set: SetSlaveCondition) throws(DatabaseError) -> LogOutcome {
     guard [.active, .draining, .lost].contains(set.condition) else {
@@ -21,18 +21,51 @@ extension StateMachine {
     return LogOutcome()
   }
 
-  func apply(_ forget: ForgetSlave) throws(DatabaseError) -> LogOutcome {
-    var inUse = try shadowCount(on: forget.slave)
-    try database.query("SELECT count(*) FROM moves WHERE slave = ?", [.text(forget.slave)]) {
+  func apply(_ add: AddSlave) throws(DatabaseError) -> LogOutcome {
+    guard let slave = add.slave.flatMap(SlaveAddress.init) else {
+      return LogOutcome(.invalidArgument, SlaveAddress.rule)
+    }
+    let roster = try roster()
+    if add.configured && roster.removed.contains(slave.node) { return LogOutcome() }
+    guard roster.slaves[slave.node] != nil || roster.slaves.count < SlaveRoster.maximumSlaves else {
+      return LogOutcome(
+        .failedPrecondition, "a cluster has at most \(SlaveRoster.maximumSlaves) slaves")
+    }
+    try setEntry(slave.entry.encoded(), of: slave.node)
+    return LogOutcome()
+  }
+
+  private func setEntry(_ entry: [UInt8], of slave: String) throws(DatabaseError) {
+    try database.query("INSERT OR REPLACE INTO roster VALUES (?, ?)", [.text(slave), .blob(entry)])
+  }
+
+  func roster() throws(DatabaseError) -> SlaveRoster {
+    var roster = SlaveRoster(index: try appliedIndex(), decisions: try decisions())
+    try database.query("SELECT slave, entry FROM roster") { (row) throws(DatabaseError) in
+      if row.blob(1).isEmpty {
+        roster.removed.insert(row.text(0))
+      } else if let slave = (try? SlaveEntry(decoding: row.blob(1))).flatMap(SlaveAddress.init) {
+        roster.slaves[slave.node] = slave
+      } else {
+        throw DatabaseError(code: 0, description: "slave '\(row.text(0))' cannot be decoded")
+      }
+    }
+    return roster
+  }
+
+  func apply(_ remove: RemoveSlave) throws(DatabaseError) -> LogOutcome {
+    var inUse = try shadowCount(on: remove.slave)
+    try database.query("SELECT count(*) FROM moves WHERE slave = ?", [.text(remove.slave)]) {
       (row) throws(DatabaseError) in inUse += Int(row.integer(0))
     }
     guard inUse == 0 else {
       return LogOutcome(
-        .failedPrecondition, "images still have \(inUse) shadows on slave '\(forget.slave)'",
+        .failedPrecondition, "images still have \(inUse) shadows on slave '\(remove.slave)'",
         reason: "SlaveInUse")
     }
-    try database.query("DELETE FROM garbage WHERE slave = ?", [.text(forget.slave)])
-    try database.query("DELETE FROM slaves WHERE slave = ?", [.text(forget.slave)])
+    try database.query("DELETE FROM garbage WHERE slave = ?", [.text(remove.slave)])
+    try database.query("DELETE FROM slaves WHERE slave = ?", [.text(remove.slave)])
+    try setEntry([], of: remove.slave)
     return LogOutcome()
   }
 

@@ -14,14 +14,20 @@ struct StateMachine {
   let database: Database
   /// How many changes of images are stored for readers. It must be the same on all masters.
   let keptChanges: Int
+  /// See ``ClusterLevel/highest``.
+  let highestLevel: UInt32
 
   static let defaultKeptChanges = 1_000_000
 
-  init(path: String, keptChanges: Int = defaultKeptChanges) throws {
+  init(
+    path: String, keptChanges: Int = defaultKeptChanges, highestLevel: UInt32 = ClusterLevel.highest
+  ) throws {
     precondition(keptChanges > 0, "\(keptChanges) changes kept")
     self.keptChanges = keptChanges
+    self.highestLevel = highestLevel
     database = try Database(path: path)
     try StateSchema(database).prepare()
+    try requireSupport(of: level())
   }
 
   // MARK: Applying entries
@@ -161,7 +167,8 @@ struct StateMachine {
   }
 
   private func apply(_ command: LogCommand) throws(DatabaseError) -> Applied {
-    guard RecordRules.isPlausible(command) else {
+    // A version that does not know the command reaches the same outcome below.
+    guard RecordRules.isPlausible(command), try permits(command) else {
       return Applied(outcome: LogOutcome(.invalidArgument, "invalid command"))
     }
     let time = command.proposedAtMilliseconds
@@ -177,7 +184,9 @@ struct StateMachine {
     case .abortMove(let abort):
       try discardMove(abort.imageID, abort.epoch, abort.index, named: abort.name)
     case .setSlaveCondition(let set): outcome = try apply(set)
-    case .forgetSlave(let forget): outcome = try apply(forget)
+    case .addSlave(let add): outcome = try apply(add)
+    case .removeSlave(let remove): outcome = try apply(remove)
+    case .raiseLevel(let raise): try apply(raise)
     case .setQuota(let quota): try apply(quota)
     case .keepInventory(let keep): try apply(keep)
     case .acceptState(let accept): try apply(accept)

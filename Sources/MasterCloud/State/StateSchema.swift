@@ -5,7 +5,7 @@ struct StateSchema {
   private let database: Database
 
   /// The version of these tables. A state with any other version is refused.
-  static let version: Int64 = 5
+  static let version: Int64 = 6
 
   init(_ database: Database) { self.database = database }
 
@@ -67,6 +67,9 @@ struct StateSchema {
       shadow INTEGER NOT NULL, PRIMARY KEY (slave, name)
     ) WITHOUT ROWID;
     CREATE INDEX garbage_by_image ON garbage (image_id, epoch);
+    -- All slaves, as SlaveEntry. A removed one has an empty entry, so that a master's file cannot
+    -- add it again.
+    CREATE TABLE roster (slave TEXT PRIMARY KEY, entry BLOB NOT NULL) WITHOUT ROWID;
     -- Slaves that are draining or lost. All others are active.
     CREATE TABLE slaves (
       slave TEXT PRIMARY KEY, condition INTEGER NOT NULL, replacement TEXT NOT NULL

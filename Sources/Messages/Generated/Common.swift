@@ -108,3 +108,31 @@ public struct ImageRecord: WireMessage, Equatable {
   }
 }
 
+public struct SlaveEntry: WireMessage, Equatable {
+  public var node: String = ""
+  public var address: String = ""
+  public var host: String = ""
+  public var rack: String = ""
+  public var zone: String = ""
+
+  public init() {}
+  public init(
+    node: String = "", address: String = "", host: String = "", rack: String = "", zone: String = ""
+  ) {
+    self.node = node
+    self.address = address
+    self.host = host
+    self.rack = rack
+    self.zone = zone
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SlaveEntry>) { sfmedir__v1__slave_entry__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__SlaveEntry, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&node, &c.node)
+    try a.copy(&address, &c.address)
+    try a.copy(&host, &c.host)
+    try a.copy(&rack, &c.rack)
+    try a.copy(&zone, &c.zone)
+  }
+}
+

@@ -449,6 +449,7 @@ public struct SlaveHealth: WireMessage, Equatable {
   public var garbageShadows: UInt64 = 0
   public var distrusted: Bool = false
   public var lastAuditMilliseconds: UInt64 = 0
+  public var version: String = ""
 
   public init() {}
   public init(
@@ -460,7 +461,7 @@ public struct SlaveHealth: WireMessage, Equatable {
     lastFullScrubMilliseconds: UInt64 = 0, scrubbedBytes: UInt64 = 0, scrubFindings: UInt64 = 0,
     badShadows: UInt64 = 0, placedShadows: UInt64 = 0, unknownShadows: UInt64 = 0,
     givenUp: Bool = false, garbageShadows: UInt64 = 0, distrusted: Bool = false,
-    lastAuditMilliseconds: UInt64 = 0
+    lastAuditMilliseconds: UInt64 = 0, version: String = ""
   ) {
     self.node = node
     self.address = address
@@ -488,6 +489,7 @@ public struct SlaveHealth: WireMessage, Equatable {
     self.garbageShadows = garbageShadows
     self.distrusted = distrusted
     self.lastAuditMilliseconds = lastAuditMilliseconds
+    self.version = version
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SlaveHealth>) { sfmedir__v1__slave_health__init(c) }
@@ -518,6 +520,7 @@ public struct SlaveHealth: WireMessage, Equatable {
     try a.copy(&garbageShadows, &c.garbage_shadows)
     try a.copy(&distrusted, &c.distrusted)
     try a.copy(&lastAuditMilliseconds, &c.last_audit_milliseconds)
+    try a.copy(&version, &c.version)
   }
 }
 
@@ -603,12 +606,13 @@ public struct ClusterStatusReply: WireMessage, Equatable {
   public var appliedIndex: UInt64 = 0
   public var slaves: [SlaveHealth] = []
   public var repair: RepairStatus?
+  public var level: UInt32 = 0
 
   public init() {}
   public init(
     node: String = "", images: UInt64 = 0, imageBytes: UInt64 = 0, shadows: UInt64 = 0,
     pendingUploads: UInt64 = 0, pendingDeletions: UInt64 = 0, appliedIndex: UInt64 = 0,
-    slaves: [SlaveHealth] = [], repair: RepairStatus? = nil
+    slaves: [SlaveHealth] = [], repair: RepairStatus? = nil, level: UInt32 = 0
   ) {
     self.node = node
     self.images = images
@@ -619,6 +623,7 @@ public struct ClusterStatusReply: WireMessage, Equatable {
     self.appliedIndex = appliedIndex
     self.slaves = slaves
     self.repair = repair
+    self.level = level
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ClusterStatusReply>) { sfmedir__v1__cluster_status_reply__init(c) }
@@ -632,6 +637,61 @@ public struct ClusterStatusReply: WireMessage, Equatable {
     try a.copy(&appliedIndex, &c.applied_index)
     try a.copy(&slaves, &c.slaves, &c.n_slaves)
     try a.copy(&repair, &c.repair)
+    try a.copy(&level, &c.level)
+  }
+}
+
+public struct UpgradeClusterReply: WireMessage, Equatable {
+  public var previousLevel: UInt32 = 0
+  public var level: UInt32 = 0
+
+  public init() {}
+  public init(
+    previousLevel: UInt32 = 0, level: UInt32 = 0
+  ) {
+    self.previousLevel = previousLevel
+    self.level = level
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__UpgradeClusterReply>) { sfmedir__v1__upgrade_cluster_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__UpgradeClusterReply, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&previousLevel, &c.previous_level)
+    try a.copy(&level, &c.level)
+  }
+}
+
+public struct MasterEntry: WireMessage, Equatable {
+  public var node: String = ""
+  public var address: String = ""
+
+  public init() {}
+  public init(
+    node: String = "", address: String = ""
+  ) {
+    self.node = node
+    self.address = address
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__MasterEntry>) { sfmedir__v1__master_entry__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__MasterEntry, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&node, &c.node)
+    try a.copy(&address, &c.address)
+  }
+}
+
+public struct ListMastersReply: WireMessage, Equatable {
+  public var masters: [MasterEntry] = []
+
+  public init() {}
+  public init(
+    masters: [MasterEntry] = []
+  ) {
+    self.masters = masters
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListMastersReply>) { sfmedir__v1__list_masters_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ListMastersReply, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&masters, &c.masters, &c.n_masters)
   }
 }
 
@@ -862,7 +922,7 @@ public struct SetSlaveConditionRequest: WireMessage, Equatable {
   }
 }
 
-public struct ForgetSlaveRequest: WireMessage, Equatable {
+public struct RemoveSlaveRequest: WireMessage, Equatable {
   public var slave: String = ""
 
   public init() {}
@@ -872,8 +932,8 @@ public struct ForgetSlaveRequest: WireMessage, Equatable {
     self.slave = slave
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ForgetSlaveRequest>) { sfmedir__v1__forget_slave_request__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__ForgetSlaveRequest, _ a: borrowing Arena) throws(WireError) {
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RemoveSlaveRequest>) { sfmedir__v1__remove_slave_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__RemoveSlaveRequest, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&slave, &c.slave)
   }
 }
@@ -1002,14 +1062,20 @@ public enum MasterCloudMethods {
     "sfmedir.v1.MasterCloud/ListEndangered", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let setSlaveCondition = Method<SetSlaveConditionRequest, Empty>(
     "sfmedir.v1.MasterCloud/SetSlaveCondition", clientStreams: false, serverStreams: false, idempotency: .idempotent)
-  public static let forgetSlave = Method<ForgetSlaveRequest, Empty>(
-    "sfmedir.v1.MasterCloud/ForgetSlave", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let addSlave = Method<SlaveEntry, Empty>(
+    "sfmedir.v1.MasterCloud/AddSlave", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let removeSlave = Method<RemoveSlaveRequest, Empty>(
+    "sfmedir.v1.MasterCloud/RemoveSlave", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let setQuota = Method<SetQuotaRequest, Empty>(
     "sfmedir.v1.MasterCloud/SetQuota", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let acceptState = Method<Empty, Empty>(
     "sfmedir.v1.MasterCloud/AcceptState", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let copyState = Method<Empty, StateCopyHeader>(
     "sfmedir.v1.MasterCloud/CopyState", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
+  public static let listMasters = Method<Empty, ListMastersReply>(
+    "sfmedir.v1.MasterCloud/ListMasters", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
+  public static let upgradeCluster = Method<Empty, UpgradeClusterReply>(
+    "sfmedir.v1.MasterCloud/UpgradeCluster", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let listOwners = Method<Empty, ListOwnersReply>(
     "sfmedir.v1.MasterCloud/ListOwners", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
 }

@@ -253,7 +253,26 @@ public struct SetSlaveCondition: WireMessage, Equatable {
   }
 }
 
-public struct ForgetSlave: WireMessage, Equatable {
+public struct AddSlave: WireMessage, Equatable {
+  public var slave: SlaveEntry?
+  public var configured: Bool = false
+
+  public init() {}
+  public init(
+    slave: SlaveEntry? = nil, configured: Bool = false
+  ) {
+    self.slave = slave
+    self.configured = configured
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__AddSlave>) { sfmedir__v1__add_slave__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__AddSlave, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&slave, &c.slave)
+    try a.copy(&configured, &c.configured)
+  }
+}
+
+public struct RemoveSlave: WireMessage, Equatable {
   public var slave: String = ""
 
   public init() {}
@@ -263,9 +282,25 @@ public struct ForgetSlave: WireMessage, Equatable {
     self.slave = slave
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ForgetSlave>) { sfmedir__v1__forget_slave__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__ForgetSlave, _ a: borrowing Arena) throws(WireError) {
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RemoveSlave>) { sfmedir__v1__remove_slave__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__RemoveSlave, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&slave, &c.slave)
+  }
+}
+
+public struct RaiseLevel: WireMessage, Equatable {
+  public var level: UInt32 = 0
+
+  public init() {}
+  public init(
+    level: UInt32 = 0
+  ) {
+    self.level = level
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RaiseLevel>) { sfmedir__v1__raise_level__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__RaiseLevel, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&level, &c.level)
   }
 }
 
@@ -334,10 +369,12 @@ public struct LogCommand: WireMessage, Equatable {
     case commitMove(CommitMove)
     case abortMove(AbortMove)
     case setSlaveCondition(SetSlaveCondition)
-    case forgetSlave(ForgetSlave)
+    case removeSlave(RemoveSlave)
     case setQuota(SetQuota)
     case keepInventory(KeepInventory)
     case acceptState(AcceptState)
+    case addSlave(AddSlave)
+    case raiseLevel(RaiseLevel)
   }
 
   public var command: Command?
@@ -387,9 +424,9 @@ public struct LogCommand: WireMessage, Equatable {
       case .setSlaveCondition(let v):
         c.command_case.rawValue = 10
         c.set_slave_condition = v.wire(in: a)
-      case .forgetSlave(let v):
+      case .removeSlave(let v):
         c.command_case.rawValue = 11
-        c.forget_slave = v.wire(in: a)
+        c.remove_slave = v.wire(in: a)
       case .setQuota(let v):
         c.command_case.rawValue = 12
         c.set_quota = v.wire(in: a)
@@ -399,6 +436,12 @@ public struct LogCommand: WireMessage, Equatable {
       case .acceptState(let v):
         c.command_case.rawValue = 16
         c.accept_state = v.wire(in: a)
+      case .addSlave(let v):
+        c.command_case.rawValue = 17
+        c.add_slave = v.wire(in: a)
+      case .raiseLevel(let v):
+        c.command_case.rawValue = 18
+        c.raise_level = v.wire(in: a)
       case nil: break
       }
     } else {
@@ -412,10 +455,12 @@ public struct LogCommand: WireMessage, Equatable {
       case 8: command = .commitMove(try .init(wire: c.commit_move, in: a))
       case 9: command = .abortMove(try .init(wire: c.abort_move, in: a))
       case 10: command = .setSlaveCondition(try .init(wire: c.set_slave_condition, in: a))
-      case 11: command = .forgetSlave(try .init(wire: c.forget_slave, in: a))
+      case 11: command = .removeSlave(try .init(wire: c.remove_slave, in: a))
       case 12: command = .setQuota(try .init(wire: c.set_quota, in: a))
       case 15: command = .keepInventory(try .init(wire: c.keep_inventory, in: a))
       case 16: command = .acceptState(try .init(wire: c.accept_state, in: a))
+      case 17: command = .addSlave(try .init(wire: c.add_slave, in: a))
+      case 18: command = .raiseLevel(try .init(wire: c.raise_level, in: a))
       default: break
       }
     }
@@ -883,12 +928,14 @@ public struct ConsensusStatusReply: WireMessage, Equatable {
   public var members: [MemberHealth] = []
   public var halted: String = ""
   public var alarm: String = ""
+  public var highestLevel: UInt32 = 0
 
   public init() {}
   public init(
     node: String = "", witness: Bool = false, term: UInt64 = 0, role: String = "",
     leader: String = "", lastIndex: UInt64 = 0, commitIndex: UInt64 = 0, appliedIndex: UInt64 = 0,
-    logBytes: UInt64 = 0, members: [MemberHealth] = [], halted: String = "", alarm: String = ""
+    logBytes: UInt64 = 0, members: [MemberHealth] = [], halted: String = "", alarm: String = "",
+    highestLevel: UInt32 = 0
   ) {
     self.node = node
     self.witness = witness
@@ -902,6 +949,7 @@ public struct ConsensusStatusReply: WireMessage, Equatable {
     self.members = members
     self.halted = halted
     self.alarm = alarm
+    self.highestLevel = highestLevel
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ConsensusStatusReply>) { sfmedir__v1__consensus_status_reply__init(c) }
@@ -918,6 +966,7 @@ public struct ConsensusStatusReply: WireMessage, Equatable {
     try a.copy(&members, &c.members, &c.n_members)
     try a.copy(&halted, &c.halted)
     try a.copy(&alarm, &c.alarm)
+    try a.copy(&highestLevel, &c.highest_level)
   }
 }
 
@@ -937,25 +986,47 @@ public struct TransferLeadershipRequest: WireMessage, Equatable {
   }
 }
 
-public struct ReplaceMemberRequest: WireMessage, Equatable {
+public struct ChangeVotersRequest: WireMessage, Equatable {
   public var oldNode: String = ""
   public var newNode: String = ""
   public var address: String = ""
+  public var witness: Bool = false
 
   public init() {}
   public init(
-    oldNode: String = "", newNode: String = "", address: String = ""
+    oldNode: String = "", newNode: String = "", address: String = "", witness: Bool = false
   ) {
     self.oldNode = oldNode
     self.newNode = newNode
     self.address = address
+    self.witness = witness
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReplaceMemberRequest>) { sfmedir__v1__replace_member_request__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__ReplaceMemberRequest, _ a: borrowing Arena) throws(WireError) {
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ChangeVotersRequest>) { sfmedir__v1__change_voters_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ChangeVotersRequest, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&oldNode, &c.old_node)
     try a.copy(&newNode, &c.new_node)
     try a.copy(&address, &c.address)
+    try a.copy(&witness, &c.witness)
+  }
+}
+
+public struct CheckJoinReply: WireMessage, Equatable {
+  public var highestLevel: UInt32 = 0
+  public var callerAddress: String = ""
+
+  public init() {}
+  public init(
+    highestLevel: UInt32 = 0, callerAddress: String = ""
+  ) {
+    self.highestLevel = highestLevel
+    self.callerAddress = callerAddress
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CheckJoinReply>) { sfmedir__v1__check_join_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__CheckJoinReply, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&highestLevel, &c.highest_level)
+    try a.copy(&callerAddress, &c.caller_address)
   }
 }
 
@@ -971,6 +1042,8 @@ public enum ConsensusMethods {
     "sfmedir.v1.Consensus/ConsensusStatus", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let transferLeadership = Method<TransferLeadershipRequest, ConsensusStatusReply>(
     "sfmedir.v1.Consensus/TransferLeadership", clientStreams: false, serverStreams: false, idempotency: .idempotent)
-  public static let replaceMember = Method<ReplaceMemberRequest, Empty>(
-    "sfmedir.v1.Consensus/ReplaceMember", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let changeVoters = Method<ChangeVotersRequest, Empty>(
+    "sfmedir.v1.Consensus/ChangeVoters", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let checkJoin = Method<Empty, CheckJoinReply>(
+    "sfmedir.v1.Consensus/CheckJoin", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
 }

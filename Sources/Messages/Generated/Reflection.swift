@@ -313,12 +313,30 @@ public struct MethodMetricsReply: WireMessage, Equatable {
   }
 }
 
+public struct VersionReply: WireMessage, Equatable {
+  public var version: String = ""
+
+  public init() {}
+  public init(
+    version: String = ""
+  ) {
+    self.version = version
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__VersionReply>) { sfmedir__v1__version_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__VersionReply, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&version, &c.version)
+  }
+}
+
 /// Methods of the service Reflection.
 public enum ReflectionMethods {
   public static let listMethods = Method<Empty, ListMethodsReply>(
     "sfmedir.v1.Reflection/ListMethods", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let describeTypes = Method<DescribeTypesRequest, DescribeTypesReply>(
     "sfmedir.v1.Reflection/DescribeTypes", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
+  public static let version = Method<Empty, VersionReply>(
+    "sfmedir.v1.Reflection/Version", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let methodMetrics = Method<Empty, MethodMetricsReply>(
     "sfmedir.v1.Reflection/MethodMetrics", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
 }

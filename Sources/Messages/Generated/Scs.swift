@@ -200,13 +200,15 @@ public struct SlaveStatusReply: WireMessage, Equatable {
   public var reserveBytes: UInt64 = 0
   public var instance: UInt64 = 0
   public var mark: MasterMark?
+  public var version: String = ""
 
   public init() {}
   public init(
     node: String = "", shadows: UInt64 = 0, storedBytes: UInt64 = 0, diskBytes: UInt64 = 0,
     freeBytes: UInt64 = 0, readOnly: Bool = false, readOnlyReason: String = "", damages: UInt64 = 0,
     lastFullScrubMilliseconds: UInt64 = 0, scrubbedBytes: UInt64 = 0, scrubFindings: UInt64 = 0,
-    badShadows: UInt64 = 0, reserveBytes: UInt64 = 0, instance: UInt64 = 0, mark: MasterMark? = nil
+    badShadows: UInt64 = 0, reserveBytes: UInt64 = 0, instance: UInt64 = 0, mark: MasterMark? = nil,
+    version: String = ""
   ) {
     self.node = node
     self.shadows = shadows
@@ -223,6 +225,7 @@ public struct SlaveStatusReply: WireMessage, Equatable {
     self.reserveBytes = reserveBytes
     self.instance = instance
     self.mark = mark
+    self.version = version
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SlaveStatusReply>) { sfmedir__v1__slave_status_reply__init(c) }
@@ -242,6 +245,7 @@ public struct SlaveStatusReply: WireMessage, Equatable {
     try a.copy(&reserveBytes, &c.reserve_bytes)
     try a.copy(&instance, &c.instance)
     try a.copy(&mark, &c.mark)
+    try a.copy(&version, &c.version)
   }
 }
 

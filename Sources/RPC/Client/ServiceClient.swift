@@ -45,7 +45,7 @@ public final class ServiceClient: Sendable {
   private let configuration: Configuration
   private let makeChannel: @Sendable (Endpoint) -> Channel
 
-  /// The most addresses that `findLeader` may add in all.
+  /// The most addresses that ``add(_:)`` and `findLeader` may add in all.
   private static let maximumAddedEndpoints = 16
 
   /// - Parameters:
@@ -223,8 +223,14 @@ public final class ServiceClient: Sendable {
       !named.node.isEmpty || !named.address.isEmpty
     else { return nil }
     if let known = state.withLock({ Self.find(named, in: $0.endpoints) }) { return known }
-    guard let found = configuration.findLeader?(named) else { return nil }
-    return state.withLock { state in
+    return configuration.findLeader?(named).flatMap(index(adding:))
+  }
+
+  /// Uses another server from now on, unless it is known or too many were added.
+  public func add(_ endpoint: Endpoint) { _ = index(adding: endpoint) }
+
+  private func index(adding found: Endpoint) -> Int? {
+    state.withLock { state in
       if let known = state.endpoints.firstIndex(of: found) { return known }
       guard state.added < Self.maximumAddedEndpoints, !state.isClosed else { return nil }
       state.added += 1

@@ -108,6 +108,7 @@ extension Router {
     unary(ReflectionMethods.listMethods) { _, _ in try service.listMethods() }
     unary(ReflectionMethods.describeTypes) { request, _ in try service.describeTypes(request) }
     unary(ReflectionMethods.methodMetrics) { _, _ in try service.methodMetrics() }
+    unary(ReflectionMethods.version) { _, _ in VersionReply(version: Build.version) }
     reflection = service
   }
 }

@@ -1,0 +1,53 @@
+import ArgumentParser
+import Base
+import ClusterClient
+import Messages
+import Terminal
+
+struct ClusterCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "cluster",
+    abstract: "Manage the cluster as a whole.",
+    discussion: """
+      EXAMPLE
+        sfmedir cluster upgrade
+      """,
+    subcommands: [ClusterUpgradeCommand.self])
+}
+
+struct ClusterUpgradeCommand: ToolCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "upgrade",
+    abstract: "Finish an upgrade: let the masters use the new version's commands and formats.",
+    discussion: """
+      Run this after all masters and the witness run the new version. Until then the cluster stays \
+      at its level, and you can go back to the old version. Afterwards a master of the old version \
+      refuses to start. Make a backup first. 'sfmedir status' shows the versions and the level.
+
+      EXAMPLE
+        sfmedir cluster upgrade
+
+      JSON: one line {"type":"upgrade"} with previous_level, level.
+
+      Exit codes: 0, also if there is nothing to raise; 69 a voter is silent or runs an older \
+      version; see docs/command-line.md.
+      """)
+
+  @OptionGroup var outputOptions: OutputOptions
+  @OptionGroup var connection: ConnectionOptions
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    let calls = MasterCalls(try await connection.connect(output), connection.timeouts)
+    let reply = try await calls.call(
+      MasterCloudMethods.upgradeCluster, Empty(), during: "raising the cluster's level")
+    output.emit([
+      "type": "upgrade", "previous_level": JSONValue(reply.previousLevel),
+      "level": JSONValue(reply.level),
+    ])
+    output.print(
+      reply.level == reply.previousLevel
+        ? "the cluster is at level \(reply.level), the highest that its version supports"
+        : "the cluster's level was raised from \(reply.previousLevel) to \(reply.level)")
+    return .success
+  }
+}

@@ -1,0 +1,127 @@
+import ArgumentParser
+import Base
+import ClusterClient
+import Messages
+import RPC
+import Terminal
+
+struct NodeAddCommand: ToolCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "add",
+    abstract: "Add a slave, a master or the witness to the running cluster.",
+    discussion: """
+      Start the new node's daemon first. Prepare a master or the witness with 'sfmedir-mcs \
+      --initialize --join' and a file that lists the present masters. No other node needs a new \
+      configuration or a restart.
+
+      A single master becomes one of two in two steps: add the witness, then the second master. \
+      For a slave that was added before, the command changes address and failure domains.
+
+      EXAMPLE
+        sfmedir node add scs-6 --role scs --address scs-6.example:7431 --rack b
+        sfmedir node add witness-1 --role witness --address witness-1.example:7410
+        sfmedir node add mcs-2 --role mcs --address mcs-2.example:7410
+
+      JSON: for a slave one line {"type":"slave"} with the keys of 'sfmedir status'; for a master \
+      or the witness the lines of 'sfmedir node masters'.
+
+      Exit codes: 0; 69 the node cannot join, and nothing was changed; see docs/command-line.md.
+      """)
+
+  enum NewRole: String, CaseIterable, ExpressibleByArgument { case scs, mcs, witness }
+
+  @OptionGroup var outputOptions: OutputOptions
+  @OptionGroup var connection: ConnectionOptions
+
+  @Argument(help: "The node's name, as in its token.") var node: String
+  @Option(help: "The node's role.") var role: NewRole
+  @Option(help: ArgumentHelp("The address at which others reach it.", valueName: "host:port"))
+  var address: String
+  @Option(help: ArgumentHelp("A slave's machine (default: its own).", valueName: "name"))
+  var host: String?
+  @Option(help: ArgumentHelp("A slave's rack (default: its own).", valueName: "name"))
+  var rack: String?
+  @Option(help: ArgumentHelp("A slave's zone (default: its own).", valueName: "name"))
+  var zone: String?
+
+  func validate() throws {
+    guard Address(address) != nil else {
+      throw ValidationError("--address must be host:port, not '\(address)'")
+    }
+    let domains = [host, rack, zone].compactMap { $0 }
+    guard role == .scs || domains.isEmpty else {
+      throw ValidationError("--host, --rack and --zone require --role scs")
+    }
+    for name in [node] + domains where !Identity.isNodeName(name) {
+      throw ValidationError("invalid name '\(name)': \(Identity.nodeNameRule)")
+    }
+  }
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    let cluster = try await connection.connect(output)
+    if role == .scs {
+      let calls = MasterCalls(cluster, connection.timeouts)
+      let entry = SlaveEntry(
+        node: node, address: address, host: host ?? "", rack: rack ?? "", zone: zone ?? "")
+      _ = try await calls.call(MasterCloudMethods.addSlave, entry, during: "adding \(node)")
+      let slave = try await calls.slave(node)
+      output.emit(ClusterReport.line(of: slave))
+    } else {
+      try await VoterReport.change(
+        ChangeVotersRequest(newNode: node, address: address, witness: role == .witness),
+        during: "adding \(node)", cluster, connection.timeouts, output)
+    }
+    output.print("\(node) was added")
+    return .success
+  }
+}
+
+struct NodeRemoveCommand: ToolCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "remove",
+    abstract: "Remove a slave, a master or the witness from the running cluster.",
+    discussion: """
+      A slave must be empty: run 'sfmedir node drain --wait' first, or 'sfmedir node replace \
+      --wait' if it is lost. A master must not lead. The name of a master or witness can never be \
+      used again. Stop the node's daemon afterwards.
+
+      EXAMPLE
+        sfmedir node drain scs-3 --wait && sfmedir node remove scs-3
+        sfmedir node remove mcs-3
+
+      JSON: for a slave one line {"type":"slave"} with node; for a master or the witness the lines \
+      of 'sfmedir node masters'.
+
+      Exit codes: 0; 66 no such node; 69 the cluster still needs it; see docs/command-line.md.
+      """)
+
+  @OptionGroup var outputOptions: OutputOptions
+  @OptionGroup var connection: ConnectionOptions
+
+  @Argument(help: "The node's name.") var node: String
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    let cluster = try await connection.connect(output)
+    do {
+      try await VoterReport.change(
+        ChangeVotersRequest(oldNode: node), during: "removing \(node)", cluster,
+        connection.timeouts, output)
+    } catch let failure as CommandFailure where failure.status == .notFound {
+      try await removeSlave(cluster, output)
+    }
+    output.print("\(node) was removed; stop its daemon and wipe its disk")
+    return .success
+  }
+
+  private func removeSlave(_ cluster: ClusterConnection, _ output: Output) async throws {
+    do {
+      _ = try await MasterCalls(cluster, connection.timeouts).call(
+        MasterCloudMethods.removeSlave, RemoveSlaveRequest(slave: node), during: "removing \(node)")
+    } catch let failure as CommandFailure where failure.status == .notFound {
+      throw CommandFailure(
+        .notFound, "the cluster has no slave, master or witness '\(node)'",
+        advice: "'sfmedir status' lists all nodes", code: "NO_SUCH_NODE")
+    }
+    output.emit(["type": "slave", "node": .string(node)])
+  }
+}

@@ -1,0 +1,48 @@
+import Base
+import Messages
+import RPC
+
+/// The masters in a client's configuration, and those that the leader has named since.
+///
+/// The latter are stored in the client's state folder. So it finds the cluster even after all
+/// masters of its configuration were replaced. TLS still checks that each one is a master.
+public struct KnownMasters: Sendable {
+  private let configured: [ServiceClient.Endpoint]
+  private let path: String
+
+  private static let maximumMasters = 16
+  private static let maximumAddressBytes = 255
+
+  public init(configured: [ServiceClient.Endpoint], stateDirectory: String) {
+    self.configured = configured
+    path = stateDirectory + "/masters"
+  }
+
+  /// Reads all known masters. A missing or damaged file counts as empty.
+  public func read() -> [ServiceClient.Endpoint] { configured + additions(in: stored) }
+
+  /// Stores the leader's list if it is new.
+  public func store(_ list: ListMastersReply) throws {
+    let masters = additions(in: list)
+    guard masters != additions(in: stored) else { return }
+    let entries = masters.map { MasterEntry(node: $0.node ?? "", address: "\($0.address)") }
+    try PrivateFile.write(ListMastersReply(masters: entries).encoded(), to: path)
+  }
+
+  /// The valid masters of the list that the configuration lacks. Its addresses count.
+  public func additions(in list: ListMastersReply) -> [ServiceClient.Endpoint] {
+    list.masters.prefix(Self.maximumMasters).compactMap { master in
+      guard Identity.isNodeName(master.node),
+        master.address.utf8.count <= Self.maximumAddressBytes,
+        let address = Address(master.address),
+        !configured.contains(where: { $0.node == master.node || $0 == .init(address) })
+      else { return nil }
+      return ServiceClient.Endpoint(address, node: master.node)
+    }
+  }
+
+  private var stored: ListMastersReply {
+    let bytes = try? PrivateFile.read(path, maximumBytes: 16 << 10, secret: false)
+    return bytes.flatMap { try? ListMastersReply(decoding: $0) } ?? ListMastersReply()
+  }
+}

@@ -1,0 +1,121 @@
+import Base
+import Messages
+import RPC
+
+/// Operators' calls that add, drain and remove slaves.
+extension MasterService {
+  /// How long the leader waits for the daemon of a new node, which may still be starting.
+  private static let newNodeTimeout = Duration.seconds(10)
+
+  func registerSlaveMethods(on router: inout Router) {
+    router.unary(MasterCloudMethods.addSlave) { try await self.addSlave($0, $1) }
+    router.unary(MasterCloudMethods.setSlaveCondition) { request, _ in
+      try await self.setSlaveCondition(request)
+    }
+    router.unary(MasterCloudMethods.removeSlave) { request, _ in
+      try await self.removeSlave(request.slave)
+    }
+  }
+
+  /// Copies the slaves of this leader's file to the log, so that other masters need no list.
+  func recordConfiguredSlaves() async {
+    await Self.waitUntilCurrent(log)
+    while !Task.isCancelled {
+      do {
+        // New entries could make a restored state look as long as the one that it replaced.
+        if restores.isSound {
+          for slave in try await state.roster().unrecorded(of: configuration.slaves) {
+            try await log.propose(.addSlave(AddSlave(slave: slave.entry, configured: true))).check()
+          }
+          return
+        }
+      } catch {
+        logger.warning("slaves not recorded yet", metadata: ["reason": "\(error)"])
+        try? await Task.sleep(for: .seconds(5))
+      }
+      try? await Task.sleep(for: .milliseconds(100))
+    }
+  }
+
+  private func addSlave(_ entry: SlaveEntry, _ context: CallContext) async throws -> Empty {
+    guard let slave = SlaveAddress(entry) else {
+      throw RPCError(.invalidArgument, SlaveAddress.rule)
+    }
+    try await log.readBarrier()
+    guard !configuration.slaves.contains(where: { $0.node == slave.node && $0 != slave }) else {
+      throw RPCError(
+        .failedPrecondition,
+        "the configuration of \(node) has other values for \(slave.node): change them there",
+        reason: "BadChange")
+    }
+    let channel = slaves.connect(to: slave)
+    defer { channel.close() }
+    var options = CallOptions(timeout: Self.timeoutOfNewNode(context))
+    options.waitsForReady = true
+    do { _ = try await channel.unary(SlaveCloudMethods.slaveStatus, Empty(), options) } catch {
+      throw Self.cannotJoin(slave.node, error.message)
+    }
+    try await log.propose(.addSlave(AddSlave(slave: slave.entry))).check()
+    slaves.set(try await state.roster())
+    logger.notice(
+      "operator added a slave",
+      metadata: ["slave": "\(slave.node)", "address": "\(slave.address)"])
+    return Empty()
+  }
+
+  /// Leaves time to tell the caller why the node does not answer.
+  static func timeoutOfNewNode(_ context: CallContext) -> Duration {
+    min(newNodeTimeout, context.remaining / 2)
+  }
+
+  static func cannotJoin(_ node: String, _ reason: String) -> RPCError {
+    RPCError(
+      .failedPrecondition, "\(node) cannot join: \(reason.shortened(toBytes: 400))",
+      reason: "CannotJoin")
+  }
+
+  private static func noSuchSlave(_ slave: String) -> RPCError {
+    RPCError(.notFound, "the cluster has no slave '\(slave)'", reason: "NoSuchSlave")
+  }
+
+  private func setSlaveCondition(_ request: SetSlaveConditionRequest) async throws -> Empty {
+    let named = [request.slave] + (request.replacement.isEmpty ? [] : [request.replacement])
+    try await log.readBarrier()
+    for slave in named where slaves.slaves[slave] == nil { throw Self.noSuchSlave(slave) }
+    guard request.replacement != request.slave else {
+      throw RPCError(.invalidArgument, "slave '\(request.slave)' cannot replace itself")
+    }
+    let set = SetSlaveCondition(
+      slave: request.slave, condition: request.condition, replacement: request.replacement)
+    try await log.propose(.setSlaveCondition(set)).check()
+    if request.condition == .active { bad.resetLosses(of: request.slave) }
+    slaves.set(try await state.roster())
+    logger.notice(
+      "operator changed a slave's condition",
+      metadata: ["slave": "\(request.slave)", "condition": "\(request.condition.rawValue)"])
+    return Empty()
+  }
+
+  private func removeSlave(_ slave: String) async throws -> Empty {
+    guard Identity.isNodeName(slave) else {
+      throw RPCError(.invalidArgument, Identity.nodeNameRule)
+    }
+    try await log.readBarrier()
+    let roster = try await state.roster()
+    if roster.removed.contains(slave) { return Empty() }
+    guard slaves.slaves[slave] != nil else { throw Self.noSuchSlave(slave) }
+    guard roster.decisions[slave] != nil else {
+      throw RPCError(.failedPrecondition, "slave '\(slave)' is active", reason: "SlaveInUse")
+    }
+    // The masters forget the names of the slave's garbage, so it would never be deleted.
+    if slaves.isReachable(slave), try await state.garbageCount(on: slave) > 0 {
+      throw RPCError(
+        .failedPrecondition, "slave '\(slave)' is still deleting its shadows",
+        reason: "SlaveAnswers")
+    }
+    try await log.propose(.removeSlave(RemoveSlave(slave: slave))).check()
+    slaves.set(try await state.roster())
+    logger.notice("operator removed a slave", metadata: ["slave": "\(slave)"])
+    return Empty()
+  }
+}

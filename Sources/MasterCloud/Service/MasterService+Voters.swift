@@ -1,0 +1,162 @@
+import Base
+import Consensus
+import Messages
+import RPC
+import Raft
+import Replication
+
+/// Calls that list and change the voters, and raise the cluster's level
+/// (docs/design/membership.md).
+extension MasterService {
+  func registerVoterMethods(on router: inout Router) {
+    router.unary(MasterCloudMethods.listMasters) { _, _ in
+      let masters = try await self.membership().everyone.filter {
+        $0.role == .data && !$0.address.isEmpty
+      }
+      return ListMastersReply(
+        masters: masters.map { MasterEntry(node: $0.id.name, address: $0.address) })
+    }
+    router.unary(ConsensusMethods.changeVoters) { request, context in
+      try await self.exclusively { try await self.changeVoters(request, context) }
+      try await self.waitUntilLogCommits()
+      return Empty()
+    }
+    router.unary(MasterCloudMethods.upgradeCluster) { _, _ in
+      try await self.exclusively { try await self.upgrade() }
+    }
+  }
+
+  /// Throws unless this master leads. It works while the state is refused as an older copy.
+  private func membership() async throws -> Membership {
+    try await ConsensusLog(driver: voter.driver).readBarrier()
+    return await voter.driver.status().membership
+  }
+
+  /// Keeps a voter of an old version from joining between the checks of an upgrade and its entry.
+  private func exclusively<Value>(_ body: () async throws -> Value) async throws -> Value {
+    let isFree = isChangingVoters.withLock { isChanging in
+      defer { isChanging = true }
+      return !isChanging
+    }
+    guard isFree else {
+      throw RPCError(.aborted, "another change of the voters or of the level is in progress")
+    }
+    defer { isChangingVoters.withLock { $0 = false } }
+    return try await body()
+  }
+
+  // MARK: Voters
+
+  private func changeVoters(_ request: ChangeVotersRequest, _ context: CallContext) async throws {
+    guard var change = try change(for: request, in: try await membership()) else { return }
+    if let new = change.new {
+      let address = try await checkJoin(of: new, context)
+      if try await membership().member(NodeID(node))?.address == "" {
+        change.addresses[NodeID(node)] = address
+      }
+    }
+    do { try await voter.driver.change(change) } catch { throw error.rpcError }
+    logger.notice(
+      "operator changed the voters",
+      metadata: ["removed": "\(request.oldNode)", "added": "\(request.newNode)"])
+  }
+
+  /// The operator may stop a removed voter next, but it is needed until the entry that ends the
+  /// joint consensus commits. The call's deadline cancels the wait.
+  private func waitUntilLogCommits() async throws {
+    let last = await voter.driver.status().last.index
+    while await voter.driver.status().commit < last {
+      _ = try await membership()
+      try await Task.sleep(for: .milliseconds(5))
+    }
+  }
+
+  /// Returns nil if the request was carried out before.
+  private func change(
+    for request: ChangeVotersRequest, in membership: Membership
+  ) throws -> MembershipChange? {
+    let names = [request.oldNode, request.newNode].filter { !$0.isEmpty }
+    guard !names.isEmpty, names.allSatisfy(Identity.isNodeName),
+      request.newNode.isEmpty || Self.isAddress(request.address)
+    else { throw RPCError(.invalidArgument, "\(Identity.nodeNameRule); its address is host:port") }
+    var change = MembershipChange(old: request.oldNode.isEmpty ? nil : NodeID(request.oldNode))
+    if !request.newNode.isEmpty {
+      let id = NodeID(request.newNode)
+      let model = change.old.flatMap { membership.member($0) ?? membership.member(id) }
+      change.new = Member(
+        id: id, role: model?.role ?? (request.witness ? .witness : .data), address: request.address)
+    }
+    if membership.previous == nil, change.old.map(membership.removed.contains) ?? true,
+      change.new.map(membership.members.contains) ?? true
+    {
+      return nil
+    }
+    if let old = change.old, membership.member(old) == nil {
+      throw RPCError(
+        .notFound, "'\(old)' is neither a master nor the witness", reason: "NoSuchMember")
+    }
+    if let obstacle = membership.obstacle(to: change) {
+      throw RPCError(.failedPrecondition, obstacle, reason: "BadChange")
+    }
+    guard request.oldNode != node else {
+      throw RPCError(
+        .failedPrecondition, "'\(node)' is the leader: transfer the leadership first",
+        reason: "Leads")
+    }
+    return change
+  }
+
+  private static func isAddress(_ text: String) -> Bool {
+    text.utf8.count <= MembershipCodec.maximumAddressBytes && Address(text) != nil
+  }
+
+  /// Returns the address at which the new voter reaches this master.
+  private func checkJoin(of new: Member, _ context: CallContext) async throws -> String {
+    let reply: CheckJoinReply
+    do {
+      reply = try await voter.links.ask(
+        new, ConsensusMethods.checkJoin, timeout: Self.timeoutOfNewNode(context))
+    } catch { throw Self.cannotJoin(new.id.name, error.message) }
+    let level = try await state.level()
+    guard reply.highestLevel >= level else {
+      throw Self.cannotJoin(
+        new.id.name,
+        "its version supports level \(reply.highestLevel), and the cluster is at level \(level)")
+    }
+    guard Self.isAddress(reply.callerAddress) else {
+      throw Self.cannotJoin(new.id.name, "it has no valid address of \(node)")
+    }
+    return reply.callerAddress
+  }
+
+  // MARK: Level
+
+  private func upgrade() async throws -> UpgradeClusterReply {
+    var supported = [node: configuration.highestLevel]
+    for member in try await membership().everyone where member.id.name != node {
+      do {
+        supported[member.id.name] = try await voter.links.ask(
+          member, ConsensusMethods.consensusStatus, timeout: .seconds(3)
+        ).highestLevel
+      } catch {
+        throw RPCError(
+          .failedPrecondition, "the version of \(member.id) is unknown: \(error.message)",
+          reason: "VersionsDiffer")
+      }
+    }
+    let highest = supported.values.max() ?? ClusterLevel.first
+    let older = supported.filter { $0.value < highest }.keys.sorted()
+    guard older.isEmpty else {
+      throw RPCError(
+        .failedPrecondition,
+        "the version of \(older.joined(separator: " and ")) does not support level \(highest)",
+        reason: "VersionsDiffer")
+    }
+    let previous = try await state.level()
+    if highest > previous {
+      try await log.propose(.raiseLevel(RaiseLevel(level: highest))).check()
+      logger.notice("operator raised the level", metadata: ["level": "\(highest)"])
+    }
+    return UpgradeClusterReply(previousLevel: previous, level: highest)
+  }
+}

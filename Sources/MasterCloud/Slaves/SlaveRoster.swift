@@ -1,0 +1,23 @@
+/// What the replicated state knows of the slaves.
+struct SlaveRoster: Sendable, Equatable {
+  /// The last applied log entry.
+  var index: UInt64 = 0
+  var slaves: [String: SlaveAddress] = [:]
+  var removed: Set<String> = []
+  /// Only for slaves that are not active.
+  var decisions: [String: SlaveDecision] = [:]
+
+  /// The status of all slaves must fit one message.
+  static let maximumSlaves = 1000
+
+  /// The slaves in a master's file that the state lacks, or has with other values.
+  func unrecorded(of configured: [SlaveAddress]) -> [SlaveAddress] {
+    configured.filter { !removed.contains($0.node) && slaves[$0.node] != $0 }
+  }
+
+  /// The slaves of a master with this file. The file's values count: if all addresses change, an
+  /// operator can correct them without a running cluster.
+  func members(with configured: [SlaveAddress]) -> [String: SlaveAddress] {
+    slaves.merging(unrecorded(of: configured).map { ($0.node, $0) }) { $1 }
+  }
+}

@@ -1,0 +1,50 @@
+import Messages
+import RPC
+import TestSupport
+import Testing
+
+@testable import MasterCloud
+
+@Suite(.teardown, .timeLimit(.minutes(5))) struct RosterTests {
+  private func add(_ entry: SlaveEntry, to harness: MasterHarness) async -> RPCError? {
+    await rpcError {
+      try await harness.channel(.operatorTool, "operator-1").unary(
+        MasterCloudMethods.addSlave, entry, CallOptions(timeout: .seconds(8)))
+    }
+  }
+
+  @Test func aMasterNeedsNoListOfSlavesAfterItHasLed() async throws {
+    let harness = try await MasterHarness(slaves: 3, background: false)
+    await harness.master.recordConfiguredSlaves()
+    let image = try await harness.store(TestImage(seed: 1, bytes: 100))
+    let new = try TestSlave("scs-4", harness.authority, harness.group, harness.logger)
+    var entry = new.address.entry
+    entry.rack = "b"
+    #expect(await add(entry, to: harness) == nil)
+    let again = try await harness.restart(change: { $0.slaves = [] })
+    #expect(try await again.status().slaves.map(\.rack) == ["scs-1", "scs-2", "scs-3", "b"])
+    #expect(try await again.returns(image))
+  }
+
+  @Test func aSlaveIsAddedOnlyIfItAnswersUnderItsName() async throws {
+    let harness = try await MasterHarness(slaves: 3)
+    let taken = harness.slaves[0].address.entry.address
+    #expect(await add(.init(node: "scs-4", address: taken), to: harness)?.reason == "CannotJoin")
+    #expect(await add(.init(node: "scs-2", address: taken), to: harness)?.reason == "BadChange")
+    #expect(await add(.init(node: "scs-4", address: "x"), to: harness)?.code == .invalidArgument)
+    #expect(try await harness.status().slaves.count == 3)
+  }
+
+  @Test func onlyAnOperatorAddsARemovedSlaveAgain() async throws {
+    let harness = try await MasterHarness(slaves: 3)
+    let (entry, log) = (harness.slaves[0].address.entry, harness.master.log)
+    let before = try await harness.master.state.roster()
+    try await log.propose(.removeSlave(RemoveSlave(slave: entry.node))).check()
+    try await log.propose(.addSlave(AddSlave(slave: entry, configured: true))).check()
+    #expect(try await harness.status().slaves.count == 2)
+    harness.master.slaves.set(before)
+    #expect(harness.master.slaves.slaves.count == 2)
+    #expect(await add(entry, to: harness) == nil)
+    #expect(try await harness.status().slaves.count == 3)
+  }
+}
