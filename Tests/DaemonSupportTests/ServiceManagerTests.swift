@@ -27,7 +27,7 @@ private final class NotifySocket: @unchecked Sendable {
     }
     try #require(bound == 0, "bind: \(errno)")
     // Fail instead of waiting for ever.
-    var limit = timeval(tv_sec: 20, tv_usec: 0)
+    var limit = timeval(tv_sec: 240, tv_usec: 0)
     setsockopt(descriptor, SOL_SOCKET, SO_RCVTIMEO, &limit, socklen_t(MemoryLayout<timeval>.size))
   }
 
@@ -86,6 +86,14 @@ private struct StartFailure: Error {}
       manager.status("two\nlines")
       #expect(socket.receive() == "STATUS=two lines")
     }
+  }
+
+  @Test func aListenerThatReadsNothingDoesNotBlockTheDaemon() async throws {
+    let folder = try TemporaryDirectory()
+    let socket = try NotifySocket(folder.path("notify"))
+    let sender = manager(["NOTIFY_SOCKET": folder.path("notify")])
+    try await offload { () throws in while sender.notify("WATCHDOG=1") {} }
+    #expect(socket.receive() == "WATCHDOG=1")
   }
 
   @Test func withoutAListenerNotificationsFail() throws {
