@@ -118,17 +118,25 @@ public struct ConsensusService<Machine: ReplicatedStateMachine>: Sendable {
       throw RPCError(
         .failedPrecondition, "it has a log already; a new voter starts with --initialize --join")
     }
-    guard let address = status.configured?[leader] else {
-      throw RPCError(.failedPrecondition, "[[masters]] in its configuration lacks \(leader)")
+    func address(of master: NodeID) throws -> String {
+      guard let address = status.configured?[master] else {
+        throw RPCError(.failedPrecondition, "[[masters]] in its configuration lacks \(master)")
+      }
+      return address
     }
+    let caller = Member(id: leader, role: .data, address: try address(of: leader))
+    let view: ConsensusStatusReply
     do {
-      _ = try await links.ask(
-        Member(id: leader, role: .data, address: address), ConsensusMethods.consensusStatus,
-        timeout: .seconds(3))
+      view = try await links.ask(caller, ConsensusMethods.consensusStatus, timeout: .seconds(3))
     } catch {
       throw RPCError(.failedPrecondition, "it cannot reach \(leader): \(error.message)")
     }
-    return CheckJoinReply(highestLevel: highestLevel, callerAddress: address)
+    // Each running master may become the leader before this node has the log.
+    for master in view.members
+    where !master.witness && master.match > 0 && master.millisecondsSinceHeard < 1000 {
+      _ = try address(of: NodeID(master.node))
+    }
+    return CheckJoinReply(highestLevel: highestLevel, callerAddress: caller.address)
   }
 
   private func exchange(_ call: ServerCall<RaftMessages, Empty>) async throws {

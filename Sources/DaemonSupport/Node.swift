@@ -138,14 +138,14 @@ public final class Node: Sendable {
   public func clients(
     of configured: [ServiceClient.Endpoint]
   ) -> (leader: ServiceClient, anyMaster: ServiceClient) {
-    let known = KnownMasters(configured: configured, stateDirectory: settings.stateDirectory)
-    let masters = known.read()
+    let known = MasterList(configured: configured, stateDirectory: settings.stateDirectory)
     let leader = ServiceClient.masters(
-      masters, tls: tls, cluster: settings.cluster, group: group, logger: logger,
+      configured, tls: tls, cluster: settings.cluster, group: group, logger: logger,
       limits: settings.rpc.limits)
     let anyMaster = ServiceClient.anyMaster(
-      masters, tls: tls, cluster: settings.cluster, group: group, logger: logger,
+      configured, tls: tls, cluster: settings.cluster, group: group, logger: logger,
       limits: settings.rpc.limits)
+    for client in [leader, anyMaster] { client.add(known.learned()) }
     let refreshing = Task { [logger] in
       while !Task.isCancelled {
         await Self.refresh(known, leader, anyMaster, logger)
@@ -161,17 +161,14 @@ public final class Node: Sendable {
   }
 
   private static func refresh(
-    _ known: KnownMasters, _ leader: ServiceClient, _ anyMaster: ServiceClient, _ logger: Logger
+    _ known: MasterList, _ leader: ServiceClient, _ anyMaster: ServiceClient, _ logger: Logger
   ) async {
     // The node's status reports masters that do not answer.
     guard
       let list = try? await leader.unary(
         MasterCloudMethods.listMasters, Empty(), CallOptions(timeout: mastersRefreshInterval))
     else { return }
-    for master in known.additions(in: list) {
-      leader.add(master)
-      anyMaster.add(master)
-    }
+    for client in [leader, anyMaster] { client.add(known.additions(in: list)) }
     do { try await offload { try known.store(list) } } catch {
       logger.warning("list of masters not stored", metadata: ["reason": "\(error)"])
     }

@@ -113,7 +113,12 @@ extension Raft {
       return
     }
     // The entry takes effect at once, and only a quorum of the new members could undo it.
-    guard changed.afterChange.isQuorum({ hears($0) || $0 == change.new?.id }) else {
+    // A new leader counts all nodes as heard at first, so they must also have an entry of its term.
+    let keepsQuorum = changed.afterChange.isQuorum { node in
+      guard let progress = leading!.progress[node] else { return true }
+      return hears(node) && progress.match >= leading!.firstIndex
+    }
+    guard keepsQuorum else {
       actions.append(.refused(id: request, .changeLosesQuorum))
       return
     }

@@ -92,7 +92,12 @@ struct MasterSettings: Sendable {
   }
 
   /// Checks the file's voters before a log begins with them. Afterwards the log says who votes.
-  func checkFirstVoters() throws(ConfigurationError) {
+  func checkFirstVoters(advice: String) throws(ConfigurationError) {
+    guard master.members.contains(where: { $0.id.name == common.node }) else {
+      throw .invalid(
+        path: path, key: isWitness ? "witness" : "masters", line: nil,
+        reason: "does not list this node, '\(common.node)'; \(advice)")
+    }
     let witnesses = master.members.count { $0.role == .witness }
     let masters = master.members.count - witnesses
     guard witnesses <= 1, masters >= 1, (masters + witnesses) % 2 == 1 else {
@@ -100,12 +105,6 @@ struct MasterSettings: Sendable {
         path: path, key: "masters", line: nil,
         reason: "\(masters) masters and \(witnesses) witnesses cannot vote;"
           + " use two masters and a witness, or an odd number of masters")
-    }
-    guard master.members.contains(where: { $0.id.name == common.node }) else {
-      throw .invalid(
-        path: path, key: isWitness ? "witness" : "masters", line: nil,
-        reason: "does not list this node, '\(common.node)'; a node of an existing cluster needs"
-          + " --initialize --join")
     }
   }
 
@@ -183,7 +182,7 @@ struct MasterSettings: Sendable {
           ? "is missing: add [[masters]] with node and address"
           : "is missing: a master that is alone creates its log itself, without --initialize")
     }
-    if !joins { try checkFirstVoters() }
+    if !joins { try checkFirstVoters(advice: "a node of an existing cluster needs --initialize --join") }
     _ = try SystemDisk().createDirectory(common.stateDirectory)
     // A state without a log means that the disk with the log was lost. The node's votes are lost
     // with it, so it must not vote again under this name.

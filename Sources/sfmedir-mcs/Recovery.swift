@@ -19,7 +19,7 @@ struct RecoveryRequest: Sendable {
 extension MasterSettings {
   /// Prepares the recovery, prints what it will lose, and carries it out if it is confirmed.
   func recover(_ request: RecoveryRequest) async throws {
-    if !master.members.isEmpty { try checkFirstVoters() }
+    if !master.members.isEmpty { try checkFirstVoters(advice: "list all voters of the recovered cluster") }
     let recovery = try MasterRecovery(
       directory: common.stateDirectory, cluster: common.cluster, node: common.node)
     let members =
@@ -31,8 +31,10 @@ extension MasterSettings {
       let others = RecoverySurvey(dialer: try await dialer(), cluster: common.cluster)
       let silent = try await others.refuseIfQuorumAnswers(
         plan, node: common.node, members: members)
-      mark = try await others.commonMark(of: plan.slaves(with: master.slaves))
+      let slaves = plan.slaves(with: master.slaves)
+      mark = try await others.commonMark(of: slaves)
       for line in plan.lines(node: common.node, mark: mark) { print(line) }
+      for line in plan.lines(voters: members, slaves: slaves) { print(line) }
       if !silent.isEmpty {
         print(
           "\(silent.joined(separator: ", ")): no answer; never start them again with their present"
@@ -73,6 +75,20 @@ extension MasterSettings {
 }
 
 extension MasterRecovery.Plan {
+  /// The members of the recovered cluster.
+  func lines(voters: [Member], slaves: [SlaveAddress]) -> [String] {
+    func list(_ names: [String]) -> String {
+      names.isEmpty ? "none" : names.sorted().joined(separator: ", ")
+    }
+    let names = voters.map(\.id.name)
+    let dropped = before.everyone.map(\.id.name).filter { !names.contains($0) }
+    return [
+      "voters: \(list(names))"
+        + (dropped.isEmpty ? "" : "; not in the configuration, removed for good: \(list(dropped))"),
+      "slaves: \(list(slaves.map(\.node))); if one is missing, add it to [[slaves]] first",
+    ]
+  }
+
   /// The announcement.
   func lines(node: String, mark: MasterMark?) -> [String] {
     var lines = [

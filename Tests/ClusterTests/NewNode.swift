@@ -10,8 +10,8 @@ final class NewNode {
   private let cluster: TestCluster
   private var daemon: Process?
 
-  /// Writes the token, and a configuration that lists no slaves and only the given master.
-  init(_ name: String, knowing master: String? = nil, in cluster: TestCluster) async throws {
+  /// Writes the token, and a configuration that lists no slaves and only the given masters.
+  init(_ name: String, knowing masters: String..., in cluster: TestCluster) async throws {
     self.cluster = cluster
     role = String(name.prefix { $0 != "-" })
     address = "127.0.0.1:\(try Self.freePort())"
@@ -27,7 +27,7 @@ final class NewNode {
       \(role == "scs" ? "reserve_free_mib = 64" : "spare_slaves = 0")
 
       """
-    if let master {
+    for master in masters {
       text += "[[masters]]\nnode = \"\(master)\"\naddress = \"\(try cluster.address(master))\"\n"
     }
     try cluster.directory.write("dev/config/\(name).toml", text: text)

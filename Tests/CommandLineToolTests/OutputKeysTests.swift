@@ -99,7 +99,7 @@ import Testing
     daemon.status = NodeStatusReply()
     #expect(
       ClusterReport.line(of: daemon).keys == [
-        "type", "role", "address", "state", "node", "master", "model_version", "code_space",
+        "type", "role", "address", "state", "node", "version", "master", "model_version", "code_space",
         "image_key_version", "index_key_version", "certificate_expires_milliseconds", "problem",
       ])
     var user = ClusterReport.Daemon(role: .imageUser, address: "h:1")
@@ -116,7 +116,7 @@ import Testing
         "replacement", "given_up", "host", "rack", "zone", "reserve_bytes", "bad_shadows",
         "placed_shadows", "garbage_shadows", "distrusted", "last_audit_milliseconds",
         "unknown_shadows", "last_full_scrub_milliseconds", "scrubbed_bytes",
-        "scrub_findings",
+        "scrub_findings", "version",
       ])
     (slave.freeBytes, slave.reserveBytes) = (11, 10)
     #expect(ClusterReport.state(of: slave) == "ok")

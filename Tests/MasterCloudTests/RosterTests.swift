@@ -26,11 +26,22 @@ import Testing
     #expect(try await again.returns(image))
   }
 
+  @Test func theLatestOfACommandAndAnEditedFileCounts() async throws {
+    var harness = try await MasterHarness(slaves: 3, background: false)
+    await harness.master.recordConfiguredSlaves()
+    let address = harness.slaves[0].address.entry.address
+    #expect(await add(.init(node: "scs-1", address: address, rack: "b"), to: harness) == nil)
+    #expect(await add(.init(node: "scs-1", address: address), to: harness) == nil)
+    harness = try await harness.restart()
+    #expect(try await harness.status().slaves[0].rack == "b")
+    harness = try await harness.restart(change: { $0.slaves[0].location.rack = "c" })
+    #expect(try await harness.status().slaves[0].rack == "c")
+  }
+
   @Test func aSlaveIsAddedOnlyIfItAnswersUnderItsName() async throws {
     let harness = try await MasterHarness(slaves: 3)
     let taken = harness.slaves[0].address.entry.address
     #expect(await add(.init(node: "scs-4", address: taken), to: harness)?.reason == "CannotJoin")
-    #expect(await add(.init(node: "scs-2", address: taken), to: harness)?.reason == "BadChange")
     #expect(await add(.init(node: "scs-4", address: "x"), to: harness)?.code == .invalidArgument)
     #expect(try await harness.status().slaves.count == 3)
   }

@@ -26,6 +26,14 @@ import Testing
     #expect(script.cluster.raft("a").membership == Membership(Self.pair, removed: ["b"]))
   }
 
+  @Test func aNewLeaderCountsOnlyVotersThatHaveAnswered() {
+    var node = SingleNode("a", terms: [1])
+    node.lead()
+    node.receive(.appended(.matched(2)), from: "w", term: 2)
+    node.step(.change(id: 1, .init(old: "w")))
+    #expect(node.actions == [.refused(id: 1, .changeLosesQuorum)])
+  }
+
   /// The other voter has only the joint entry. It needs this node's vote, and cannot get it with a
   /// shorter log.
   @Test(arguments: [false, true]) func aNodeCampaignsUntilItsRemovalCommits(isCommitted: Bool) {

@@ -17,7 +17,7 @@ package struct ClientConfiguration: Sendable {
   /// The names that these daemons' certificates must have; nil accepts any node with the role.
   var imageOwnerNode: String?
   var imageUserNode: String?
-  var knownMasters: KnownMasters
+  var masterList: MasterList
   /// Those in the file, and those that earlier commands have learned.
   package var masters: [ServiceClient.Endpoint]
 
@@ -76,8 +76,8 @@ package struct ClientConfiguration: Sendable {
     imageUser = try file.optionalAddress("image_user")
     imageOwnerNode = try file.optionalNodeName("image_owner_node")
     imageUserNode = try file.optionalNodeName("image_user_node")
-    knownMasters = KnownMasters(configured: try file.masters(), stateDirectory: stateDirectory)
-    masters = knownMasters.read()
+    masterList = MasterList(configured: try file.masters(), stateDirectory: stateDirectory)
+    masters = masterList.configured + masterList.learned()
     try file.finish()
   }
 }

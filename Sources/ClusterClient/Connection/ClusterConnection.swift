@@ -83,7 +83,7 @@ package final class ClusterConnection: Sendable {
 
   /// A client that sends its calls to the leading master.
   package func master() throws -> ServiceClient {
-    guard !configuration.masters.isEmpty else {
+    guard !configuration.masterList.configured.isEmpty else {
       throw CommandFailure(
         .configuration, "\(configuration.path) has no [[masters]]",
         advice:
@@ -93,8 +93,9 @@ package final class ClusterConnection: Sendable {
     return masterClient.withLock { client in
       if let client { return client }
       let made = ServiceClient.masters(
-        configuration.masters, tls: tls, cluster: configuration.cluster, group: group,
+        configuration.masterList.configured, tls: tls, cluster: configuration.cluster, group: group,
         logger: logger, interceptors: interceptors)
+      made.add(configuration.masters)
       client = made
       return made
     }
@@ -105,7 +106,7 @@ package final class ClusterConnection: Sendable {
     let masters = voters.filter { !$0.witness }.map {
       MasterEntry(node: $0.node, address: $0.address)
     }
-    do { try configuration.knownMasters.store(ListMastersReply(masters: masters)) } catch {
+    do { try configuration.masterList.store(ListMastersReply(masters: masters)) } catch {
       logger.warning("list of masters not stored", metadata: ["reason": "\(error)"])
     }
   }

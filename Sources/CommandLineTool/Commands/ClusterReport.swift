@@ -62,9 +62,10 @@ struct ClusterReport: Sendable {
 
   private static func version(
     _ channel: Channel, _ timeout: Duration
-  ) async throws(RPCError) -> String {
-    try await channel.unary(ReflectionMethods.version, Empty(), CallOptions(timeout: timeout))
-      .version.shortened(toBytes: 40)
+  ) async -> String {
+    let reply = try? await channel.unary(
+      ReflectionMethods.version, Empty(), CallOptions(timeout: timeout))
+    return reply?.version.shortened(toBytes: 40) ?? ""
   }
 
   private static func keyControl(
@@ -74,7 +75,7 @@ struct ClusterReport: Sendable {
     do {
       _ = try await cluster.keyControl().unary(
         KeyControlMethods.listKeys, Empty(), CallOptions(timeout: timeout))
-      daemon.version = try await version(cluster.keyControl(), timeout)
+      daemon.version = await version(cluster.keyControl(), timeout)
     } catch {
       daemon.isReachable = false
       daemon.problem = error.message
@@ -100,7 +101,14 @@ struct ClusterReport: Sendable {
       return daemons
     }
     if newest?.problem == nil { cluster.remember(members) }
-    return await (members.filter { !$0.witness } + members.filter(\.witness)).concurrentMap {
+    var strangers = daemons.filter { daemon in
+      daemon.isReachable && !members.contains { $0.node == daemon.node }
+    }
+    for index in strangers.indices {
+      strangers[index].problem = "it is no voter of this cluster: stop it, or add it"
+    }
+    let sorted = members.filter { !$0.witness } + members.filter(\.witness)
+    return await strangers + sorted.concurrentMap {
       member -> Daemon in
       if let asked = daemons.first(where: { $0.node == member.node }) { return asked }
       let role = member.witness ? Role.witness : .master
@@ -124,7 +132,7 @@ struct ClusterReport: Sendable {
       if !status.node.isEmpty { daemon.node = status.node }
       daemon.consensus = status
       daemon.problem = status.problem ?? ""
-      daemon.version = try await version(channel, timeout)
+      daemon.version = await version(channel, timeout)
     } catch {
       daemon.isReachable = false
       daemon.problem = error.message
@@ -144,7 +152,7 @@ struct ClusterReport: Sendable {
       daemon.node = status.node
       daemon.status = status
       daemon.problem = status.problem
-      daemon.version = try await version(cluster.channel(to: address, role: role), timeout)
+      daemon.version = await version(cluster.channel(to: address, role: role), timeout)
     } catch {
       daemon.isReachable = false
       daemon.problem = error.message

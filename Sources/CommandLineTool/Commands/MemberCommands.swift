@@ -5,6 +5,9 @@ import Messages
 import RPC
 import Terminal
 
+/// The roles of nodes that the masters' log lists.
+enum MemberRole: String, CaseIterable, ExpressibleByArgument { case scs, mcs, witness }
+
 struct NodeAddCommand: ToolCommand {
   static let configuration = CommandConfiguration(
     commandName: "add",
@@ -28,13 +31,11 @@ struct NodeAddCommand: ToolCommand {
       Exit codes: 0; 69 the node cannot join, and nothing was changed; see docs/command-line.md.
       """)
 
-  enum NewRole: String, CaseIterable, ExpressibleByArgument { case scs, mcs, witness }
-
   @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   @Argument(help: "The node's name, as in its token.") var node: String
-  @Option(help: "The node's role.") var role: NewRole
+  @Option(help: "The node's role.") var role: MemberRole
   @Option(help: ArgumentHelp("The address at which others reach it.", valueName: "host:port"))
   var address: String
   @Option(help: ArgumentHelp("A slave's machine (default: its own).", valueName: "name"))
@@ -99,29 +100,38 @@ struct NodeRemoveCommand: ToolCommand {
   @OptionGroup var connection: ConnectionOptions
 
   @Argument(help: "The node's name.") var node: String
+  @Option(help: "The node's role, if a slave and a voter have this name.") var role: MemberRole?
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let cluster = try await connection.connect(output)
-    do {
+    let calls = MasterCalls(cluster, connection.timeouts)
+    if try await findRole(cluster, calls) == .scs {
+      _ = try await calls.call(
+        MasterCloudMethods.removeSlave, RemoveSlaveRequest(slave: node), during: "removing \(node)")
+      output.emit(["type": "slave", "node": .string(node)])
+    } else {
       try await VoterReport.change(
         ChangeVotersRequest(oldNode: node), during: "removing \(node)", cluster,
         connection.timeouts, output)
-    } catch let failure as CommandFailure where failure.status == .notFound {
-      try await removeSlave(cluster, output)
     }
-    output.print("\(node) was removed; stop its daemon and wipe its disk")
+    output.print("\(node) was removed; stop its daemon and wipe its state folder")
     return .success
   }
 
-  private func removeSlave(_ cluster: ClusterConnection, _ output: Output) async throws {
-    do {
-      _ = try await MasterCalls(cluster, connection.timeouts).call(
-        MasterCloudMethods.removeSlave, RemoveSlaveRequest(slave: node), during: "removing \(node)")
-    } catch let failure as CommandFailure where failure.status == .notFound {
+  private func findRole(_ cluster: ClusterConnection, _ calls: MasterCalls) async throws -> MemberRole {
+    let voters = try await LeaderCalls(cluster, connection.timeouts).status.members
+    var roles: [MemberRole] = voters.filter { $0.node == node }.map { $0.witness ? .witness : .mcs }
+    if try await calls.status().slaves.contains(where: { $0.node == node }) { roles.append(.scs) }
+    if let role { roles.removeAll { $0 != role } }
+    guard let found = roles.first else {
       throw CommandFailure(
-        .notFound, "the cluster has no slave, master or witness '\(node)'",
+        .notFound, "the cluster has no \(role?.rawValue ?? "slave, master or witness") '\(node)'",
         advice: "'sfmedir status' lists all nodes", code: "NO_SUCH_NODE")
     }
-    output.emit(["type": "slave", "node": .string(node)])
+    guard roles.count == 1 else {
+      throw CommandFailure(
+        .usage, "a slave and a voter have the name '\(node)'", advice: "choose one with --role")
+    }
+    return found
   }
 }

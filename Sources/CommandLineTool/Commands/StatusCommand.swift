@@ -24,9 +24,9 @@ struct StatusCommand: ToolCommand {
       last_audit_milliseconds, last_full_scrub_milliseconds, scrubbed_bytes, scrub_findings, \
       message, version; one {"type":"cluster"} with cluster, images, image_bytes, shadows, \
       pending_uploads, pending_deletions, applied_index, level, repair (pending_images, \
-      pending_shadows, pending_bytes, balancing_shadows, waiting_shadows, done_shadows, done_bytes, \
-      failed_attempts, bytes_per_second, seconds_left, fewest_losses_survived, lost_images, \
-      rebuilt_shadows, copied_shadows, made_bytes, passes, off, last_problem), \
+      pending_shadows, pending_bytes, balancing_shadows, waiting_shadows, done_shadows, \
+      done_bytes, failed_attempts, bytes_per_second, seconds_left, fewest_losses_survived, \
+      lost_images, rebuilt_shadows, copied_shadows, made_bytes, passes, off, last_problem), \
       operator_certificate_expires_milliseconds, healthy.
 
       Exit codes: 0 the cluster is healthy; 1 it is not; see docs/command-line.md.

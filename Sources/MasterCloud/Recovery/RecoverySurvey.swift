@@ -24,16 +24,19 @@ public struct RecoverySurvey: Sendable {
   ) async throws -> [String] {
     let addresses = Dictionary(members.map { ($0.id, $0.address) }) { first, _ in first }
     let others = plan.before.everyone.filter { $0.id.name != node }
-    let answering = await withTaskGroup(of: NodeID?.self) { group in
-      for voter in others {
+    // A backup may be older than a change of the voters.
+    let later = members.filter { $0.id.name != node && plan.before.member($0.id) == nil }
+    let views = await withTaskGroup(of: (NodeID, Set<NodeID>?).self) { group in
+      for voter in others + later {
         let address = addresses[voter.id] ?? voter.address
-        group.addTask { await isVoting(voter, at: address) ? voter.id : nil }
+        group.addTask { (voter.id, await voters(knownTo: voter, at: address)) }
       }
-      return await group.reduce(into: Set<NodeID>()) { if let node = $1 { $0.insert(node) } }
+      return await group.reduce(into: [NodeID: Set<NodeID>]()) { $0[$1.0] = $1.1 }
     }
-    let isQuorum = plan.before.isQuorum {
-      answering.contains($0) || (plan.hasOwnLog && $0.name == node)
-    }
+    let answering = Set(views.keys)
+    let isQuorum =
+      plan.before.isQuorum { answering.contains($0) || (plan.hasOwnLog && $0.name == node) }
+      || views.values.contains { 2 * $0.intersection(answering).count > $0.count }
     guard isQuorum, !answering.isEmpty else {
       return others.map(\.id).filter { !answering.contains($0) }.map(\.name)
     }
@@ -45,9 +48,9 @@ public struct RecoverySurvey: Sendable {
       reason: "QuorumAnswers")
   }
 
-  /// Whether the voter runs and has a log. One that waits to join has no members yet.
-  private func isVoting(_ voter: Member, at address: String) async -> Bool {
-    guard let address = Address(address) else { return false }
+  /// Returns nil unless the voter runs and has a log. One that waits to join has no members yet.
+  private func voters(knownTo voter: Member, at address: String) async -> Set<NodeID>? {
+    guard let address = Address(address) else { return nil }
     let channel = dialer.channel(
       to: address,
       expecting: PeerExpectation(
@@ -56,8 +59,9 @@ public struct RecoverySurvey: Sendable {
     guard
       let status = try? await channel.unary(
         ConsensusMethods.consensusStatus, Empty(), Self.options)
-    else { return false }
-    return status.halted.isEmpty && !status.members.isEmpty
+    else { return nil }
+    guard status.halted.isEmpty, !status.members.isEmpty else { return nil }
+    return Set(status.members.map { NodeID($0.node) })
   }
 
   /// Returns the mark that more than half of the answering slaves reach, because a single slave may

@@ -38,15 +38,12 @@ extension MasterService {
   }
 
   private func addSlave(_ entry: SlaveEntry, _ context: CallContext) async throws -> Empty {
-    guard let slave = SlaveAddress(entry) else {
+    guard var slave = SlaveAddress(entry) else {
       throw RPCError(.invalidArgument, SlaveAddress.rule)
     }
     try await log.readBarrier()
-    guard !configuration.slaves.contains(where: { $0.node == slave.node && $0 != slave }) else {
-      throw RPCError(
-        .failedPrecondition,
-        "the configuration of \(node) has other values for \(slave.node): change them there",
-        reason: "BadChange")
+    if [entry.host, entry.rack, entry.zone].allSatisfy(\.isEmpty) {
+      slave.location = slaves.location(of: slave.node)
     }
     let channel = slaves.connect(to: slave)
     defer { channel.close() }

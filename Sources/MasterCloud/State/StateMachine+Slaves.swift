@@ -31,26 +31,36 @@ extension StateMachine {
       return LogOutcome(
         .failedPrecondition, "a cluster has at most \(SlaveRoster.maximumSlaves) slaves")
     }
-    try setEntry(slave.entry.encoded(), of: slave.node)
+    try set(slave.node, to: slave, configured: add.configured ? slave : roster.recorded[slave.node])
     return LogOutcome()
   }
 
-  private func setEntry(_ entry: [UInt8], of slave: String) throws(DatabaseError) {
-    try database.query("INSERT OR REPLACE INTO roster VALUES (?, ?)", [.text(slave), .blob(entry)])
+  private func set(
+    _ node: String, to slave: SlaveAddress?, configured: SlaveAddress?
+  ) throws(DatabaseError) {
+    try database.query(
+      "INSERT OR REPLACE INTO roster VALUES (?, ?, ?)",
+      [.text(node), .blob(slave?.entry.encoded() ?? []), .blob(configured?.entry.encoded() ?? [])])
   }
 
   func roster() throws(DatabaseError) -> SlaveRoster {
     var roster = SlaveRoster(index: try appliedIndex(), decisions: try decisions())
-    try database.query("SELECT slave, entry FROM roster") { (row) throws(DatabaseError) in
-      if row.blob(1).isEmpty {
-        roster.removed.insert(row.text(0))
-      } else if let slave = (try? SlaveEntry(decoding: row.blob(1))).flatMap(SlaveAddress.init) {
-        roster.slaves[slave.node] = slave
-      } else {
-        throw DatabaseError(code: 0, description: "slave '\(row.text(0))' cannot be decoded")
-      }
+    try database.query("SELECT slave, entry, configured FROM roster") {
+      (row) throws(DatabaseError) in
+      let node = row.text(0)
+      roster.slaves[node] = try Self.slave(in: row.blob(1))
+      roster.recorded[node] = try Self.slave(in: row.blob(2))
+      if roster.slaves[node] == nil { roster.removed.insert(node) }
     }
     return roster
+  }
+
+  private static func slave(in bytes: [UInt8]) throws(DatabaseError) -> SlaveAddress? {
+    if bytes.isEmpty { return nil }
+    guard let slave = (try? SlaveEntry(decoding: bytes)).flatMap(SlaveAddress.init) else {
+      throw DatabaseError(code: 0, description: "a stored slave cannot be decoded")
+    }
+    return slave
   }
 
   func apply(_ remove: RemoveSlave) throws(DatabaseError) -> LogOutcome {
@@ -65,7 +75,7 @@ extension StateMachine {
     }
     try database.query("DELETE FROM garbage WHERE slave = ?", [.text(remove.slave)])
     try database.query("DELETE FROM slaves WHERE slave = ?", [.text(remove.slave)])
-    try setEntry([], of: remove.slave)
+    try set(remove.slave, to: nil, configured: try roster().recorded[remove.slave])
     return LogOutcome()
   }
 

@@ -68,8 +68,10 @@ struct StateSchema {
     ) WITHOUT ROWID;
     CREATE INDEX garbage_by_image ON garbage (image_id, epoch);
     -- All slaves, as SlaveEntry. A removed one has an empty entry, so that a master's file cannot
-    -- add it again.
-    CREATE TABLE roster (slave TEXT PRIMARY KEY, entry BLOB NOT NULL) WITHOUT ROWID;
+    -- add it again. configured is the last entry that came from a file, or empty.
+    CREATE TABLE roster (
+      slave TEXT PRIMARY KEY, entry BLOB NOT NULL, configured BLOB NOT NULL
+    ) WITHOUT ROWID;
     -- Slaves that are draining or lost. All others are active.
     CREATE TABLE slaves (
       slave TEXT PRIMARY KEY, condition INTEGER NOT NULL, replacement TEXT NOT NULL

@@ -222,12 +222,15 @@ public final class ServiceClient: Sendable {
     guard configuration.followsLeader, error.wasNotStarted, let named = error.notLeader,
       !named.node.isEmpty || !named.address.isEmpty
     else { return nil }
-    if let known = state.withLock({ Self.find(named, in: $0.endpoints) }) { return known }
+    // Only configured addresses override the hint. An added one may be out of date.
+    if let known = state.withLock({ Self.find(named, in: $0.endpoints.dropLast($0.added)) }) { return known }
     return configuration.findLeader?(named).flatMap(index(adding:))
   }
 
-  /// Uses another server from now on, unless it is known or too many were added.
-  public func add(_ endpoint: Endpoint) { _ = index(adding: endpoint) }
+  /// Uses more servers from now on, unless they are known or too many were added.
+  public func add(_ endpoints: [Endpoint]) {
+    for endpoint in endpoints { _ = index(adding: endpoint) }
+  }
 
   private func index(adding found: Endpoint) -> Int? {
     state.withLock { state in

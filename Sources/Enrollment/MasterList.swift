@@ -6,8 +6,8 @@ import RPC
 ///
 /// The latter are stored in the client's state folder. So it finds the cluster even after all
 /// masters of its configuration were replaced. TLS still checks that each one is a master.
-public struct KnownMasters: Sendable {
-  private let configured: [ServiceClient.Endpoint]
+public struct MasterList: Sendable {
+  public let configured: [ServiceClient.Endpoint]
   private let path: String
 
   private static let maximumMasters = 16
@@ -18,13 +18,15 @@ public struct KnownMasters: Sendable {
     path = stateDirectory + "/masters"
   }
 
-  /// Reads all known masters. A missing or damaged file counts as empty.
-  public func read() -> [ServiceClient.Endpoint] { configured + additions(in: stored) }
+  /// Reads the stored masters. A missing or damaged file counts as empty.
+  public func learned() -> [ServiceClient.Endpoint] { additions(in: stored) }
 
   /// Stores the leader's list if it is new.
   public func store(_ list: ListMastersReply) throws {
+    // A master that has lost its state and leads alone must not erase the others.
+    guard list.masters.contains(where: { !$0.address.isEmpty }) else { return }
     let masters = additions(in: list)
-    guard masters != additions(in: stored) else { return }
+    guard masters != learned() else { return }
     let entries = masters.map { MasterEntry(node: $0.node ?? "", address: "\($0.address)") }
     try PrivateFile.write(ListMastersReply(masters: entries).encoded(), to: path)
   }
