@@ -44,13 +44,13 @@ tests:
             exp_annotations:
               summary: "mcs-1 does not run. Read its log: exit code 74 means a damaged journal or disk."
 
-  - name: the other voters are silent
+  - name: the other voters are silent, and an election resets the metric after two hours
     interval: 1m
     input_series:
       - series: 'sfmedir_consensus_silent_seconds{cluster="h",node="mcs-1",voter="mcs-2",kind="mcs"}'
-        values: "0+60x300"
+        values: "0+60x120 0+60x180"
       - series: 'sfmedir_consensus_silent_seconds{cluster="h",node="mcs-1",voter="witness-1",kind="witness"}'
-        values: "0+60x300"
+        values: "0+60x120 0+60x180"
     alert_rule_test:
       - { eval_time: 5m, alertname: SfmedirMasterAway }
       - { eval_time: 5m, alertname: SfmedirWitnessAway }
@@ -71,7 +71,7 @@ tests:
         exp_alerts:
           - exp_labels: { cluster: h, voter: mcs-2, severity: critical, runbook: master-disk-lost }
             exp_annotations:
-              summary: "mcs-2 has been away for 4h 1m 0s: replace it if it cannot return."
+              summary: "mcs-2 has been away for 4 hours: replace it if it cannot return."
 
   - name: alarms of voters
     interval: 1m
@@ -173,6 +173,10 @@ tests:
       - { series: 'sfmedir_slave_distrusted{cluster="h",node="mcs-1",slave="scs-2"}', values: "1x60" }
       - { series: 'sfmedir_slave_bad_shadows{cluster="h",node="mcs-1",slave="scs-3"}', values: "5x60" }
       - { series: 'sfmedir_slave_bad_shadows{cluster="h",node="mcs-1",slave="scs-4"}', values: "0x60" }
+      - { series: 'sfmedir_slave_free_bytes{cluster="h",slave="scs-4"}', values: "9e9x60" }
+      - { series: 'sfmedir_slave_reserve_bytes{cluster="h",slave="scs-4"}', values: "5e8x60" }
+      - { series: 'sfmedir_slave_free_bytes{cluster="h",slave="scs-5"}', values: "4e8x60" }
+      - { series: 'sfmedir_slave_reserve_bytes{cluster="h",slave="scs-5"}', values: "5e8x60" }
     alert_rule_test:
       - { eval_time: 4m, alertname: SfmedirImagesLost }
       - eval_time: 6m
@@ -198,6 +202,9 @@ tests:
             exp_annotations: { summary: "scs-2 is away, stores nothing, or cannot read some shadows." }
           - exp_labels: { cluster: h, slave: scs-3, severity: warning, runbook: images-endangered }
             exp_annotations: { summary: "scs-3 is away, stores nothing, or cannot read some shadows." }
+          - exp_labels: { cluster: h, slave: scs-5, severity: warning, runbook: images-endangered }
+            exp_annotations:
+              summary: "scs-5 is away, stores nothing, or cannot read some shadows."
 
   - name: keys without a copy, an old copy, and a certificate that is not renewed
     interval: 1m

@@ -18,17 +18,28 @@ groups:
         annotations:
           summary: "{{ $labels.node }} runs, but cannot reach the leader."
       - alert: SfmedirMasterAway
-        expr: max by (cluster, voter) (sfmedir_consensus_silent_seconds{kind="mcs"}) > 300
+        # Each election resets the metric, so `for` measures the absence, and the window bridges
+        # elections. In this and the next two rules, the limit must exceed the heartbeat interval.
+        expr: |
+          max by (cluster, voter)
+            (max_over_time(sfmedir_consensus_silent_seconds{kind="mcs"}[1m])) > 10
+        for: 5m
         labels: { severity: warning, runbook: master-away }
         annotations:
           summary: "{{ $labels.voter }} is away. The cluster survives no other loss, and the witness's log grows."
       - alert: SfmedirMasterLost
-        expr: max by (cluster, voter) (sfmedir_consensus_silent_seconds{kind="mcs"}) > 4 * 3600
+        expr: |
+          max by (cluster, voter)
+            (max_over_time(sfmedir_consensus_silent_seconds{kind="mcs"}[1m])) > 10
+        for: 4h
         labels: { severity: critical, runbook: master-disk-lost }
         annotations:
-          summary: "{{ $labels.voter }} has been away for {{ $value | humanizeDuration }}: replace it if it cannot return."
+          summary: "{{ $labels.voter }} has been away for 4 hours: replace it if it cannot return."
       - alert: SfmedirWitnessAway
-        expr: max by (cluster, voter) (sfmedir_consensus_silent_seconds{kind="witness"}) > 300
+        expr: |
+          max by (cluster, voter)
+            (max_over_time(sfmedir_consensus_silent_seconds{kind="witness"}[1m])) > 10
+        for: 5m
         labels: { severity: warning, runbook: witness-lost }
         annotations:
           summary: "{{ $labels.voter }} is away: now both masters are needed."
@@ -107,6 +118,7 @@ groups:
           min by (cluster, slave) (sfmedir_slave_reachable) == 0
             or max by (cluster, slave) (sfmedir_slave_read_only + sfmedir_slave_distrusted) > 0
             or max by (cluster, slave) (sfmedir_slave_bad_shadows) > 0
+            or min by (cluster, slave) (sfmedir_slave_free_bytes - sfmedir_slave_reserve_bytes) < 0
         for: 10m
         labels: { severity: warning, runbook: images-endangered }
         annotations:
