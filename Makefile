@@ -2,7 +2,7 @@
 .DEFAULT_GOAL := help
 .PHONY: help demo test coverage build protos lint bench bench-rpc bench-shadows bench-segments \
   bench-repair bench-metadata bench-failover bench-restart bench-model eval sim chaos chaos-ci \
-  soak fuzz sanitize check-monitoring check-ec2 check-containers deb machines clean
+  soak fuzz sanitize check-monitoring check-alerts check-ec2 check-containers deb machines clean
 
 # The main file of each daemon is Daemon.swift, in a folder with the daemon's name.
 DAEMONS = $(notdir $(patsubst %/Daemon.swift,%,$(wildcard Sources/*/Daemon.swift)))
@@ -137,6 +137,11 @@ sanitize: ## run the RPC's tests with the address and thread sanitizers
 check-monitoring: ## test the alerts, and compare them with the runbooks and the metrics
 	@cluster/install-dependencies.sh prometheus python3-yaml
 	cluster/monitoring/check.py
+
+check-alerts: ## fire each alert by a real fault; needs root; SCENARIO=name
+	@cluster/install-dependencies.sh prometheus python3-yaml iproute2 nftables
+	@$(CHAOS_PROGRAMS)
+	@cluster/monitoring/alerts.py $(SCENARIO)
 
 check-ec2: ## check the templates for EC2 in a simulated account
 	@cluster/install-dependencies.sh python3-venv shellcheck

@@ -22,14 +22,14 @@ class ClusterFailed(Exception):
 
 
 class Programs:
-    """The tested programs and the checker."""
+    """The tested programs and the checker, which is None if no history is checked."""
 
     def __init__(self, folder, checker, model):
         self.folder = pathlib.Path(folder)
-        self.checker = pathlib.Path(checker)
+        self.checker = checker and pathlib.Path(checker)
         self.environment = {**os.environ, "NO_COLOR": "1", "SFMEDIR_MODEL": str(model)}
         for program in (self.checker, self["sfmedir"], self["sfmedir-mcs"]):
-            if not os.access(program, os.X_OK):
+            if program and not os.access(program, os.X_OK):
                 raise ClusterFailed(
                     f"cannot run {program}; set SFMEDIR_BIN to the folder with the programs"
                 )

@@ -13,11 +13,15 @@ CHUNK = bytes(1 << 16)
 
 def compile_slow_fsync(folder):
     """Builds the library that delays fsync. Daemons preload it."""
+    return compile_library(SOURCE, folder)
+
+
+def compile_library(source, folder):
     compiler = shutil.which("clang") or shutil.which("cc")
     if compiler is None:
         raise FileNotFoundError("neither clang nor cc is installed")
-    library = pathlib.Path(folder) / "slow_fsync.so"
-    subprocess.run([compiler, "-O1", "-shared", "-fPIC", "-o", library, SOURCE, "-ldl"], check=True)
+    library = pathlib.Path(folder) / f"{source.stem}.so"
+    subprocess.run([compiler, "-O1", "-shared", "-fPIC", "-o", library, source, "-ldl"], check=True)
     return library
 
 

@@ -46,6 +46,11 @@ class Network:
             "type filter hook input priority 0; policy accept;\n}\n}\n",
         )
 
+    @staticmethod
+    def connect_caller():
+        """Lets this process and its children reach all nodes."""
+        shell("ip", "address", "add", "10.77.0.254/24", "dev", HUB)
+
     def remove(self):
         for node, port in self.ports:
             shell("ip", "link", "delete", port)
