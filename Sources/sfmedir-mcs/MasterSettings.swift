@@ -182,7 +182,9 @@ struct MasterSettings: Sendable {
           ? "is missing: add [[masters]] with node and address"
           : "is missing: a master that is alone creates its log itself, without --initialize")
     }
-    if !joins { try checkFirstVoters(advice: "a node of an existing cluster needs --initialize --join") }
+    if !joins {
+      try checkFirstVoters(advice: "a node of an existing cluster needs --initialize --join")
+    }
     _ = try SystemDisk().createDirectory(common.stateDirectory)
     // A state without a log means that the disk with the log was lost. The node's votes are lost
     // with it, so it must not vote again under this name.

@@ -19,7 +19,9 @@ struct RecoveryRequest: Sendable {
 extension MasterSettings {
   /// Prepares the recovery, prints what it will lose, and carries it out if it is confirmed.
   func recover(_ request: RecoveryRequest) async throws {
-    if !master.members.isEmpty { try checkFirstVoters(advice: "list all voters of the recovered cluster") }
+    if !master.members.isEmpty {
+      try checkFirstVoters(advice: "list all voters of the recovered cluster")
+    }
     let recovery = try MasterRecovery(
       directory: common.stateDirectory, cluster: common.cluster, node: common.node)
     let members =

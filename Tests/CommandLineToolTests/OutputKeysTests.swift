@@ -99,7 +99,8 @@ import Testing
     daemon.status = NodeStatusReply()
     #expect(
       ClusterReport.line(of: daemon).keys == [
-        "type", "role", "address", "state", "node", "version", "master", "model_version", "code_space",
+        "type", "role", "address", "state", "node", "version", "master", "model_version",
+        "code_space",
         "image_key_version", "index_key_version", "certificate_expires_milliseconds", "problem",
       ])
     var user = ClusterReport.Daemon(role: .imageUser, address: "h:1")

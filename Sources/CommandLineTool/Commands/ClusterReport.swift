@@ -108,18 +108,19 @@ struct ClusterReport: Sendable {
       strangers[index].problem = "it is no voter of this cluster: stop it, or add it"
     }
     let sorted = members.filter { !$0.witness } + members.filter(\.witness)
-    return await strangers + sorted.concurrentMap {
-      member -> Daemon in
-      if let asked = daemons.first(where: { $0.node == member.node }) { return asked }
-      let role = member.witness ? Role.witness : .master
-      guard let address = Address(member.address) else {
-        return Daemon(
-          role: role, address: "-", node: member.node, problem: "its address is unknown",
-          isReachable: false)
+    return await strangers
+      + sorted.concurrentMap {
+        member -> Daemon in
+        if let asked = daemons.first(where: { $0.node == member.node }) { return asked }
+        let role = member.witness ? Role.witness : .master
+        guard let address = Address(member.address) else {
+          return Daemon(
+            role: role, address: "-", node: member.node, problem: "its address is unknown",
+            isReachable: false)
+        }
+        let channel = cluster.channel(to: address, role: role, node: member.node)
+        return await voter(role, address, member.node, channel, timeout)
       }
-      let channel = cluster.channel(to: address, role: role, node: member.node)
-      return await voter(role, address, member.node, channel, timeout)
-    }
   }
 
   private static func voter(

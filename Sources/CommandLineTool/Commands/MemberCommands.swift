@@ -118,7 +118,9 @@ struct NodeRemoveCommand: ToolCommand {
     return .success
   }
 
-  private func findRole(_ cluster: ClusterConnection, _ calls: MasterCalls) async throws -> MemberRole {
+  private func findRole(_ cluster: ClusterConnection, _ calls: MasterCalls) async throws
+    -> MemberRole
+  {
     let voters = try await LeaderCalls(cluster, connection.timeouts).status.members
     var roles: [MemberRole] = voters.filter { $0.node == node }.map { $0.witness ? .witness : .mcs }
     if try await calls.status().slaves.contains(where: { $0.node == node }) { roles.append(.scs) }

@@ -223,7 +223,9 @@ public final class ServiceClient: Sendable {
       !named.node.isEmpty || !named.address.isEmpty
     else { return nil }
     // Only configured addresses override the hint. An added one may be out of date.
-    if let known = state.withLock({ Self.find(named, in: $0.endpoints.dropLast($0.added)) }) { return known }
+    if let known = state.withLock({ Self.find(named, in: $0.endpoints.dropLast($0.added)) }) {
+      return known
+    }
     return configuration.findLeader?(named).flatMap(index(adding:))
   }
 
