@@ -20,7 +20,7 @@ TESTS = FOLDER / "sfmedir.rules.test.yml"
 # Pages about planned work, or about all failures.
 WITHOUT_ALERT = {
     "README",
-    "backup",
+    "add-or-remove",
     "failures",
     "hand-over",
     "quorum-lost",

@@ -187,6 +187,16 @@ def block_renewal(cluster):
         shutil.copytree(old, cluster.disks["scs-5"].folder / "identity", dirs_exist_ok=True)
 
 
+@fault("date the last backup back by 3 days", "SfmedirBackupOld kce-1")
+def age_backup(cluster):
+    shell("touch", "-c", "-d", "3 days ago", str(cluster.disks["kce-1"].folder / "last-backup"))
+
+
+@fault("kill the KCE and a user's daemon", "SfmedirDaemonDown kce-1", "SfmedirDaemonDown mu-1")
+def kill_daemons(cluster):
+    cluster.kill("kce-1", "mu-1")
+
+
 # Each scenario has a new cluster. Its faults add up: none is repaired.
 SCENARIOS = {
     "master": [kill_master, fill_witness_log, kill_second_voter],
@@ -194,6 +204,6 @@ SCENARIOS = {
     "disks": [use_disk, fill_disk, cut_masters],
     "slaves": [restore_master, kill_two_slaves, kill_more_slaves, damage_slave],
     "state": [change_state, raise_term],
-    "restore": [restore_voters],
+    "restore": [restore_voters, age_backup, kill_daemons],
     "keys": [rotate_key, restore_key_store, block_renewal],
 }

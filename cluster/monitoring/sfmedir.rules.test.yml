@@ -233,3 +233,23 @@ tests:
           - exp_labels: { cluster: h, node: scs-1, severity: warning, runbook: certificate-expires }
             exp_annotations:
               summary: "The certificate of scs-1 expires in 10d 0h 0m 0s and was not renewed."
+
+  - name: backups have stopped, and a user's daemon is down
+    interval: 5m
+    input_series:
+      - { series: 'sfmedir_key_store_backup_timestamp_seconds{cluster="h"}', values: "1x600" }
+      - { series: 'up{job="sfmedir",role="mu",node="mu-1"}', values: "1 0x5" }
+    alert_rule_test:
+      - { eval_time: 47h, alertname: SfmedirBackupOld }
+      - eval_time: 49h
+        alertname: SfmedirBackupOld
+        exp_alerts:
+          - exp_labels: { cluster: h, severity: warning, runbook: backup }
+            exp_annotations: { summary: "The last backup is more than two days old." }
+      - { eval_time: 9m, alertname: SfmedirDaemonDown }
+      - eval_time: 11m
+        alertname: SfmedirDaemonDown
+        exp_alerts:
+          - exp_labels:
+              { job: sfmedir, role: mu, node: mu-1, severity: critical, runbook: daemon-down }
+            exp_annotations: { summary: "mu-1 does not answer." }

@@ -140,6 +140,18 @@ groups:
         labels: { severity: critical, runbook: key-store-copy }
         annotations:
           summary: "The newest keys are on one disk only. Without them all images are lost."
+      - alert: SfmedirBackupOld
+        expr: time() - sfmedir_key_store_backup_timestamp_seconds > 2 * 86400
+        labels: { severity: warning, runbook: backup }
+        annotations:
+          summary: "The last backup is more than two days old."
+      - alert: SfmedirDaemonDown
+        # Voters and slaves have alerts of their own.
+        expr: up{job="sfmedir", role=~"kce|mo|mu"} == 0
+        for: 5m
+        labels: { severity: critical, runbook: daemon-down }
+        annotations:
+          summary: "{{ $labels.node }} does not answer."
       - alert: SfmedirCertificateExpires
         # Nodes renew in the last third of a certificate's life, 121 days by default.
         expr: sfmedir_certificate_expires_timestamp_seconds - time() < 30 * 86400
