@@ -1,10 +1,26 @@
 #!/usr/bin/env bash
 # Makes the Debian packages from a release build: `make deb` calls it. They lie in .build-deb.
+#
+#   build.sh [--debug BUILD_FOLDER]
+#
+# With --debug it packs the debug build of that folder into .build-deb-debug. These packages are
+# for tests: they are not compressed, and lintian does not check them.
 set -euo pipefail
-cd "$(dirname "$0")/../.."
-repository=$PWD
+repository=$(cd "$(dirname "$0")/../.." && pwd)
 packaging=$repository/cluster/packaging
-out=$repository/.build-deb
+if [ $# -eq 0 ]; then
+  kind=release build=$repository/.build out=$repository/.build-deb
+  # Higher levels of xz take minutes and save little.
+  compression=(-Zxz -z1)
+elif [ $# -eq 2 ] && [ "$1" = --debug ]; then
+  kind=debug build=$(realpath "$2") out=$repository/.build-deb-debug
+  compression=(-Znone)
+else
+  echo "usage: build.sh [--debug BUILD_FOLDER]" >&2
+  exit 64
+fi
+cd "$repository"
+commit=$(git rev-parse --short=7 HEAD 2>/dev/null || true)
 daemons=(kce mcs scs mo mu)
 
 # The last commit's time makes all builds of a commit equal.
@@ -16,12 +32,12 @@ cp -r "$packaging/debian" "$out/work/"
 cd "$out/work"
 
 programs=$out/work/programs
-"$packaging/link.py" "$repository/.build" "$programs" sfmedir "${daemons[@]/#/sfmedir-}"
+"$packaging/link.py" "$build/$kind.yaml" "$commit" "$programs" sfmedir "${daemons[@]/#/sfmedir-}"
 
 write_changelog() {
-  local version commit
+  local version
   version=$("$programs/sfmedir" --version | grep -o '[0-9][^ ]*' | head -n 1)
-  commit=$(git -C "$repository" rev-parse --short HEAD 2>/dev/null || echo unknown)
+  version=${version%+*}
   # Builds of one version are ordered by time. A tag marks the release.
   if ! git -C "$repository" describe --exact-match --match "v$version" HEAD >/dev/null 2>&1; then
     version+="+$(date -u -d "@$SOURCE_DATE_EPOCH" +%Y%m%d%H%M%S)"
@@ -29,7 +45,7 @@ write_changelog() {
   cat >debian/changelog <<END
 sfmedir ($version) unstable; urgency=medium
 
-  * Build of commit $commit.
+  * Build of commit ${commit:-unknown}.
 
  -- $(sed -n 's/^Maintainer: //p' debian/control)  $(date -u -R -d "@$SOURCE_DATE_EPOCH")
 END
@@ -53,7 +69,7 @@ install_program() {
     >"$root/usr/share/fish/vendor_completions.d/$name.fish"
   # The licences of these packages require their notices.
   for package in swift-crypto swift-log swift-metrics; do
-    install -D -m 644 "$repository/.build/checkouts/$package/NOTICE.txt" \
+    install -D -m 644 "$build/checkouts/$package/NOTICE.txt" \
       "$root/usr/share/doc/$name/NOTICE.$package"
   done
 }
@@ -111,10 +127,9 @@ dh_shlibdeps
 dh_installdeb
 dh_gencontrol
 dh_md5sums
-# Higher levels of xz take minutes and save little.
-dh_builddeb --destdir="$out" -- -Zxz -z1
+dh_builddeb --destdir="$out" -- "${compression[@]}"
 
 cd "$out"
 rm -rf work
-lintian --fail-on error,warning ./*.deb
+[ "$kind" = debug ] || lintian --fail-on error,warning ./*.deb
 stat --format='%s %n' ./*.deb | numfmt --to=iec

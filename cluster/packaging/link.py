@@ -1,12 +1,15 @@
 #!/usr/bin/env python3
-"""Links programs again from the objects of a release build, with Swift's runtime inside.
+"""Links programs again from the objects of a build, with Swift's runtime inside.
 
-    link.py BUILD_FOLDER OUT_FOLDER PROGRAM...
+    link.py MANIFEST COMMIT OUT_FOLDER PROGRAM...
 
 Takes seconds for each program, where a second build would take many minutes. The arguments are
-those that the package manager used, from BUILD_FOLDER/release.yaml, so no library is listed twice.
+those that the package manager used, from a MANIFEST such as .build/release.yaml, so no library is
+listed twice. The programs show COMMIT in their version.
 """
+import concurrent.futures
 import json
+import os
 import pathlib
 import subprocess
 import sys
@@ -45,17 +48,29 @@ def static(arguments, program):
     return [*arguments, "-static-stdlib", *options]
 
 
-def main(build, out, *programs):
+def commit_object(commit, out):
+    """Compiles a definition that overrides the weak one in CSystem."""
+    file = out / "commit.o"
+    source = f"const char sfm_commit[] = {json.dumps(commit)};"
+    command = ["cc", "-fPIC", "-c", "-x", "c", "-o", file, "-"]
+    subprocess.run(command, input=source, text=True, check=True)
+    return file
+
+
+def main(manifest, commit, out, *programs):
     out = pathlib.Path(out)
     out.mkdir(parents=True, exist_ok=True)
-    known = commands(pathlib.Path(build) / "release.yaml")
+    known = commands(pathlib.Path(manifest))
     for program in programs:
         if program not in known:
-            sys.exit(f"link.py: {build} has no release build of {program}; run: make build")
-        subprocess.run(static(known[program], out / program), check=True)
+            sys.exit(f"link.py: {manifest} does not build {program}; run: make build")
+    definition = commit_object(commit, out)
+    links = [[*static(known[program], out / program), definition] for program in programs]
+    with concurrent.futures.ThreadPoolExecutor(os.cpu_count()) as pool:
+        list(pool.map(subprocess.check_call, links))
 
 
 if __name__ == "__main__":
-    if len(sys.argv) < 4:
+    if len(sys.argv) < 5:
         sys.exit(__doc__)
     main(*sys.argv[1:])
