@@ -3,7 +3,8 @@
 .PHONY: check-versions
 .PHONY: help demo test coverage build protos lint bench bench-rpc bench-shadows bench-segments \
   bench-repair bench-metadata bench-failover bench-restart bench-model eval sim chaos chaos-ci \
-  soak fuzz sanitize check-monitoring check-alerts check-ec2 check-containers deb machines clean
+  soak fuzz sanitize check-monitoring check-alerts check-ec2 check-containers deb machines \
+  machines-ci machines-ec2 clean
 
 # The main file of each daemon is Daemon.swift, in a folder with the daemon's name.
 DAEMONS = $(notdir $(patsubst %/Daemon.swift,%,$(wildcard Sources/*/Daemon.swift)))
@@ -155,14 +156,27 @@ check-ec2: ## check the templates for EC2 in a simulated account
 
 check-containers: deb ## build the container image, and store a picture in a cluster of containers; needs root
 	@cluster/install-dependencies.sh podman crun netavark aardvark-dns iptables iproute2 \
-	  mmdebstrap python3-venv
+	  catatonit mmdebstrap python3-venv
 	@cluster/containers/check.sh
 
 machines: deb ## install, restart and break a cluster on booted machines, as the guide says; needs root
 	@cluster/install-dependencies.sh systemd-container mmdebstrap iproute2 procps
 	@cluster/machines/run.py $(ARGUMENTS)
 
+machines-ci: ## do the same on six machines with the build of 'make test'; BUILD=its folder
+	@cluster/install-dependencies.sh debhelper
+	@cluster/install-dependencies.sh systemd-container mmdebstrap iproute2 procps \
+	  || echo 'machines-ci: packages are missing; trying without them'
+	@cluster/packaging/build.sh --debug $(or $(BUILD),.build)
+	@cluster/machines/run.py --ci --packages .build-deb-debug $(ARGUMENTS)
+
+machines-ec2: deb ## run the user data for EC2 with cloud-init on booted machines; needs root
+	@cluster/install-dependencies.sh python3-venv shellcheck systemd-container mmdebstrap \
+	  iproute2 procps
+	@cluster/ec2/check.sh $(CURDIR)/.build-deb
+
 clean: ## delete all builds
-	rm -rf .build .build-asan .build-containers .build-coverage .build-deb .build-fuzz \
-	  .build-machines .build-simulator .build-tsan cluster/bench/masters/.build-etcd-load \
+	rm -rf .build .build-asan .build-containers .build-coverage .build-deb .build-deb-debug \
+	  .build-fuzz .build-machines .build-simulator .build-tsan \
+	  cluster/bench/masters/.build-etcd-load \
 	  cluster/bench/rpc/.build-grpc-cpp cluster/bench/rpc/grpc-swift/.build cluster/ec2/.build-tools

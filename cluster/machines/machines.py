@@ -1,19 +1,25 @@
 """Boots small Debian machines: systemd as first process, and an address of its own.
 
-All machines share one read-only file system. What a machine writes lies in a folder of its own, so
-it survives a loss of power, and a machine without this folder is a new one.
+Machines share a read-only file system. What a machine writes lies in a folder of its own. A loss of
+power kills its processes, but keeps writes that they did not flush.
 """
 
+import contextlib
 import os
 import pathlib
 import shlex
+import shutil
+import signal
 import subprocess
+import sys
+import tempfile
 import time
 
-from isolation import shell
+from isolation import Impossible, run_alone, shell
 
 SUBNET = "10.78.0"
 HUB = "hub"
+DOMAINS = ["", ".example", ".hospital.internal"]
 BOOT_SECONDS = 120
 END_SECONDS = 120
 # The hierarchies in which a process may need a group of its own, depending on the host.
@@ -23,6 +29,7 @@ ENVIRONMENT = [
     "LANG=C.UTF-8",
     "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
 ]
+REPORT_FAILURE = """trap 'echo "failed: $BASH_COMMAND" >&2' ERR\n"""
 
 
 class MachineFailed(Exception):
@@ -32,26 +39,33 @@ class MachineFailed(Exception):
 class Machine:
     """One machine. Create them all with `Machines`."""
 
-    def __init__(self, name, folder, base, hosts):
+    def __init__(self, name, address, folder, base):
         self.name = name
+        self.address = address
         self._folder = folder / name
+        # Outside of the folder, so that deleting that does not descend into the whole system.
+        self._root = pathlib.Path("/run/machines") / name
+        self.home = self._root / "root"
         self._base = base
-        self._hosts = hosts
         self._process = None
+
+    def write(self, path, text, mode=0o644):
+        """Writes a file to the disk of a machine that is down."""
+        file = self._folder / "disk" / path
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(text)
+        file.chmod(mode)
 
     def boot(self):
         """Starts the machine and does not wait."""
-        root, disk, work = (self._folder / part for part in ("root", "disk", "work"))
+        root, disk, work = self._root, self._folder / "disk", self._folder / "work"
         for part in (root, disk, work):
             part.mkdir(parents=True, exist_ok=True)
         layers = f"lowerdir={self._base},upperdir={disk},workdir={work}"
         shell("mount", "-t", "overlay", "overlay", "-o", layers, str(root))
-        (root / "etc/hostname").write_text(f"{self.name}\n")
         # systemd-nspawn creates the machine's group below its own one.
-        groups = [group / f"sfmedir-{self.name}" for group in CGROUPS]
-        groups = [group for group in groups if (group.parent / "cgroup.procs").exists()]
-        for group in groups:
-            group.mkdir(exist_ok=True)
+        groups = [group / self.name for group in _control_groups(self._folder.parent)]
+        shell("mkdir", "-p", *map(str, groups))
         join = "".join(f"echo 0 >{shlex.quote(str(group))}/cgroup.procs; " for group in groups)
         command = [
             "systemd-nspawn",
@@ -63,7 +77,6 @@ class Machine:
             f"--machine={self.name}",
             f"--directory={root}",
             f"--network-namespace-path=/run/netns/{self.name}",
-            f"--bind-ro={self._hosts}:/etc/hosts",
             "--resolv-conf=off",
             "--timezone=off",
             "--link-journal=no",
@@ -83,7 +96,7 @@ class Machine:
         deadline = time.monotonic() + BOOT_SECONDS
         while time.monotonic() < deadline:
             if self._process.poll() is not None:
-                break
+                raise Impossible(f"systemd-nspawn ended:\n{self.console()}")
             if self._first_process():
                 state = self.run("systemctl is-system-running", check=False).stdout.strip()
                 if state in ("running", "degraded"):
@@ -98,9 +111,9 @@ class Machine:
 
     def _first_process(self):
         """Returns the process id of the machine's systemd as this namespace sees it."""
-        done = subprocess.run(
-            ["pgrep", "-P", str(self._process.pid)], capture_output=True, text=True, check=False
-        )
+        # At first systemd-nspawn has another child, which is not inside the machine.
+        command = ["pgrep", "--parent", str(self._process.pid), "--exact", "systemd"]
+        done = subprocess.run(command, capture_output=True, text=True, check=False)
         return done.stdout.split()[0] if done.stdout else None
 
     def command(self, script):
@@ -109,7 +122,7 @@ class Machine:
         if not first:
             raise MachineFailed(f"{self.name} is down")
         enter = ["nsenter", "--target", first, "--all", "--wdns=/root", "env", "-i", *ENVIRONMENT]
-        return [*enter, "bash", "-euo", "pipefail", "-c", script]
+        return [*enter, "bash", "-Eeuo", "pipefail", "-c", REPORT_FAILURE + script]
 
     def run(self, script, check=True, seconds=600):
         """Runs a bash script as root. Raises MachineFailed if it fails or takes too long."""
@@ -126,42 +139,35 @@ class Machine:
             raise MachineFailed(f"{self.name}: {script!r} took more than {seconds} s") from None
         if check and done.returncode != 0:
             raise MachineFailed(
-                f"{self.name}: {script!r} exited with {done.returncode}:\n"
+                f"{self.name}: a script exited with {done.returncode}:\n"
                 f"{done.stdout[-2000:]}{done.stderr[-2000:]}"
             )
         return done
 
-    def put(self, file, folder="root"):
-        """Copies a file of this machine into a folder of the booted one."""
-        shell("cp", str(file), str(self._folder / "root" / folder))
+    def put(self, *files):
+        """Copies files into the home folder of the running machine."""
+        for file in files:
+            shutil.copy(file, self.home)
 
     def cut_power(self):
-        """Ends all processes at once. What they did not write is lost."""
-        shell("kill", "-KILL", self._first_process())
-        self._await_end()
+        """Kills all processes and does not wait."""
+        os.kill(int(self._first_process()), signal.SIGKILL)
 
-    def _await_end(self):
+    def wait_until_down(self):
         try:
             self._process.wait(END_SECONDS)
         except subprocess.TimeoutExpired:
             raise MachineFailed(f"{self.name} did not end") from None
-        shell("umount", str(self._folder / "root"))
-
-    def replace(self):
-        """Cuts the power and boots a new machine with the same name and address."""
-        self.cut_power()
-        shell("rm", "-rf", str(self._folder))
-        self.boot()
-        self.wait_until_up()
+        subprocess.run(["umount", self._root], check=True)
 
 
 class Machines:
-    """A network of machines, in the order of their names. Call it inside `run_alone`."""
+    """A network of machines. Create it with `run_machines`."""
 
-    def __init__(self, names, base, folder):
-        folder = pathlib.Path(folder)
-        hosts = folder / "hosts"
-        self.all = {name: Machine(name, folder, base, hosts) for name in names}
+    def __init__(self, plan, folder):
+        self.all = []
+        self._by_name = {}
+        self._has_booted = False
         # systemd-nspawn keeps its locks below /run.
         shell("mount", "-t", "tmpfs", "tmpfs", "/run")
         os.makedirs("/run/netns")
@@ -169,10 +175,16 @@ class Machines:
         shell("ip", "link", "add", HUB, "type", "bridge")
         shell("ip", "link", "set", HUB, "up")
         lines = ["127.0.0.1 localhost"]
-        for number, name in enumerate(names, 1):
-            self._connect(name, number)
-            lines.append(f"{SUBNET}.{number} {name} {name}.example")
-        hosts.write_text("\n".join(lines) + "\n")
+        for number, (names, base) in enumerate(plan, 1):
+            self._connect(names[0], number)
+            machine = Machine(names[0], f"{SUBNET}.{number}", folder, base)
+            self.all.append(machine)
+            self._by_name |= dict.fromkeys(names, machine)
+            lines += [f"{machine.address} {name}{domain}" for name in names for domain in DOMAINS]
+        for machine in self.all:
+            machine.write("etc/hostname", f"{machine.name}\n")
+            machine.write("etc/hosts", "\n".join(lines) + "\n")
+            machine.write("etc/resolv.conf", "")
 
     @staticmethod
     def _connect(name, number):
@@ -184,12 +196,72 @@ class Machines:
         shell("ip", "-n", name, "-batch", "-", text=batch)
 
     def __getitem__(self, name):
-        return self.all[name]
+        return self._by_name[name]
 
-    def boot(self, names=None):
-        """Boots these machines, or all, and waits until all are up."""
-        chosen = [self.all[name] for name in names or self.all]
-        for machine in chosen:
-            machine.boot()
-        for machine in chosen:
-            machine.wait_until_up()
+    def boot(self):
+        """Boots all machines and waits until they are up."""
+        try:
+            for machine in self.all:
+                machine.boot()
+            for machine in self.all:
+                machine.wait_until_up()
+        except Impossible as problem:
+            # Only a failure of the first boot is a reason to skip a test.
+            if self._has_booted:
+                raise MachineFailed(str(problem)) from None
+            raise
+        self._has_booted = True
+
+    def cut_power(self):
+        """Cuts the power of all machines at once."""
+        for machine in self.all:
+            machine.cut_power()
+        for machine in self.all:
+            machine.wait_until_down()
+
+    def remove(self, machine):
+        """Cuts the power of a machine for good. Packets to its address get no reply."""
+        subprocess.run(["ip", "-n", machine.name, "link", "set", "eth0", "down"], check=True)
+        machine.cut_power()
+        self.all.remove(machine)
+
+    def print_logs(self, command="journalctl --quiet --lines=15 --unit='sfmedir-*'"):
+        for machine in self.all:
+            with contextlib.suppress(MachineFailed):
+                say(f"log of {machine.name}:\n{machine.run(command).stdout}")
+
+
+def say(text):
+    print(f"machines: {text}", file=sys.stderr, flush=True)
+
+
+def check_namespaces():
+    """Raises Impossible if namespaces or tools are missing."""
+    shell("unshare", "--mount", "--net", "--pid", "--fork", "--mount-proc", "true")
+    shell("systemd-nspawn", "--version")
+    shell("mmdebstrap", "--version")
+
+
+def run_machines(plan, body, keep=False):
+    """Calls `body` with `Machines` in new namespaces, and returns its exit status.
+
+    The plan has a pair for each machine: its names, and the folder of its system.
+    """
+    os.umask(0o022)
+    folder = pathlib.Path(tempfile.mkdtemp(prefix="sfmedir-machines-", dir="/var/tmp"))
+    try:
+        return run_alone(lambda: body(Machines(plan, folder)))
+    finally:
+        for top in _control_groups(folder):
+            for group, _, _ in os.walk(top, topdown=False):
+                with contextlib.suppress(OSError):
+                    os.rmdir(group)
+        if keep:
+            say(f"the machines' disks are in {folder}")
+        else:
+            shutil.rmtree(folder, ignore_errors=True)
+
+
+def _control_groups(folder):
+    """Returns the groups of one run. They have its folder's name, so runs can overlap."""
+    return [top / folder.name for top in CGROUPS if (top / "cgroup.procs").exists()]

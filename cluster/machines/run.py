@@ -1,201 +1,176 @@
 #!/usr/bin/env python3
 """Installs and runs a cluster on booted Debian machines as docs/operations.md says.
 
-The commands come from the guide itself. Then pictures are stored while every node is restarted, the
-power of all machines fails, and a slave's machine is lost. At the end all pictures are compared.
+The commands come from the guide itself. Pictures are stored while every node is restarted, and
+while a slave and the leading master are replaced. Then the power of all machines fails, and all
+pictures are compared. At last one fresh machine follows "Install it" of the README.
 Needs root, systemd-container, mmdebstrap, iproute2, and the packages of `make deb`.
 
-JSON: one line {"type":"machines"} with machines, boot_seconds, install_seconds (from the first
-command of the guide until the cluster is healthy), commands, pictures, calls and failed_calls
-during the restarts, restart_seconds, power_cut_seconds (from power-on of all machines until the
-first picture is fetched), identical (pictures), seconds and problem.
+JSON: one line {"type":"machines"} with
+  machines, boot_seconds
+  readme_seconds, readme_commands    from `apt install` until the first picture is stored
+  readme_debian_packages, readme_debian_bytes
+                                     what apt installed besides; it was downloaded beforehand
+  install_seconds, commands          the guide's first day; Debian's libraries were installed
+  exposure                           `systemd-analyze security` for each unit
+  STEP_seconds, STEP_calls, STEP_failed_calls
+                                     for restart, replace_slave and replace_master
+  power_cut_seconds                  from power-on of all nodes until the first answer
+  pictures, identical, seconds, problem
 
-Exit status: 0 ok, 1 a step failed, 2 this machine cannot create namespaces, 64 usage.
+Exit status: 0 ok, 1 a step failed, 2 this machine cannot boot others (0 with --ci).
 """
 
 import argparse
-import hashlib
 import json
 import pathlib
 import re
-import shlex
-import shutil
-import subprocess
 import sys
-import tempfile
-import threading
 import time
 
 HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
 sys.path.insert(0, str(HERE.parent / "chaos"))
 
-from isolation import IMPOSSIBLE, Impossible, run_alone  # noqa: E402
-from machines import MachineFailed, Machines  # noqa: E402
-from steps import GuideChanged, commands  # noqa: E402
+from isolation import IMPOSSIBLE, Impossible  # noqa: E402
+from machines import MachineFailed, check_namespaces, run_machines, say  # noqa: E402
+from pictures import QUERY, Load, Pictures  # noqa: E402
+from steps import GuideChanged, count_commands, script  # noqa: E402
+from system import debian, dependencies  # noqa: E402
 
-NODES = ["kce-1", "witness-1", "mcs-1", "mcs-2", "mo-1", "mu-1"]
-NODES += [f"scs-{number}" for number in range(1, 6)]
-ADMIN = "admin"
-PACKAGES = ["systemd-sysv", "dbus", "iproute2", "procps", "openssh-server", "ca-certificates"]
-# Each machine accepts the key that all have, and knows all others.
-PREPARE = """
-set -e
-rm -f "$1/etc/machine-id" && touch "$1/etc/machine-id"
-mkdir -m 700 -p "$1/root/.ssh"
-ssh-keygen -q -t ed25519 -N '' -f "$1/root/.ssh/id_ed25519"
-cp "$1/root/.ssh/id_ed25519.pub" "$1/root/.ssh/authorized_keys"
-printf '* %s\\n' "$(cut -d' ' -f1,2 "$1/etc/ssh/ssh_host_ed25519_key.pub")" \\
-  >"$1/etc/ssh/ssh_known_hosts"
-chroot "$1" systemctl mask -q console-getty.service apt-daily.timer apt-daily-upgrade.timer \\
-  e2scrub_all.timer fstrim.timer
-"""
-
-
-def say(text):
-    print(f"machines: {text}", file=sys.stderr, flush=True)
-
-
-def dependencies(packages):
-    """Returns the Debian packages that these packages need, without each other."""
-    names = set()
-    for package in packages:
-        command = ["dpkg-deb", "-f", str(package), "Depends"]
-        text = subprocess.run(command, capture_output=True, text=True, check=True).stdout
-        names |= {re.split(r"[ (|]", part.strip())[0] for part in text.split(",") if part.strip()}
-    return sorted(name for name in names if not name.startswith("sfmedir"))
-
-
-def make_base(packages):
-    """Installs the system that all machines share, if it does not exist yet."""
-    include = ",".join(PACKAGES + dependencies(packages))
-    name = hashlib.sha256((include + PREPARE).encode()).hexdigest()[:12]
-    base = ROOT / ".build-machines" / name
-    if not base.exists():
-        say("installing Debian for the machines (once)")
-        shutil.rmtree(base.parent, ignore_errors=True)
-        base.parent.mkdir()
-        unfinished = base.with_suffix(".new")
-        hook = base.parent / "prepare.sh"
-        hook.write_text(PREPARE)
-        command = ["mmdebstrap", "--quiet", "--variant=minbase", f"--include={include}"]
-        command += [f"--customize-hook=bash {hook} \"$1\"", "bookworm", str(unfinished)]
-        subprocess.run(command, check=True)
-        unfinished.rename(base)
-    return base
-
-
-class Load:
-    """Stores new pictures and fetches old ones until it ends, and counts calls and failures."""
-
-    def __init__(self, admin):
-        self._admin = admin
-        self._ends = threading.Event()
-        self._thread = threading.Thread(target=self._run, daemon=True)
-        self.calls, self.failures = 0, []
-
-    def __enter__(self):
-        self._thread.start()
-        return self
-
-    def __exit__(self, *problem):
-        self._ends.set()
-        self._thread.join()
-
-    def _run(self):
-        while not self._ends.is_set():
-            name = f"during-{self.calls}"
-            for call in (
-                f"sfmedir phantom --out pictures/{name} --count 1 --seed {1000 + self.calls} "
-                f">/dev/null && sfmedir upload pictures/{name}",
-                "sfmedir query pictures/first/$(ls pictures/first | head -n 1) -k 1",
-            ):
-                done = self._admin.run(call, check=False)
-                self.calls += 1
-                if done.returncode != 0:
-                    self.failures.append(f"{call}: {done.stderr.strip()}")
+GUIDE = ROOT / "docs/operations.md"
+ROLES = ["kce", "mcs", "witness", "scs", "mo", "mu"]
+SLAVES = [f"scs-{number}" for number in range(1, 6)]
+# The names of each machine.
+FULL = [[name] for name in ("admin", *SLAVES, "scs-6", "mcs-1", "mcs-2", "mcs-3", "witness-1")]
+FULL += [["kce-1"], ["mo-1"], ["mu-1"]]
+# A machine can run one slave and one voter.
+SMALL = [
+    ["admin", "scs-6", "mcs-3"],
+    ["scs-1", "mcs-1"],
+    ["scs-2", "mcs-2"],
+    ["scs-3", "witness-1"],
+    ["scs-4"],
+    ["scs-5", "kce-1", "mo-1", "mu-1"],
+]
+MAXIMUM_EXPOSURE = 1.5
 
 
 class Test:
     """The steps, and what they measured."""
 
-    def __init__(self, machines, guide, packages):
+    def __init__(self, machines, packages, is_small):
         self._machines = machines
-        self._admin = machines[ADMIN]
-        self._guide = guide
+        self._admin = machines["admin"]
         self._packages = packages
+        self._is_small = is_small
+        self._pictures = Pictures(self._admin)
+        self._failures = []
         self.figures = {"type": "machines", "machines": len(machines.all)}
 
-    def _follow(self, heading):
-        """Runs the commands below a heading of the guide in one shell, on the administrator's
-        machine. Returns their number."""
-        blocks = commands(self._guide, heading)
-        script = "\n".join(f"echo {shlex.quote(title)} >&2\n{text}" for title, text in blocks)
-        self._admin.run(script)
-        return sum(len(text.splitlines()) for _, text in blocks)
+    def run(self):
+        self._timed("boot", f"{len(self._machines.all)} machines booted", self._machines.boot)
+        self._timed("install", "the cluster is installed and healthy", self._install)
+        self._check_units()
+        self._pictures.store(4 if self._is_small else 12)
+        self._under_load("restart", "all nodes were restarted in turn", self._restart)
+        self._under_load("replace_slave", "a slave was replaced", self._replace_slave)
+        self._under_load("replace_master", "the leader was replaced", self._replace_master)
+        self._cut_power()
+        self._admin.run("sfmedir status --wait 120")
+        self._admin.run(script(GUIDE, "### Check a backup"))
+        self._compare()
+        if not self._is_small:
+            self._follow_readme()
+        if self._failures:
+            raise MachineFailed("calls failed:\n" + "\n".join(self._failures))
 
     def _timed(self, key, text, step):
         began = time.monotonic()
-        result = step()
+        step()
         seconds = time.monotonic() - began
-        self.figures[key] = round(seconds, 1)
+        self.figures[f"{key}_seconds"] = round(seconds, 1)
         say(f"{seconds:6.1f} s  {text}")
-        return result
 
-    def run(self):
-        machines, admin = self._machines, self._admin
-        self._timed("boot_seconds", f"{len(machines.all)} machines booted", machines.boot)
-        for package in self._packages:
-            admin.put(package)
-        self.figures["commands"] = self._timed(
-            "install_seconds",
-            "the cluster is installed and healthy",
-            lambda: self._follow("## The first day"),
-        )
-        admin.run("sfmedir phantom --out pictures/first --count 12 --seed 3")
-        admin.run("sfmedir upload pictures/first")
-        with Load(admin) as load:
-            self._timed(
-                "restart_seconds",
-                "all nodes were restarted, one after the other",
-                lambda: self._follow("### Upgrade or restart"),
-            )
-        self.figures |= {"calls": load.calls, "failed_calls": len(load.failures)}
-        self._timed("power_cut_seconds", "after a power failure: first answer", self._cut_power)
-        admin.run("sfmedir status --wait 120")
-        self._compare()
-        if load.failures:
-            raise MachineFailed("calls failed during the restarts:\n" + "\n".join(load.failures))
+    def _under_load(self, key, text, step):
+        with Load(self._pictures) as load:
+            self._timed(key, text, step)
+        self.figures |= {f"{key}_calls": load.calls, f"{key}_failed_calls": len(load.failures)}
+        self._failures += load.failures
+        say(f"{len(load.failures)} of {load.calls} calls failed meanwhile")
+
+    def _follow_readme(self):
+        fresh = self._machines["fresh"]
+        fresh.put(*self._packages, min(self._admin.home.glob("pictures/1/*.png")))
+        fresh.run("mkdir pictures; mv ./*.png pictures")
+        for machine in set(self._machines.all) - {fresh}:
+            self._machines.remove(machine)
+        fresh.run("echo 'APT::Get::Assume-Yes true;' >/etc/apt/apt.conf.d/yes")
+        sizes = fresh.run("stat --format=%s /var/cache/apt/archives/*.deb").stdout.split()
+        steps = script(ROOT / "README.md", "## Install it")
+        count = count_commands(steps)
+        self.figures |= {
+            "readme_commands": count,
+            "readme_debian_packages": len(sizes),
+            "readme_debian_bytes": sum(map(int, sizes)),
+        }
+        text = f"README: first picture after {count} commands, with {len(sizes)} Debian packages"
+        self._timed("readme", text, lambda: fresh.run(steps))
+        fresh.run("sfmedir query pictures/* -k 1 --out found; cmp found/* pictures/*")
+
+    def _install(self):
+        self._admin.put(*self._packages)
+        steps = script(GUIDE, "## The first day")
+        self.figures["commands"] = count_commands(steps)
+        if self._is_small:
+            if "machines=$nodes" not in steps:
+                raise GuideChanged("the first day has no line 'machines=$nodes'")
+            steps = steps.replace("machines=$nodes", f"machines='{' '.join(SLAVES)}'")
+        self._admin.run(steps)
+
+    def _check_units(self):
+        exposure = self.figures["exposure"] = {}
+        for role in ROLES:
+            report = self._machines[f"{role}-1"].run(f"systemd-analyze security sfmedir-{role}")
+            level = re.search(r"Overall exposure level for \S+ ([\d.]+)", report.stdout)
+            exposure[f"sfmedir-{role}"] = float(level[1])
+        if max(exposure.values()) > MAXIMUM_EXPOSURE:
+            raise MachineFailed(f"the exposure of a unit is above {MAXIMUM_EXPOSURE}: {exposure}")
+        say(f"the exposure of each unit is at most {max(exposure.values())}")
+
+    def _restart(self):
+        self._admin.run(script(GUIDE, "### Upgrade or restart"))
+
+    def _replace_slave(self):
+        self._machines.remove(self._machines["scs-4"])
+        self._admin.run(script(GUIDE, "### Prepare a machine", "### Replace a slave"))
+
+    def _replace_master(self):
+        self._admin.run("until sfmedir node transfer mcs-2; do sleep 1; done", seconds=60)
+        machine = self._machines["mcs-2"]
+        if self._is_small:
+            # The machine also has a slave. Without its file the master does not start again.
+            machine.run("rm /etc/sfmedir/mcs.toml; systemctl kill --signal=KILL sfmedir-mcs")
+        else:
+            self._machines.remove(machine)
+        self._admin.run(script(GUIDE, "### Prepare a machine", "### Replace a master"))
 
     def _cut_power(self):
-        nodes = [machine for machine in self._machines.all.values() if machine is not self._admin]
-        for machine in nodes:
-            machine.cut_power()
-        for machine in nodes:
-            machine.boot()
-        self._admin.run(
-            "until sfmedir query pictures/first/$(ls pictures/first | head -n 1) -k 1; do :; done",
-            seconds=300,
-        )
+        def start():
+            self._machines.boot()
+            self._admin.run(f"until {QUERY}; do sleep 0.2; done", seconds=300)
+
+        self._machines.cut_power()
+        self._timed("power_cut", "after a power failure: first answer", start)
 
     def _compare(self):
-        """Fetches each picture and compares it with its file."""
-        # Nothing is stored again: the command lists what exists.
-        listed = self._admin.run("sfmedir upload --recursive pictures --json").stdout
-        lines = [json.loads(line) for line in listed.splitlines()]
-        images = [line for line in lines if "image_id" in line and "path" in line]
-        script = "".join(
-            f"sfmedir get {image['image_id']} -o original >/dev/null"
-            f" && cmp original {shlex.quote(image['path'])} && echo same; rm -f original\n"
-            for image in images
-        )
-        done = self._admin.run(script)
-        pictures = int(self._admin.run("find pictures -type f | wc -l").stdout)
-        identical = done.stdout.count("same\n")
-        self.figures |= {"pictures": pictures, "identical": identical}
-        if identical != pictures:
-            raise MachineFailed(f"only {identical} of {pictures} pictures are identical")
-        say(f"all {pictures} pictures are identical to their files")
+        paths = self._pictures.paths
+        lost = [path for image, path in paths.items() if not self._pictures.is_intact(image)]
+        self.figures |= {"pictures": len(paths), "identical": len(paths) - len(lost)}
+        if lost:
+            raise MachineFailed(f"pictures are missing or changed: {' '.join(lost)}")
+        self._pictures.check_comparison()
+        say(f"all {len(paths)} pictures are identical to their files")
 
 
 def parse_arguments():
@@ -203,44 +178,56 @@ def parse_arguments():
     parser = argparse.ArgumentParser(
         description=first, epilog=rest, formatter_class=argparse.RawDescriptionHelpFormatter
     )
+    parser.add_argument("--ci", action="store_true", help="use six machines, and omit the README")
+    parser.add_argument(
+        "--packages", type=pathlib.Path, default=ROOT / ".build-deb", help="default: .build-deb"
+    )
     parser.add_argument("--json", action="store_true", help="print one line of JSON at the end")
     parser.add_argument("--keep", action="store_true", help="keep the machines' disks")
     return parser.parse_args()
 
 
-def main():
-    arguments = parse_arguments()
-    packages = sorted((ROOT / ".build-deb").glob("*.deb"))
+def run(arguments):
+    check_namespaces()
+    packages = sorted(arguments.packages.glob("*.deb"))
     if not packages:
-        sys.exit("machines: there are no packages; run: make deb")
-    base = make_base(packages)
-    guide = (ROOT / "docs/operations.md").read_text()
-    folder = pathlib.Path(tempfile.mkdtemp(prefix="sfmedir-machines-", dir="/var/tmp"))
+        sys.exit(f"machines: {arguments.packages} has no packages; run: make deb")
+    say("preparing Debian for the machines")
+    libraries = dependencies(packages)
+    system = debian(installed=libraries)
+    plan = [(names, system) for names in (SMALL if arguments.ci else FULL)]
+    if not arguments.ci:
+        plan.append((["fresh"], debian(downloaded=libraries)))
 
-    def body():
+    def body(machines):
         began = time.monotonic()
-        test = Test(Machines([*NODES, ADMIN], base, folder), guide, packages)
+        test = Test(machines, packages, arguments.ci)
         problem = None
         try:
             test.run()
         except (MachineFailed, GuideChanged) as failure:
             problem = str(failure)
+            machines.print_logs()
             say(problem)
         test.figures |= {"seconds": round(time.monotonic() - began, 1), "problem": problem}
         if arguments.json:
             print(json.dumps(test.figures), flush=True)
         return 1 if problem else 0
 
+    return run_machines(plan, body, arguments.keep)
+
+
+def main():
+    arguments = parse_arguments()
     try:
-        return run_alone(body)
+        status = run(arguments)
     except Impossible as problem:
         say(problem)
-        return IMPOSSIBLE
-    finally:
-        if arguments.keep:
-            say(f"the machines' disks are in {folder}")
-        else:
-            shutil.rmtree(folder, ignore_errors=True)
+        status = IMPOSSIBLE
+    if status == IMPOSSIBLE:
+        say("SKIPPED: this machine cannot boot others with systemd-nspawn")
+        return 0 if arguments.ci else status
+    return status
 
 
 if __name__ == "__main__":
