@@ -1,8 +1,10 @@
 #!/usr/bin/env bash
 # Checks the manifests against the schemas of Kubernetes, builds the image from the packages in
-# .build-deb, and stores a picture in the cluster of compose.yaml. Containers, volumes and networks
-# vanish at the end; images stay in .build-containers. Needs root.
+# .build-deb (or SFMEDIR_PACKAGES), and follows README.md for Compose and for Kubernetes. Images
+# stay in .build-containers. Needs root.
 set -euo pipefail
+SFMEDIR_PACKAGES=$(realpath "${SFMEDIR_PACKAGES:-$(dirname "$0")/../../.build-deb}")
+export SFMEDIR_PACKAGES
 cd "$(dirname "$0")"
 repository=$(cd ../.. && pwd)
 work=$repository/.build-containers
@@ -51,29 +53,66 @@ build_image() {
     podman image exists "$base" ||
       mmdebstrap --quiet --variant=minbase bookworm - | podman import --quiet - "$base"
   fi
-  podman build --quiet --build-arg BASE="$base" --tag "$SFMEDIR_IMAGE" --file Containerfile \
-    "$repository/.build-deb"
+  # The cache does not notice new packages, because they are mounted.
+  podman build --quiet --no-cache --build-arg BASE="$base" --tag "$SFMEDIR_IMAGE" \
+    --file Containerfile "$SFMEDIR_PACKAGES"
+  podman image prune --force >/dev/null
   say "the image is built"
 }
 
-compose() { "$tools/podman-compose" --profile tools "$@"; }
-remove_cluster() { compose down --volumes >/dev/null 2>&1 || true; }
+# follow HEADING: runs the commands below a heading of README.md.
+follow() {
+  local steps
+  steps=$(PYTHONPATH=$repository/cluster/machines python -c 'import pathlib, steps, sys
+print(steps.script(pathlib.Path("README.md"), sys.argv[1]))' "$1")
+  timeout 900 bash -euo pipefail -c "$steps" </dev/null
+}
 
-run_cluster() {
+remove_containers() {
+  podman pod rm --all --force --time 0
+  podman rm --all --force --time 0
+  podman volume rm --all --force
+  podman network prune --force
+} >/dev/null
+
+check_compose() {
+  install -d -o 10001 pictures
+  podman run --rm --network none --volume "$PWD/pictures:/pictures" "$SFMEDIR_IMAGE" \
+    sfmedir phantom --out /pictures --count 1
+  follow '## On one host'
+  podman-compose --profile tools run --rm -T --volume "$PWD/pictures:/pictures:ro" operator \
+    bash -euc 'cd; sfmedir query /pictures/* -k 1 --out found; cmp found/* /pictures/*'
+  say "the cluster of compose.yaml stores and finds a picture"
+}
+
+check_pods() {
+  podman network create pods
+  follow '## Kubernetes'
+  kubectl exec operator-1 -- bash -euc 'cd; sfmedir phantom --out pictures --count 1
+    sfmedir upload pictures; sfmedir query pictures/* -k 1 --out found; cmp found/* pictures/*'
+  say "the pods of kubernetes.yaml store and find a picture"
+}
+
+run_clusters() {
   ip link set lo up
-  # Podman must not find its name server of an earlier network namespace.
+  # Podman must not find its name server or locks of an earlier check.
+  mount -t tmpfs tmpfs /dev/shm
   mount -t tmpfs tmpfs /run
-  rm -rf "$work/run"
+  rm -rf "$work/run" "$work/copy"
+  # Work in a copy: the folder `nodes` may have the configuration of a real cluster.
+  mkdir -p "$work/copy/containers"
+  cp -r ../config "$work/copy"
+  cp README.md ./*.sh ./*.yaml "$work/copy/containers"
+  ln -sf "$PWD/kubectl.py" "$tools/kubectl"
+  PATH=$tools:$PATH
+  cd "$work/copy/containers"
   ./configure.sh
   # An interrupted check may have left containers and volumes.
-  remove_cluster
-  trap remove_cluster EXIT
-  compose run --rm first-day
-  "$tools/podman-compose" up --detach
-  compose run --rm operator sfmedir status --wait 120
-  compose run --rm operator bash -euc 'cd && sfmedir phantom --out pictures --count 1
-    sfmedir upload pictures && sfmedir query pictures/* -k 1'
-  say "the cluster stores and finds a picture"
+  remove_containers
+  trap remove_containers EXIT
+  check_compose
+  remove_containers
+  check_pods
 }
 
 case ${1:-start} in
@@ -90,5 +129,5 @@ case ${1:-start} in
     build_image
     exec unshare --net --pid --fork --kill-child --mount-proc ./check.sh cluster
     ;;
-  cluster) run_cluster ;;
+  cluster) run_clusters ;;
 esac

@@ -58,7 +58,11 @@ items:
               command:
                 - bash
                 - -c
-                - trap exit TERM; until [ -e /var/lib/sfmedir/initialized ]; do sleep 1; done
+                - |
+                  trap 'exit 1' TERM
+                  until [ -e /var/lib/sfmedir/initialized ]; do sleep 1; done
+                  # Let the person's command end: it would be killed with this container.
+                  sleep 1
               volumeMounts: &with-seal-key
                 - &state {name: state, mountPath: /var/lib/sfmedir}
                 - &configuration {name: nodes, mountPath: /etc/sfmedir}
