@@ -3,6 +3,7 @@
 import json
 import shlex
 import threading
+import time
 
 from machines import MachineFailed
 
@@ -56,6 +57,7 @@ class Load:
         self._ends = threading.Event()
         self._thread = threading.Thread(target=self._run, daemon=True)
         self.calls, self.failures = 0, []
+        self.longest_seconds = 0
 
     def __enter__(self):
         self._thread.start()
@@ -69,7 +71,9 @@ class Load:
         while not self._ends.is_set():
             for call in (self._pictures.store, self._pictures.query):
                 self.calls += 1
+                began = time.monotonic()
                 try:
                     call()
                 except (MachineFailed, KeyError, ValueError) as failure:
                     self.failures.append(str(failure))
+                self.longest_seconds = max(self.longest_seconds, time.monotonic() - began)

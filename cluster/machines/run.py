@@ -13,7 +13,7 @@ JSON: one line {"type":"machines"} with
                                      what apt installed besides; it was downloaded beforehand
   install_seconds, commands          the guide's first day; Debian's libraries were installed
   exposure                           `systemd-analyze security` for each unit
-  STEP_seconds, STEP_calls, STEP_failed_calls
+  STEP_seconds, STEP_calls, STEP_failed_calls, STEP_longest_call_seconds
                                      for restart, replace_slave and replace_master
   power_cut_seconds                  from power-on of all nodes until the first answer
   pictures, identical, seconds, problem
@@ -96,8 +96,9 @@ class Test:
         with Load(self._pictures) as load:
             self._timed(key, text, step)
         self.figures |= {f"{key}_calls": load.calls, f"{key}_failed_calls": len(load.failures)}
+        longest = self.figures[f"{key}_longest_call_seconds"] = round(load.longest_seconds, 1)
         self._failures += load.failures
-        say(f"{len(load.failures)} of {load.calls} calls failed meanwhile")
+        say(f"{len(load.failures)} of {load.calls} calls failed; the longest took {longest} s")
 
     def _follow_readme(self):
         fresh = self._machines["fresh"]
