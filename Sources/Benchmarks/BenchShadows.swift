@@ -17,13 +17,13 @@ struct BenchShadowsCommand: ToolCommand {
         sfmedir bench shadows --scheme krawczyk -r 3 -s 5 --bytes 524288 --seconds 0.5
         sfmedir bench shadows --stream --dir /var/tmp --scheme bai -r 6 -s 10 --bytes 1073741824
 
-      "In pieces" splits from memory and discards each piece. --stream works through files \
+      Splits and repairs read memory and discard each piece. --stream works through files \
       instead, once and without synchronizing them, and reports the peak memory usage: it splits \
       the secret into files, joins the last r of them, and repairs the first.
 
       JSON: one line with bai_split_mbps, bai_join_mbps, bai_repair_mbps, krawczyk_split_mbps, \
       krawczyk_join_mbps, krawczyk_repair_mbps (the slowest cell of each), cells (for each scheme, \
-      threshold, shadows, bytes: split_mbps, split_without_tags_mbps, split_in_pieces_mbps, \
+      threshold, shadows, bytes: split_mbps, split_without_tags_mbps, \
       join_mbps, repair_mbps; with --stream split_mbps, join_mbps, repair_mbps, \
       peak_memory_bytes), build, version, date, machine. MB are 10^6 bytes of the secret; rates \
       are those of the median run by wall-clock time.
@@ -89,7 +89,7 @@ struct BenchShadowsCommand: ToolCommand {
     if stream { return try measureStreams(chosenCells(), output) }
     var table = Table([
       .init("scheme"), .init("r", .right), .init("s", .right), .init("size", .right),
-      .init("split MB/s", .right), .init("without tags", .right), .init("in pieces", .right),
+      .init("split MB/s", .right), .init("without tags", .right),
       .init("join MB/s", .right),
       .init("repair MB/s", .right),
     ])
@@ -117,23 +117,6 @@ struct BenchShadowsCommand: ToolCommand {
     output.print(table)
     output.print("MB/s of the secret, one core, \(BenchContext.text)")
     return .success
-  }
-
-  private func rateInPieces(
-    _ cell: Cell, _ secret: [UInt8], _ imageID: ImageID
-  ) throws -> Double {
-    let source = MemoryBytes(copying: secret)
-    let scratch = MemoryBytes(
-      byteCount: try cell.scheme.scratchByteCount(
-        secretByteCount: secret.count, threshold: cell.sharing.threshold))
-    return try RepeatedMeasurement(repeats: 3, minimumSeconds: seconds) {
-      let splitter = try cell.scheme.splitter(
-        secret: source, secretByteCount: secret.count, scratch: scratch,
-        threshold: cell.sharing.threshold, shadowCount: cell.sharing.shadowCount,
-        imageID: imageID, epoch: 1, entropy: SystemEntropy(), tagKey: Self.tagKey)
-      while try splitter.next() != nil {}
-      precondition(splitter.finish().count == cell.sharing.shadowCount, "a tag is missing")
-    }.megabytesPerSecond(secret.count)
   }
 
   private func chosenCells() -> [Cell] {
@@ -176,35 +159,36 @@ struct BenchShadowsCommand: ToolCommand {
       try RepeatedMeasurement(repeats: 3, minimumSeconds: seconds, body)
         .megabytesPerSecond(cell.byteCount)
     }
-    var shadows: [Shadow] = []
-    var tags = ShadowTags(key: Self.tagKey, tags: [:])
-    func split(tagKey: SecretBytes?) throws {
-      shadows = try scheme.split(
-        secret: secret, threshold: sharing.threshold, shadowCount: sharing.shadowCount,
-        imageID: imageID, epoch: 1, entropy: SystemEntropy(), tagKey: tagKey)
+    func split(tagKey: SecretBytes?, _ take: ([[UInt8]]) -> Void) throws -> ShadowSplitter {
+      let splitter = try scheme.splitter(
+        secret: secret, sharing: sharing, imageID: imageID, epoch: 1, entropy: SystemEntropy(),
+        tagKey: tagKey)
+      while let pieces = try splitter.next() { take(pieces) }
+      return splitter
     }
-    let bare = try rate { try split(tagKey: nil) }
-    let whole = try rate {
-      try split(tagKey: Self.tagKey)
-      for shadow in shadows { tags[shadow.index] = shadow.tag(Self.tagKey) }
+    let bare = try rate { _ = try split(tagKey: nil) { _ in } }
+    let tagged = try rate { _ = try split(tagKey: Self.tagKey) { _ in }.finish() }
+    var bodies = [[UInt8]](repeating: [], count: sharing.shadowCount)
+    let splitter = try split(tagKey: Self.tagKey) { pieces in
+      for index in bodies.indices { bodies[index] += pieces[index] }
     }
-    // Drop the values that the split has cached, as if the shadows came from slaves.
-    let kept = shadows.suffix(sharing.threshold).map { Shadow(header: $0.header, body: $0.body) }
+    let tags = ShadowTags(
+      key: Self.tagKey, tags: Dictionary(uniqueKeysWithValues: zip(1..., splitter.finish())))
+    let kept = zip(splitter.headers, bodies).suffix(sharing.threshold).map {
+      Shadow(header: $0, body: $1)
+    }
     var joined: [UInt8] = []
     let join = try rate {
       joined = try scheme.join(
         shadows: kept, threshold: sharing.threshold, expectedTags: tags)
     }
     precondition(joined == secret, "\(cell.byteCount) bytes were not restored")
-    var repaired: Shadow?
     let repair = try rate {
-      repaired = try scheme.repair(
-        lost: 1, shadows: kept, threshold: sharing.threshold, expectedTags: tags)
+      let repairer = try scheme.repairer(
+        lost: 1, headers: kept.map(\.header), threshold: sharing.threshold, expectedTags: tags)
+      while repairer.nextByteCount > 0 { _ = try repairer.next(from: kept) }
+      try repairer.finish()
     }
-    precondition(repaired == shadows[0], "a repaired shadow differs from the lost one")
-    return [
-      "split": whole, "split_without_tags": bare,
-      "split_in_pieces": try rateInPieces(cell, secret, imageID), "join": join, "repair": repair,
-    ]
+    return ["split": tagged, "split_without_tags": bare, "join": join, "repair": repair]
   }
 }

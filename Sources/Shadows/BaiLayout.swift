@@ -33,8 +33,4 @@ struct BaiLayout: ShadowLayout {
   var shardByteCount: Int { (remainderByteCount + threshold - 1) / threshold }
   var bodyByteCount: Int { vectorByteCount + shardByteCount }
   var scratchByteCount: Int { remainderByteCount }
-
-  func scratch(in bodies: [UnsafeMutablePointer<UInt8>]) -> any RandomAccessScratch {
-    BaiBodyScratch(layout: self, bodies: bodies)
-  }
 }

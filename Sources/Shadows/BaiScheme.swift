@@ -10,9 +10,8 @@ import CKernels
 /// erasure-coded. So each shadow contains 1/r of them, and fewer than r shadows reveal nothing of
 /// them.
 ///
-/// Memory: besides the secret and its shadows (|secret| (s/16 + s/r) bytes), about 0.5 MiB for each
-/// core. A splitter, joiner or repairer holds only pieces of them. The format is in
-/// `docs/formats/shadow-bai1.md`.
+/// The shadows have |secret| (s/16 + s/r) bytes. A split needs a scratch as large as the secret,
+/// and about 0.5 MiB for each core. The format is in `docs/formats/shadow-bai1.md`.
 public struct BaiScheme: EngineScheme {
   /// 1 GiB, the largest secret. Checked before anything is allocated.
   public static let maximumSecretBytes = 1 << 30

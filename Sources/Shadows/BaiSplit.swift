@@ -103,32 +103,6 @@ final class BaiSplitEngine: SplitEngine, @unchecked Sendable {
   }
 }
 
-/// Uses the data shards of bodies in memory as the scratch. A read of bytes that are already in
-/// their place copies nothing.
-struct BaiBodyScratch: RandomAccessScratch, @unchecked Sendable {
-  let layout: BaiLayout
-  let bodies: [UnsafeMutablePointer<UInt8>]
-
-  func write(_ buffer: UnsafeRawBufferPointer, at offset: Int) throws(ShadowError) {
-    for piece in layout.pieces(of: offset..<offset + buffer.count) {
-      UnsafeMutableRawPointer(place(of: piece)).copyMemory(
-        from: buffer.baseAddress! + piece.start, byteCount: piece.byteCount)
-    }
-  }
-
-  func read(into buffer: UnsafeMutableRawBufferPointer, at offset: Int) throws(ShadowError) {
-    for piece in layout.pieces(of: offset..<offset + buffer.count) {
-      let source = UnsafeRawPointer(place(of: piece))
-      let target = buffer.baseAddress! + piece.start
-      if target != source { target.copyMemory(from: source, byteCount: piece.byteCount) }
-    }
-  }
-
-  private func place(of piece: ShardPiece) -> UnsafeMutablePointer<UInt8> {
-    bodies[piece.shard] + layout.vectorByteCount + piece.offsetInShard
-  }
-}
-
 /// The part of a split that runs on one core.
 final class BaiSplitWorker: @unchecked Sendable {
   private let layout: BaiLayout

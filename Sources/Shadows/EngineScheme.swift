@@ -10,9 +10,6 @@ protocol ShadowLayout {
 
   /// Throws `secretTooLarge`.
   init(secretByteCount: Int, threshold: Int) throws(ShadowError)
-
-  /// Returns the scratch of a split that writes all bodies in their final place.
-  func scratch(in bodies: [UnsafeMutablePointer<UInt8>]) -> any RandomAccessScratch
 }
 
 extension ShadowLayout {
@@ -82,27 +79,10 @@ extension EngineScheme {
     try layout(secretByteCount, threshold).scratchByteCount
   }
 
-  public func split(
-    secret: [UInt8], threshold: Int, shadowCount: Int, imageID: ImageID, epoch: UInt32,
-    entropy: some Entropy, tagKey: SecretBytes?
-  ) throws(ShadowError) -> [Shadow] {
-    let (layout, headers) = try prepare(secret.count, threshold, shadowCount, imageID, epoch)
-    return secret.withUnsafeBytes { secret in
-      splitWhole(
-        headers: headers, bodyByteCount: layout.bodyByteCount, coreCount: coreCount,
-        tagKey: tagKey
-      ) { bodies in
-        splitEngine(
-          layout, secret: BorrowedBytes(bytes: secret), scratch: layout.scratch(in: bodies),
-          headers: headers, entropy: entropy)
-      }
-    }
-  }
-
   public func splitter(
     secret: any RandomAccessBytes, secretByteCount: Int, scratch: any RandomAccessScratch,
     threshold: Int, shadowCount: Int, imageID: ImageID, epoch: UInt32, entropy: some Entropy,
-    tagKey: SecretBytes
+    tagKey: SecretBytes?
   ) throws(ShadowError) -> ShadowSplitter {
     let (layout, headers) = try prepare(secretByteCount, threshold, shadowCount, imageID, epoch)
     return ShadowSplitter(
@@ -128,18 +108,6 @@ extension EngineScheme {
     return ShadowJoiner(
       secretByteCount: layout.secretByteCount, engine: try joinEngine(chosen, layout),
       coreCount: coreCount)
-  }
-
-  public func repair(
-    lost: Int, shadows: [Shadow], threshold: Int, expectedTags: ShadowTags
-  ) throws(ShadowError) -> Shadow {
-    guard (1...255).contains(lost) else { throw .indexOutOfRange(lost) }
-    let others = shadows.filter { $0.index != lost }
-    let (chosen, layout) = try select(others, threshold, expectedTags)
-    return try repairWhole(
-      header: try chosen[0].header.with(index: lost), bodyByteCount: layout.bodyByteCount,
-      sources: chosen, engine: repairEngine(layout, lost: lost, indices: chosen.map(\.index)),
-      expectedTags: expectedTags)
   }
 
   public func repairer(

@@ -22,10 +22,6 @@ struct KrawczykLayout: ShadowLayout {
   var bodyByteCount: Int { Self.keyByteCount + shardByteCount }
   var scratchByteCount: Int { 0 }
 
-  func scratch(in bodies: [UnsafeMutablePointer<UInt8>]) -> any RandomAccessScratch {
-    MemoryBytes(byteCount: scratchByteCount)
-  }
-
   /// Interpolates the share with index `x` from those at the start of r bodies.
   static func share(_ x: Int, from bodies: [UnsafePointer<UInt8>], indices: [Int]) -> [UInt8] {
     KeySharing.value(

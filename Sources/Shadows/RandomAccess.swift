@@ -29,12 +29,6 @@ public final class MemoryBytes: RandomAccessScratch, @unchecked Sendable {
     preferLargePages(storage)
   }
 
-  /// Copies `bytes` and has room for `byteCount` bytes in total.
-  public convenience init(copying bytes: [UInt8], byteCount: Int = 0) {
-    self.init(byteCount: max(bytes.count, byteCount))
-    storage.copyBytes(from: bytes)
-  }
-
   deinit { storage.deallocate() }
 
   public var memory: UnsafeRawBufferPointer? { UnsafeRawBufferPointer(storage) }
@@ -72,6 +66,14 @@ public struct FileBytes: RandomAccessScratch {
     do throws(DiskError) {
       try file.write(buffer, at: start + UInt64(offset))
     } catch { throw .storageFailed(error) }
+  }
+}
+
+struct ArrayBytes: RandomAccessBytes {
+  let bytes: [UInt8]
+
+  func read(into buffer: UnsafeMutableRawBufferPointer, at offset: Int) throws(ShadowError) {
+    bytes[offset..<offset + buffer.count].withUnsafeBytes { buffer.copyMemory(from: $0) }
   }
 }
 

@@ -41,7 +41,7 @@ public struct Shadow: Equatable, Sendable {
   /// The GMAC of header and body (``ShadowTags``). It binds the bytes to the image, the epoch and
   /// the index.
   ///
-  /// Computed at each call, unless the split computed it or ``tagged(_:)`` keeps it.
+  /// Computed at each call, unless ``tagged(_:)`` keeps it.
   public func tag(_ key: SecretBytes) -> [UInt8] {
     if let tag = knownTag(key) { return tag }
     let tagger = ShadowTagger([header], key: key)

@@ -68,6 +68,24 @@ public final class ShadowRepairer: @unchecked Sendable {
     }
   }
 
+  /// Returns the next piece of the new body from whole shadows, which include those of ``indices``.
+  ///
+  /// Throws `corruptShadow` if one of them is missing or has another length.
+  public func next(from shadows: [Shadow]) throws(ShadowError) -> [UInt8] {
+    let sources = try indices.map { index throws(ShadowError) in
+      guard let shadow = shadows.first(where: { $0.index == index }),
+        shadow.body.count == bodyByteCount
+      else { throw .corruptShadow(index: index) }
+      return shadow
+    }
+    let count = nextByteCount
+    precondition(count > 0, "all \(bodyByteCount) bytes are done")
+    return [UInt8](unsafeUninitializedCapacity: count) { buffer, initialized in
+      withBodies(sources) { step($0.map { $0 + position }, count, buffer.baseAddress!) }
+      initialized = count
+    }
+  }
+
   private func step(
     _ sources: [UnsafePointer<UInt8>], _ count: Int, _ target: UnsafeMutablePointer<UInt8>
   ) {
@@ -94,29 +112,4 @@ public final class ShadowRepairer: @unchecked Sendable {
       throw .contradictoryShadows
     }
   }
-}
-
-/// Restores the lost shadow from r others that are in memory and verified.
-func repairWhole(
-  header: ShadowHeader, bodyByteCount: Int, sources: [Shadow], engine: any RepairEngine,
-  expectedTags: ShadowTags
-) throws(ShadowError) -> Shadow {
-  let tagger = ShadowTagger([header], key: expectedTags.key)
-  let body = try makeBytes(bodyByteCount) { body throws(ShadowError) in
-    try withBodies(sources) { sources throws(ShadowError) in
-      for start in stride(from: 0, to: bodyByteCount, by: ShadowRepairer.pieceBytes) {
-        let range = start..<min(start + ShadowRepairer.pieceBytes, bodyByteCount)
-        let target = (body.baseAddress! + start).assumingMemoryBound(to: UInt8.self)
-        guard engine.repair(range, from: sources.map { $0 + start }, into: target) else {
-          throw .contradictoryShadows
-        }
-        tagger.update([UnsafePointer(target)], byteCount: range.count, coreCount: 1)
-      }
-    }
-  }
-  let (tag, expected) = (tagger.finalize()[0], try expectedTags.recorded(header.index))
-  // The tags of the sources were right. So if the result has a wrong tag, the sources contradict
-  // each other.
-  guard constantTimeEqual(tag, expected) else { throw .contradictoryShadows }
-  return Shadow(header: header, body: body, tag: tag, key: expectedTags.key)
 }

@@ -12,25 +12,17 @@ public protocol ShadowScheme: Sendable {
   /// Returns the length of a shadow's body, which is the same for every index.
   func bodyByteCount(secretByteCount: Int, threshold: Int) throws(ShadowError) -> Int
 
-  /// Returns the shadows 1 to s in order.
-  ///
-  /// With a `tagKey`, computes the tags as well, while the bytes are in the cache. Throws
-  /// `impossibleThreshold` and `secretTooLarge`.
-  func split(
-    secret: [UInt8], threshold: Int, shadowCount: Int, imageID: ImageID, epoch: UInt32,
-    entropy: some Entropy, tagKey: SecretBytes?
-  ) throws(ShadowError) -> [Shadow]
-
   /// Returns a split in constant memory.
   ///
   /// `secret` has `secretByteCount` bytes and is read at several places. `scratch` has room for
   /// ``scratchByteCount(secretByteCount:threshold:)`` bytes, which reveal no more of the secret
   /// than the bodies do. Both may be the same object; then the secret is overwritten. Nobody else
-  /// may change them until the bodies are complete. Throws as `split` does.
+  /// may change them until the bodies are complete. Without a `tagKey` there are no tags. Throws
+  /// `impossibleThreshold` and `secretTooLarge`.
   func splitter(
     secret: any RandomAccessBytes, secretByteCount: Int, scratch: any RandomAccessScratch,
     threshold: Int, shadowCount: Int, imageID: ImageID, epoch: UInt32, entropy: some Entropy,
-    tagKey: SecretBytes
+    tagKey: SecretBytes?
   ) throws(ShadowError) -> ShadowSplitter
 
   /// Returns the bytes that a splitter writes to its scratch; 0 if it needs none.
@@ -52,17 +44,9 @@ public protocol ShadowScheme: Sendable {
     shadows: [StoredShadow], threshold: Int, expectedTags: ShadowTags
   ) throws(ShadowError) -> ShadowJoiner
 
-  /// Restores shadow number `lost`, byte for byte, from r others and without the secret.
-  ///
-  /// Ignores a shadow with the lost index among `shadows`. `expectedTags` must contain the lost
-  /// shadow's tag too, because the result is checked against it. Throws as `join` does, and
-  /// `indexOutOfRange`.
-  func repair(
-    lost: Int, shadows: [Shadow], threshold: Int, expectedTags: ShadowTags
-  ) throws(ShadowError) -> Shadow
-
   /// Returns a repair in constant memory from r of the shadows with these headers. Their bodies are
-  /// read from front to back.
+  /// read from front to back. It restores shadow number `lost` byte for byte, without the secret.
+  /// `expectedTags` must contain its tag too.
   ///
   /// Throws `indexOutOfRange`, `impossibleThreshold`, `notEnoughShadows`, `inconsistentShadows`,
   /// `malformedShadow`, `secretTooLarge` and `missingTag`.
@@ -72,14 +56,17 @@ public protocol ShadowScheme: Sendable {
 }
 
 extension ShadowScheme {
-  /// Returns the shadows without tags.
-  public func split(
-    secret: [UInt8], threshold: Int, shadowCount: Int, imageID: ImageID, epoch: UInt32,
-    entropy: some Entropy
-  ) throws(ShadowError) -> [Shadow] {
-    try split(
-      secret: secret, threshold: threshold, shadowCount: shadowCount, imageID: imageID,
-      epoch: epoch, entropy: entropy, tagKey: nil)
+  /// Returns a split of a secret in memory, with its scratch in memory.
+  public func splitter(
+    secret: [UInt8], sharing: Sharing, imageID: ImageID, epoch: UInt32, entropy: some Entropy,
+    tagKey: SecretBytes?
+  ) throws(ShadowError) -> ShadowSplitter {
+    let room = try scratchByteCount(secretByteCount: secret.count, threshold: sharing.threshold)
+    return try splitter(
+      secret: ArrayBytes(bytes: secret), secretByteCount: secret.count,
+      scratch: MemoryBytes(byteCount: room), threshold: sharing.threshold,
+      shadowCount: sharing.shadowCount, imageID: imageID, epoch: epoch, entropy: entropy,
+      tagKey: tagKey)
   }
 
   /// 2 <= r < s <= 255 and r <= 8 in all schemes, so that an operator can change only the scheme.

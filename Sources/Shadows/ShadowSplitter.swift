@@ -29,7 +29,7 @@ public final class ShadowSplitter: @unchecked Sendable {
   public private(set) var position = 0
 
   private let engine: any SplitEngine
-  private let tagger: ShadowTagger
+  private let tagger: ShadowTagger?
   private let coreCount: Int
   private let window: UnsafeMutableRawBufferPointer
   private let pieceByteCount: Int
@@ -40,13 +40,13 @@ public final class ShadowSplitter: @unchecked Sendable {
 
   init(
     headers: [ShadowHeader], bodyByteCount: Int, engine: any SplitEngine, coreCount: Int,
-    tagKey: SecretBytes
+    tagKey: SecretBytes?
   ) {
     self.headers = headers
     self.bodyByteCount = bodyByteCount
     self.engine = engine
     self.coreCount = coreCount
-    tagger = ShadowTagger(headers, key: tagKey)
+    tagger = tagKey.map { ShadowTagger(headers, key: $0) }
     pieceByteCount = Self.pieceBytes * max(1, coreCount / 2)
     window = .allocate(byteCount: pieceByteCount * headers.count, alignment: 64)
   }
@@ -80,7 +80,7 @@ public final class ShadowSplitter: @unchecked Sendable {
   /// Returns the tag of each shadow. Call it once, when the bodies are complete.
   public func finish() -> [[UInt8]] {
     precondition(position == bodyByteCount, "\(position) of \(bodyByteCount) bytes are done")
-    return tagger.finalize()
+    return tagger?.finalize() ?? []
   }
 
   private func fill() throws(ShadowError) -> ([UnsafeMutablePointer<UInt8>], Int) {
@@ -101,44 +101,13 @@ public final class ShadowSplitter: @unchecked Sendable {
         throw error
       }
       if count == 0 { break }
-      tagger.update(
+      tagger?.update(
         targets.map { UnsafePointer($0) }, byteCount: count, coreCount: coreCount)
       filled += count
     }
     precondition(filled > 0 || wanted == 0, "a step of more than \(wanted) bytes")
     position += filled
     return (pieces, filled)
-  }
-}
-
-/// Splits a secret into bodies that are written in their final place.
-///
-/// `makeEngine` receives the memory of the bodies. The engine reads memory only, so it cannot fail.
-func splitWhole(
-  headers: [ShadowHeader], bodyByteCount: Int, coreCount: Int, tagKey: SecretBytes?,
-  makeEngine: ([UnsafeMutablePointer<UInt8>]) -> any SplitEngine
-) -> [Shadow] {
-  let tagger = tagKey.map { ShadowTagger(headers, key: $0) }
-  let bodies = makeBodies(count: headers.count, byteCount: bodyByteCount) { bodies in
-    let engine = makeEngine(bodies)
-    var position = 0
-    while position < bodyByteCount {
-      let targets = bodies.map { $0 + position }
-      let count: Int
-      do throws(ShadowError) {
-        count = try engine.step(into: targets, capacity: bodyByteCount - position)
-      } catch { preconditionFailure("reading memory failed: \(error)") }
-      precondition(count > 0, "a split came to \(position) of \(bodyByteCount) bytes")
-      tagger?.update(
-        targets.map { UnsafePointer($0) }, byteCount: count, coreCount: coreCount)
-      position += count
-    }
-  }
-  guard let tagKey, let tags = tagger?.finalize() else {
-    return zip(headers, bodies).map { Shadow(header: $0, body: $1) }
-  }
-  return headers.indices.map {
-    Shadow(header: headers[$0], body: bodies[$0], tag: tags[$0], key: tagKey)
   }
 }
 

@@ -195,7 +195,7 @@ private let moves = [
     let name = [UInt8](repeating: 9, count: 16)
     let options = CallOptions(timeout: .seconds(60))
     try await ShadowWriter(slaves: harness.master.slaves).write(
-      shadow.body, named: name, to: free, options)
+      ShadowBody(shadow.body), named: name, to: free, options)
     _ = try await harness.master.slaves.channel(to: old.slave).unary(
       SlaveCloudMethods.deleteShadows, DeleteShadowsRequest(names: [old.name]), options)
 

@@ -130,8 +130,8 @@ struct ShadowMover: Sendable {
       guard let body = bodies[move.placement.index] else { return }
       try await begin(move)
       do throws(RPCError) {
-        try await finish(move, body.bytes, rebuilt: body.isRebuilt, within: context)
-        written.withLock { $0 += UInt64(body.bytes.count) }
+        try await finish(move, body.content, rebuilt: body.isRebuilt, within: context)
+        written.withLock { $0 += UInt64(body.content.byteCount) }
       } catch {
         await abort(move)
         throw error
@@ -166,7 +166,7 @@ struct ShadowMover: Sendable {
   }
 
   private struct Body: Sendable {
-    var bytes: [UInt8]
+    var content: ShadowBody
     var isRebuilt: Bool
   }
 
@@ -179,7 +179,7 @@ struct ShadowMover: Sendable {
       if case .shadow(let shadow) = await reader.read(
         move.placement, of: image, sharing, within: context)
       {
-        bodies[move.placement.index] = Body(bytes: shadow.body, isRebuilt: false)
+        bodies[move.placement.index] = Body(content: ShadowBody(shadow.body), isRebuilt: false)
       }
     }
     let missing = moves.map(\.placement.index).filter { bodies[$0] == nil }
@@ -187,15 +187,11 @@ struct ShadowMover: Sendable {
     do {
       let shadows = try await reader.collect(
         sharing, of: image, excluding: Set(missing), within: context)
-      let (scheme, threshold, tags) = (sharing.scheme, sharing.threshold, sharing.tags)
-      let rebuilt = try await offload {
-        try missing.map {
-          try scheme.repair(
-            lost: Int($0), shadows: shadows, threshold: threshold, expectedTags: tags)
-        }
-      }
-      for shadow in rebuilt {
-        bodies[UInt32(shadow.index)] = Body(bytes: shadow.body, isRebuilt: true)
+      for index in missing {
+        let repairer = try sharing.scheme.repairer(
+          lost: Int(index), headers: shadows.map(\.header), threshold: sharing.threshold,
+          expectedTags: sharing.tags)
+        bodies[index] = Body(content: ShadowBody(repairer, from: shadows), isRebuilt: true)
       }
       return (bodies, nil)
     } catch let error as ShadowError {
@@ -206,7 +202,7 @@ struct ShadowMover: Sendable {
   }
 
   private func finish(
-    _ move: Move, _ body: [UInt8], rebuilt: Bool, within context: CallContext
+    _ move: Move, _ body: ShadowBody, rebuilt: Bool, within context: CallContext
   ) async throws(RPCError) {
     try await ShadowWriter(slaves: slaves).write(
       body, named: move.pending.name, to: move.pending.slave,
@@ -216,7 +212,7 @@ struct ShadowMover: Sendable {
       name: move.pending.name)
     try await log.propose(.commitMove(commit)).check()
     bad.remove(move.placement.name, on: move.placement.slave)
-    progress.wrote(bytes: body.count, rebuilt: rebuilt)
+    progress.wrote(bytes: body.byteCount, rebuilt: rebuilt)
   }
 
   /// Best effort: the sweep aborts the moves for which this fails. It has no effect on a move that

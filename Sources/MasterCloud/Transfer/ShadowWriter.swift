@@ -7,18 +7,32 @@ struct ShadowWriter: Sendable {
 
   /// Returns once the shadow is durable on the slave.
   func write(
-    _ body: [UInt8], named name: [UInt8], to slave: String, _ options: CallOptions
+    _ body: ShadowBody, named name: [UInt8], to slave: String, _ options: CallOptions
   ) async throws(RPCError) {
-    do {
+    var isOwnFault = false
+    do throws(RPCError) {
       let call = try await slaves.channel(to: slave).open(SlaveCloudMethods.putShadow, options)
-      try await call.send(PutShadowHeader(name: name, bodyBytes: UInt64(body.count)))
-      try await call.send(bulk: body)
+      try await call.send(PutShadowHeader(name: name, bodyBytes: UInt64(body.byteCount)))
+      var sent = 0
+      while sent < body.byteCount {
+        let pieces: [[UInt8]]
+        do { pieces = try await body.next() } catch {
+          isOwnFault = true
+          call.cancel()
+          throw RPCError(.dataLoss, "the shadow cannot be computed: \(error)")
+        }
+        precondition(!pieces.isEmpty, "a body ends after \(sent) of \(body.byteCount) bytes")
+        for piece in pieces {
+          try await call.send(bulk: piece)
+          sent += piece.count
+        }
+      }
       try await call.finishSending()
       _ = try await call.receiveOnly()
       slaves.reportWrite(to: slave, failure: nil)
     } catch {
       // If the caller's deadline has passed already, the failure says nothing about the slave.
-      if options.timeout > .zero, !Task.isCancelled {
+      if options.timeout > .zero, !Task.isCancelled, !isOwnFault {
         if error.code == .unavailable || error.code == .deadlineExceeded {
           slaves.reportFailure(of: slave, error)
         }

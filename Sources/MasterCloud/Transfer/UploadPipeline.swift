@@ -87,29 +87,22 @@ struct UploadPipeline: Sendable {
     if begun.existed { return PutImageReply(existed: true) }
     do {
       let tagKey = SecretBytes(randomCount: ShadowTags.keyByteCount, entropy: entropy)
-      let shadows = try await split(sealed, sharing, id, epoch, tagKey)
-      for offset in placements.indices { placements[offset].tag = shadows[offset].tag(tagKey) }
-      let missing = try await write(
-        shadows.map(\.body), placements, sharing, avoiding: failed, within: context)
+      let feed = ShadowFeed(
+        try scheme.onCores(for: sealed.count).splitter(
+          secret: sealed, sharing: sharing, imageID: id, epoch: epoch, entropy: entropy,
+          tagKey: tagKey))
+      let missing = try await write(feed, placements, sharing, avoiding: failed, within: context)
+      guard let tags = await feed.tags else {
+        preconditionFailure("shadows of image \(id) are stored, but its split is not complete")
+      }
+      for offset in placements.indices { placements[offset].tag = tags[offset] }
       let reply = try await commit(
-        record, upload, placements, sharing, tagKey, bytes: shadows.reduce(0) { $0 + $1.body.count }
-      )
+        record, upload, placements, sharing, tagKey, bytes: feed.bodyByteCount * placements.count)
       for placement in missing { slaves.reportMissing(placement.name, on: placement.slave) }
       return reply
     } catch {
       await abort(upload)
       throw error
-    }
-  }
-
-  private func split(
-    _ sealed: [UInt8], _ sharing: Sharing, _ id: ImageID, _ epoch: UInt32, _ tagKey: SecretBytes
-  ) async throws -> [Shadow] {
-    let (scheme, entropy) = (scheme.onCores(for: sealed.count), entropy)
-    return try await offload {
-      try scheme.split(
-        secret: sealed, threshold: sharing.threshold, shadowCount: sharing.shadowCount,
-        imageID: id, epoch: epoch, entropy: entropy, tagKey: tagKey)
     }
   }
 
@@ -132,16 +125,17 @@ struct UploadPipeline: Sendable {
   ///
   /// - Returns: Placements whose shadows are missing, for repair.
   private func write(
-    _ bodies: [[UInt8]], _ placements: [ShadowPlacement], _ sharing: Sharing,
+    _ feed: ShadowFeed, _ placements: [ShadowPlacement], _ sharing: Sharing,
     avoiding failed: Set<String>, within context: CallContext
   ) async throws -> [ShadowPlacement] {
     let began = SystemClock().monotonicNanoseconds()
     var (stored, failures): (Set<Int>, [Int: RPCError]) = ([], [:])
     var isPatienceOver = false
     await withTaskGroup(of: WriteEvent.self) { group in
-      for (offset, (body, placement)) in zip(bodies, placements).enumerated() {
+      for (offset, placement) in placements.enumerated() {
         group.addTask {
-          if let error = await write(body, placement, within: context) {
+          if let error = await write(feed.body(offset), placement, within: context) {
+            await feed.close(offset)
             return .failed(offset: offset, error)
           }
           return .stored(offset: offset)
@@ -207,7 +201,7 @@ struct UploadPipeline: Sendable {
   }
 
   private func write(
-    _ body: [UInt8], _ placement: ShadowPlacement, within context: CallContext
+    _ body: ShadowBody, _ placement: ShadowPlacement, within context: CallContext
   ) async -> RPCError? {
     do throws(RPCError) {
       try await writer.write(

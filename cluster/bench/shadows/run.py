@@ -127,9 +127,9 @@ def figures_of(rounds, cell, name, what):
 
 def table(rounds):
     """Prints the medians. Returns them for the JSON object."""
-    columns = {"split": 8, "split_without_tags": 10, "split_in_pieces": 10, "join": 8, "repair": 8}
+    columns = {"split": 8, "split_without_tags": 10, "join": 8, "repair": 8}
     print(
-        f"{'':<10} {'r, s':>6} {'size':>9} {'split':>8} {'no digest':>10} {'in pieces':>10} "
+        f"{'':<10} {'r, s':>6} {'size':>9} {'split':>8} {'no tags':>10} "
         f"{'join':>8} {'repair':>8}   medians, MB/s of secret"
     )
     rows = []
