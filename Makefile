@@ -1,10 +1,9 @@
 # Every target works from a fresh clone. 'make help' lists them.
 .DEFAULT_GOAL := help
-.PHONY: check-versions
 .PHONY: help demo test coverage build protos lint bench bench-rpc bench-shadows bench-segments \
   bench-repair bench-metadata bench-failover bench-restart bench-model eval sim chaos chaos-ci \
   soak fuzz sanitize check-monitoring check-alerts check-ec2 check-containers deb machines \
-  machines-ci machines-ec2 clean
+  machines-ci machines-ec2 check-versions documentation clean
 
 # The main file of each daemon is Daemon.swift, in a folder with the daemon's name.
 DAEMONS = $(notdir $(patsubst %/Daemon.swift,%,$(wildcard Sources/*/Daemon.swift)))
@@ -34,7 +33,8 @@ test: ## run all tests
 	swift build --build-tests $(BUILD_OPTIONS)
 	$(call RUN_TESTS)
 
-coverage: export LLVM_PROFILE_FILE = $(CURDIR)/.build-coverage/profiles/%m.profraw
+# Each process needs its own file: merging at exit corrupts the counters of inlined functions.
+coverage: export LLVM_PROFILE_FILE = $(CURDIR)/.build-coverage/profiles/%p-%m.profraw
 coverage: ## run all tests, compare each module with .ci/coverage.txt; ARGUMENTS=--update
 	@cluster/install-dependencies.sh
 	swift build --build-tests --enable-code-coverage --scratch-path .build-coverage
@@ -53,6 +53,10 @@ deb: build ## make the Debian packages, in .build-deb
 protos: ## generate C and Swift from Protos/*.proto
 	@cluster/install-dependencies.sh
 	Protos/generate.sh
+
+documentation: ## build the API documentation of RPC, Raft and SegmentStore, in .build-docs
+	@cluster/install-dependencies.sh
+	@cluster/documentation.sh RPC Raft SegmentStore
 
 lint: ## check the format of Swift files, and shell scripts
 	swift format lint --strict -r Package.swift Sources Tests cluster/bench/rpc/grpc-swift/Sources
@@ -177,6 +181,6 @@ machines-ec2: deb ## run the user data for EC2 with cloud-init on booted machine
 
 clean: ## delete all builds
 	rm -rf .build .build-asan .build-containers .build-coverage .build-deb .build-deb-debug \
-	  .build-fuzz .build-machines .build-simulator .build-tsan \
+	  .build-fuzz .build-machines .build-simulator .build-tsan .build-versions .build-docs \
 	  cluster/bench/masters/.build-etcd-load \
 	  cluster/bench/rpc/.build-grpc-cpp cluster/bench/rpc/grpc-swift/.build cluster/ec2/.build-tools

@@ -116,11 +116,13 @@ public struct ConsensusService<Machine: ReplicatedStateMachine>: Sendable {
     let status = await driver.status()
     guard status.membership.members.isEmpty, status.last.index == 0, status.haltReason == nil else {
       throw RPCError(
-        .failedPrecondition, "it has a log already; a new voter starts with --initialize --join")
+        .failedPrecondition, "it has a log already; see the runbook add-or-remove")
     }
     func address(of master: NodeID) throws -> String {
       guard let address = status.configured?[master] else {
-        throw RPCError(.failedPrecondition, "[[masters]] in its configuration lacks \(master)")
+        throw RPCError(
+          .failedPrecondition,
+          "[[masters]] in its configuration lacks \(master): add it and restart")
       }
       return address
     }

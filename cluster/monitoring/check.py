@@ -21,6 +21,7 @@ TESTS = FOLDER / "sfmedir.rules.test.yml"
 WITHOUT_ALERT = {
     "README",
     "add-or-remove",
+    "addresses-changed",
     "failures",
     "hand-over",
     "quorum-lost",

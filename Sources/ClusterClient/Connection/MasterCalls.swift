@@ -32,11 +32,12 @@ package struct MasterCalls: Sendable {
 
   private static let listsVoters = "'sfmedir node masters' lists the masters and the witness"
   private static let advice = [
-    "NoSuchSlave": "'sfmedir node list' lists the slaves",
+    "NoSuchSlave": "'sfmedir node list' lists the slaves; to replace a voter, add --address",
     "SlaveAnswers": "wait a few seconds or stop its daemon, then run the command again",
     "SlaveInUse":
       "drain it with 'sfmedir node drain', or declare it lost with 'sfmedir node replace'",
     "NoSuchMaster": listsVoters, "NoSuchMember": listsVoters,
+    "StateOutdated": "restore a newer copy, or accept the loss with 'sfmedir node accept-state'",
     "Leads": "'sfmedir node transfer' lets another master lead",
     "BadChange": "nothing was changed; 'sfmedir status' lists all nodes",
     "CannotJoin": "nothing was changed; check its name, role, address and daemon",

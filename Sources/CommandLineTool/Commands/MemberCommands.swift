@@ -72,7 +72,7 @@ struct NodeAddCommand: ToolCommand {
         ChangeVotersRequest(newNode: node, address: address, witness: role == .witness),
         during: "adding \(node)", cluster, connection.timeouts, output)
     }
-    output.print("\(node) was added")
+    output.print("\(node) is a member of the cluster, at \(address)")
     return .success
   }
 }

@@ -95,6 +95,14 @@ extension MasterService {
       throw RPCError(
         .notFound, "'\(old)' is neither a master nor the witness", reason: "NoSuchMember")
     }
+    if change.old == nil, let new = change.new, let known = membership.member(new.id),
+      known.address != new.address
+    {
+      throw RPCError(
+        .failedPrecondition,
+        "\(new.id) is a voter with another address; see the runbook addresses-changed",
+        reason: "BadChange")
+    }
     if let obstacle = membership.obstacle(to: change) {
       throw RPCError(.failedPrecondition, obstacle, reason: "BadChange")
     }
