@@ -15,6 +15,8 @@ import sys
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 THRESHOLDS = ROOT / ".ci/coverage.txt"
+# Percentage points below the measured value: timing decides whether some lines run.
+MARGIN = 2
 # Their generators have tests.
 GENERATED = re.compile(r"/Messages/Generated/|\.pb-c\.|/CWire/registry\.c$")
 
@@ -63,7 +65,8 @@ def main():
     }
     measured = measure(pathlib.Path(sys.argv[1]).resolve())
     if sys.argv[2:]:
-        values = {"other": limits["other"], **{name: int(measured[name]) for name in measured}}
+        values = {name: max(0, int(percent) - MARGIN) for name, percent in measured.items()}
+        values["other"] = limits["other"]
         THRESHOLDS.write_text(
             "\n".join(comments + [f"{name} {values[name]:g}" for name in sorted(values)]) + "\n"
         )
