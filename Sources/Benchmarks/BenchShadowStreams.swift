@@ -83,10 +83,12 @@ extension BenchShadowsCommand {
       threshold: cell.sharing.threshold, shadowCount: cell.sharing.shadowCount, imageID: imageID,
       epoch: 1, entropy: SystemEntropy(), tagKey: Self.tagKey)
     var position = 0
-    while try splitter.withNext({ pieces in
-      for (body, piece) in zip(bodies, pieces) { try body.write(piece, at: position) }
+    while let pieces = try splitter.next() {
+      for (body, piece) in zip(bodies, pieces) {
+        try piece.withUnsafeBytes { try body.write($0, at: position) }
+      }
       position += pieces[0].count
-    }) {}
+    }
     let tags = ShadowTags(
       key: Self.tagKey,
       tags: Dictionary(

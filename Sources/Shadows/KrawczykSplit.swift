@@ -83,15 +83,13 @@ final class KrawczykSplitEngine: SplitEngine, @unchecked Sendable {
     _ range: Range<Int>, into target: UnsafeMutableRawBufferPointer, _ shard: Int,
     _ piece: Range<Int>
   ) throws(ShadowError) {
-    let source: UnsafeRawBufferPointer
-    if let memory = secret.memory {
-      source = UnsafeRawBufferPointer(rebasing: memory[range])
-    } else {
-      let copy = UnsafeMutableRawBufferPointer(rebasing: target[..<range.count])
-      try secret.read(into: copy, at: range.lowerBound)
-      source = UnsafeRawBufferPointer(copy)
-    }
     let counter = layout.counter(shard: shard, offset: piece.lowerBound)
-    key.withBytes { AES256CTR.apply(source, into: target, key: $0, counter: counter) }
+    func apply(to source: UnsafeRawBufferPointer) {
+      key.withBytes { AES256CTR.apply(source, into: target, key: $0, counter: counter) }
+    }
+    if secret.lend({ apply(to: UnsafeRawBufferPointer(rebasing: $0[range])) }) { return }
+    let copy = UnsafeMutableRawBufferPointer(rebasing: target[..<range.count])
+    try secret.read(into: copy, at: range.lowerBound)
+    apply(to: UnsafeRawBufferPointer(copy))
   }
 }

@@ -9,10 +9,13 @@ public protocol RandomAccessBytes: Sendable {
   func read(into buffer: UnsafeMutableRawBufferPointer, at offset: Int) throws(ShadowError)
   /// All of the bytes, if they are in memory while this object exists. Avoids copies.
   var memory: UnsafeRawBufferPointer? { get }
+  /// Lends all of the bytes for the length of the call. Returns false if they are not in memory.
+  func lend(_ body: (UnsafeRawBufferPointer) -> Void) -> Bool
 }
 
 extension RandomAccessBytes {
   public var memory: UnsafeRawBufferPointer? { nil }
+  public func lend(_ body: (UnsafeRawBufferPointer) -> Void) -> Bool { memory.map(body) != nil }
 }
 
 /// Random-access bytes that can be written too. Several threads may write different places at once.
@@ -71,6 +74,11 @@ public struct FileBytes: RandomAccessScratch {
 
 struct ArrayBytes: RandomAccessBytes {
   let bytes: [UInt8]
+
+  func lend(_ body: (UnsafeRawBufferPointer) -> Void) -> Bool {
+    bytes.withUnsafeBytes(body)
+    return true
+  }
 
   func read(into buffer: UnsafeMutableRawBufferPointer, at offset: Int) throws(ShadowError) {
     bytes[offset..<offset + buffer.count].withUnsafeBytes { buffer.copyMemory(from: $0) }

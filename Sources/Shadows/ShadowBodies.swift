@@ -17,6 +17,28 @@ func makeBytes(
   return bytes
 }
 
+/// Returns `count` arrays of `byteCount` bytes. `fill` writes every byte that is used later.
+///
+/// Each array is created inside the initializer of the previous one, so that no byte is written
+/// twice.
+func makeBodies(
+  count: Int, byteCount: Int, fill: ([UnsafeMutablePointer<UInt8>]) -> Void
+) -> [[UInt8]] {
+  var bodies: [[UInt8]] = []
+  func next(_ pointers: [UnsafeMutablePointer<UInt8>]) {
+    if pointers.count == count { return fill(pointers) }
+    bodies.append(
+      [UInt8](unsafeUninitializedCapacity: byteCount) { buffer, initialized in
+        preferLargePages(UnsafeMutableRawBufferPointer(buffer))
+        next(pointers + [buffer.baseAddress!])
+        initialized = byteCount
+      })
+  }
+  next([])
+  // The innermost array is the last one and was appended first.
+  return bodies.reversed()
+}
+
 /// Lends the bodies of all shadows at once. None of them may be empty.
 func withBodies<Failure: Error>(
   _ shadows: [Shadow], _ body: ([UnsafePointer<UInt8>]) throws(Failure) -> Void

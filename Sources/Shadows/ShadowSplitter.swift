@@ -31,7 +31,6 @@ public final class ShadowSplitter: @unchecked Sendable {
   private let engine: any SplitEngine
   private let tagger: ShadowTagger?
   private let coreCount: Int
-  private let window: UnsafeMutableRawBufferPointer
   private let pieceByteCount: Int
   private var failure: ShadowError?
 
@@ -48,33 +47,28 @@ public final class ShadowSplitter: @unchecked Sendable {
     self.coreCount = coreCount
     tagger = tagKey.map { ShadowTagger(headers, key: $0) }
     pieceByteCount = Self.pieceBytes * max(1, coreCount / 2)
-    window = .allocate(byteCount: pieceByteCount * headers.count, alignment: 64)
   }
 
-  deinit { window.deallocate() }
-
-  /// The size of the window that the pieces pass through.
-  public var heldByteCount: Int { window.count }
+  /// The largest size of the pieces that ``next()`` returns, together.
+  public var heldByteCount: Int { pieceByteCount * headers.count }
 
   /// Returns the next piece of every body, all of the same length, or nil when the bodies are
   /// complete.
   ///
   /// After an error, every further call fails.
   public func next() throws(ShadowError) -> [[UInt8]]? {
-    let (pieces, byteCount) = try fill()
-    return byteCount == 0
-      ? nil : pieces.map { Array(UnsafeBufferPointer(start: $0, count: byteCount)) }
-  }
-
-  /// Lends the next pieces without copying them. The next call overwrites them. Returns false when
-  /// the bodies are complete.
-  public func withNext<Failure: Error>(
-    _ body: ([UnsafeRawBufferPointer]) throws(Failure) -> Void
-  ) throws -> Bool {
-    let (pieces, byteCount) = try fill()
-    if byteCount == 0 { return false }
-    try body(pieces.map { UnsafeRawBufferPointer(start: $0, count: byteCount) })
-    return true
+    if let failure { throw failure }
+    let wanted = min(pieceByteCount, bodyByteCount - position)
+    if wanted == 0 { return nil }
+    var filled = 0
+    var pieces = makeBodies(count: headers.count, byteCount: wanted) { pieces in
+      // The tags include bytes that were not returned, so the split cannot continue.
+      do throws(ShadowError) { filled = try fill(pieces, upTo: wanted) } catch { failure = error }
+    }
+    if let failure { throw failure }
+    for index in pieces.indices { pieces[index].removeLast(wanted - filled) }
+    position += filled
+    return pieces
   }
 
   /// Returns the tag of each shadow. Call it once, when the bodies are complete.
@@ -83,31 +77,19 @@ public final class ShadowSplitter: @unchecked Sendable {
     return tagger?.finalize() ?? []
   }
 
-  private func fill() throws(ShadowError) -> ([UnsafeMutablePointer<UInt8>], Int) {
-    let pieces = headers.indices.map {
-      (window.baseAddress! + $0 * pieceByteCount).assumingMemoryBound(to: UInt8.self)
-    }
-    if let failure { throw failure }
-    let wanted = min(pieceByteCount, bodyByteCount - position)
+  private func fill(
+    _ pieces: [UnsafeMutablePointer<UInt8>], upTo wanted: Int
+  ) throws(ShadowError) -> Int {
     var filled = 0
     while filled < wanted {
       let targets = pieces.map { $0 + filled }
-      let count: Int
-      do throws(ShadowError) {
-        count = try engine.step(into: targets, capacity: wanted - filled)
-      } catch {
-        // The tags include bytes that were not returned, so the split cannot continue.
-        failure = error
-        throw error
-      }
+      let count = try engine.step(into: targets, capacity: wanted - filled)
       if count == 0 { break }
-      tagger?.update(
-        targets.map { UnsafePointer($0) }, byteCount: count, coreCount: coreCount)
+      tagger?.update(targets.map { UnsafePointer($0) }, byteCount: count, coreCount: coreCount)
       filled += count
     }
-    precondition(filled > 0 || wanted == 0, "a step of more than \(wanted) bytes")
-    position += filled
-    return (pieces, filled)
+    precondition(filled > 0, "a step of more than \(wanted) bytes")
+    return filled
   }
 }
 
