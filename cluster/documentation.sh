@@ -10,6 +10,7 @@ for module in "$@"; do
   # DocC takes a folder with the symbols of one module.
   install -D -m 644 -t "$out/symbols/$module" "$out/symbols/$module.symbols.json"
   docc convert "Sources/$module/$module.docc" --additional-symbol-graph-dir "$out/symbols/$module" \
+    --disable-parameters-and-returns-validation \
     --hosting-base-path "$module" --output-path "$out/site/$module"
 done
 echo "Run 'python3 -m http.server -b 127.0.0.1 -d .build-docs/site', and open:"

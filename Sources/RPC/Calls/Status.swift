@@ -62,7 +62,7 @@ public struct RPCError: Error, Equatable, Sendable, CustomStringConvertible {
     self.details = details
   }
 
-  /// Ignores ``standing``, which describes the progress of the call.
+  /// Ignores `standing`, which describes the progress of the call.
   public static func == (left: RPCError, right: RPCError) -> Bool {
     left.code == right.code && left.message == right.message && left.reason == right.reason
       && left.details == right.details

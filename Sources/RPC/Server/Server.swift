@@ -86,8 +86,8 @@ public final class Server: @unchecked Sendable {
       configuration: configuration, optionalTLS: tls, router: router, group: group, logger: logger)
   }
 
-  /// Creates a server without sockets, which must listen on an ``InProcessNetwork`` or a
-  /// ``SimulatedNetwork``.
+  /// Creates a server without sockets, which must listen on an `InProcessNetwork` or a
+  /// `SimulatedNetwork`.
   public convenience init(
     inProcess configuration: ServerConfiguration, router: Router, group: EventLoopGroup,
     logger: Logger

@@ -16,7 +16,7 @@ protocol DescriptorHandler: AnyObject {
 /// It is a task executor, so a call's handler runs on the thread of its connection. Classes that
 /// are confined to a loop are marked `@unchecked Sendable`, and their methods check `inLoop`.
 ///
-/// A loop made with ``init(simulation:)`` has no thread. The simulation runs it in simulated time.
+/// A loop made with `init(simulation:)` has no thread. The simulation runs it in simulated time.
 public final class EventLoop: TaskExecutor, @unchecked Sendable {
   private struct Remote {
     var jobs: [UnownedJob] = []

@@ -9,7 +9,7 @@ public final class EventLoopGroup: Sendable {
 
   /// How long a busy loop polls before its thread sleeps, in microseconds.
   ///
-  /// This costs processor time only while calls follow each other that closely (``WaitPolicy``).
+  /// This costs processor time only while calls follow each other that closely (`WaitPolicy`).
   public static let defaultBusyPollMicroseconds: UInt64 = 50
 
   /// - Parameters:
