@@ -403,6 +403,16 @@ import Testing
     #expect(try await sender.base().membership == base.membership)
   }
 
+  @Test func aSearchThatMeetsTheEndOfTheFillReturns() async throws {
+    for _ in 0..<300 {
+      let state = try ClusterState(path: ":memory:")
+      let search = Task { try await state.search([MaskedCode(test: 0)], count: 1) }
+      let fill = Task { try await state.fillMore() }
+      #expect(try await search.value.isEmpty)
+      #expect(try await !fill.value)
+    }
+  }
+
   @Test func aStateOfAnotherVersionIsRefused() throws {
     let directory = try TemporaryDirectory("state")
     let path = directory.path("state.sqlite")

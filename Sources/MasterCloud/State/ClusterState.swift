@@ -329,7 +329,11 @@ actor ClusterState: ReplicatedStateMachine {
   func search(_ codes: [MaskedCode], count: Int) async throws -> [Hit] {
     while !index.isWhole {
       if let indexFailure { throw indexFailure }
-      await withCheckedContinuation { waitingForIndex.append($0) }
+      await withCheckedContinuation { waiter in
+        waitingForIndex.append(waiter)
+        // On this executor other jobs may run before the closure, and may have ended the fill.
+        if index.isWhole || indexFailure != nil { resumeSearches() }
+      }
       try Task.checkCancellation()
     }
     var best: [ImageID: Int] = [:]
