@@ -192,6 +192,9 @@ import Testing
     let client = try cluster.client(following)
     #expect(try await client.ask(nonIdempotentMethod) == 0)
     await cluster.harnesses[0].stop()
+    // A call that is sent on the old connection must not be repeated. Let another one find its end.
+    _ = try? await client.channel(0).unary(
+      HealthMethods.check, HealthCheckRequest(), CallOptions(timeout: .seconds(30)))
     leader.withLock { $0 = 1 }
     #expect(try await client.ask(nonIdempotentMethod) == 1)
   }
