@@ -1,6 +1,6 @@
 """Boots small Debian machines: systemd as first process, and an address of its own.
 
-Machines share a read-only file system. What a machine writes lies in a folder of its own. A loss of
+Machines share a read-only file system. Each machine writes to a folder of its own. A loss of
 power kills its processes, but keeps writes that they did not flush.
 """
 
