@@ -153,32 +153,31 @@ private final class SleepingClock: Clock {
     for number in 0..<400 where number % 3 != 0 {
       try await store.delete(key: bytes("key-\(number)"))
     }
-    let isOver = Locked(false)
-    try await withThrowingTaskGroup(of: Int.self) { group in
-      for reader in 0..<3 {
-        group.addTask {
-          var reads = 0
-          while !isOver.withLock({ $0 }) || reads < 200 {
-            let number = (reads * 3 + reader * 30) % 399 / 3 * 3
-            let found = try await store.read(key: bytes("key-\(number)"))
-            #expect(found == payload(number, 900))
-            reads += 1
-          }
-          return reads
-        }
-      }
-      group.addTask {
-        var writes = 0
-        while !isOver.withLock({ $0 }) {
-          _ = try await store.append(key: bytes("new-\(writes % 50)"), payload: bytes("\(writes)"))
-          writes += 1
-        }
-        return writes
-      }
-      let results = try await compactAll(store)
-      #expect(results.count >= 2)
-      isOver.withLock { $0 = true }
-      for try await count in group { #expect(count > 0) }
+    func readAndWrite(_ round: Int) async throws {
+      let number = round * 3 % 399
+      #expect(try await store.read(key: bytes("key-\(number)")) == payload(number, 900))
+      _ = try await store.append(key: bytes("new-\(round)"), payload: bytes("\(round)"))
+    }
+    // Hold the first compaction when it synchronizes its new file.
+    let gate = Monitor((isReached: false, isOpen: false))
+    let next = disk.synchronizations + 1
+    disk.onSynchronize { number in
+      guard number == next else { return }
+      gate.withLock { $0.isReached = true }
+      gate.wait { $0.isOpen ? () : nil }
+    }
+    async let results = compactAll(store)
+    do {
+      defer { gate.withLockSignalling { $0.isOpen = true } }
+      await until { gate.withLock { $0.isReached } }
+      for round in 0..<133 { try await readAndWrite(round) }
+      #expect(disk.paths.contains { $0.hasSuffix(".segment.new") })
+    }
+    // These calls race with the replacement of the segments.
+    for round in 133..<400 { try await readAndWrite(round) }
+    #expect(try await results.count >= 2)
+    for round in 0..<400 {
+      #expect(try await store.read(key: bytes("new-\(round)")) == bytes("\(round)"))
     }
     await store.close()
   }
