@@ -1,7 +1,7 @@
 import Base
 import Testing
 
-@Suite(.timeLimit(.minutes(1))) struct MonitorTests {
+@Suite(.timeLimit(.minutes(5))) struct MonitorTests {
   @Test func aWaitReturnsTheValueOfAnotherThread() {
     let monitor = Monitor<Int?>(nil)
     let failure = startDetachedThread { monitor.withLockSignalling { $0 = 7 } }

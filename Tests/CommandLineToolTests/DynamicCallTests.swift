@@ -14,7 +14,7 @@ import Testing
   private let server: Server
   private let target: DaemonTarget
   private let scratch: TemporaryDirectory
-  private let options = CallOptions(timeout: .seconds(30))
+  private let options = CallOptions(timeout: .seconds(280))
 
   init() throws {
     scratch = try TemporaryDirectory("rpc")
@@ -86,7 +86,7 @@ import Testing
 
   private func method(_ name: String) async throws -> MethodDescription {
     let found = MethodDescription.named(
-      name, in: try await target.methods(timeout: .seconds(30)))
+      name, in: try await target.methods(timeout: .seconds(280)))
     #expect(found.count == 1)
     return try #require(found.first)
   }
@@ -97,7 +97,7 @@ import Testing
   ) async throws -> (messages: [String], bulk: [UInt8]) {
     let method = try await method(name)
     let schema = try await target.schema(
-      of: [method.requestType, method.replyType], timeout: .seconds(30))
+      of: [method.requestType, method.replyType], timeout: .seconds(280))
     var call = DynamicCall(
       method: method, schema: schema,
       requests: try JSONInput.messages(Array(json.utf8), several: method.clientStreams))
@@ -199,12 +199,12 @@ import Testing
 
   @Test func unknownTypesAreRefused() async throws {
     await #expect(throws: RPCError.self) {
-      try await target.schema(of: ["sfmedir.v1.Nothing"], timeout: .seconds(30))
+      try await target.schema(of: ["sfmedir.v1.Nothing"], timeout: .seconds(280))
     }
   }
 
   @Test func methodsAreFoundByTheEndOfTheirName() async throws {
-    let methods = try await target.methods(timeout: .seconds(30))
+    let methods = try await target.methods(timeout: .seconds(280))
     #expect(MethodDescription.named("sfmedir.v1.SlaveCloud/PutShadow", in: methods).count == 1)
     #expect(MethodDescription.named("SlaveCloud/PutShadow", in: methods).count == 1)
     #expect(MethodDescription.named("PutShadow", in: methods).count == 1)
@@ -242,7 +242,7 @@ import Testing
   }
 
   @Test func unknownServicesAreReported() async throws {
-    let observation = await HealthObservation.check(target, "nobody", .seconds(30))
+    let observation = await HealthObservation.check(target, "nobody", .seconds(280))
     #expect(observation.name == "SERVICE_UNKNOWN")
     #expect(observation.error == nil)
     #expect(

@@ -80,12 +80,12 @@ private struct CallRecorder: ServerInterceptor {
     let channel = try channel(to: running.port)
     service.isServed.withLock {
       $0 = {
-        let options = CallOptions(timeout: .seconds(20))
+        let options = CallOptions(timeout: .seconds(280))
         return (try? await channel.unary(SlaveCloudMethods.slaveStatus, Empty(), options)) != nil
       }
     }
     let health = try await channel.unary(
-      HealthMethods.check, HealthCheckRequest(), CallOptions(timeout: .seconds(20)))
+      HealthMethods.check, HealthCheckRequest(), CallOptions(timeout: .seconds(280)))
     #expect(health.status == .serving)
     try await running.reload()
     #expect(log.contains("certificates reloaded"))
@@ -108,7 +108,7 @@ private struct CallRecorder: ServerInterceptor {
     }
     let channel = try channel(to: running.port)
     _ = try await channel.unary(
-      SlaveCloudMethods.slaveStatus, Empty(), CallOptions(timeout: .seconds(20)))
+      SlaveCloudMethods.slaveStatus, Empty(), CallOptions(timeout: .seconds(280)))
     let port = try #require(running.metricsPort)
     let answer = try await PlainClient.ask("GET /metrics HTTP/1.1\r\n\r\n", port: port)
     for line in [

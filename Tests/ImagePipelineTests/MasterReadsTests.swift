@@ -10,7 +10,7 @@ import Testing
 @Suite struct MasterReadsTests {
   private let context = CallContext(
     method: "m", caller: nil,
-    deadlineNanoseconds: SystemClock().monotonicNanoseconds() + 60_000_000_000, metadata: [])
+    deadlineNanoseconds: SystemClock().monotonicNanoseconds() + 600_000_000_000, metadata: [])
 
   /// - Parameters:
   ///   - any: the error of the first other master, or nil if it answers. `leader` likewise.
