@@ -36,6 +36,8 @@ struct CompactedSegment: Sendable {
   let sizeBytes: UInt64
   let nextSequence: UInt64
   let moves: [Move]
+  /// The size of the records in `moves`.
+  let valueBytes: UInt64
   let hints: HintBuilder
 }
 
@@ -48,10 +50,12 @@ struct Compactor {
   let files: SegmentFiles
   let store: StoreIdentifier
   let throttle: Throttle
+  /// Whether damaged bytes that no key points to are left out like other garbage.
+  let dropsDamagedGarbage: Bool
   let shouldStop: () -> Bool
 
-  /// Throws `.damaged` if a segment has any damage. Such a segment stays as evidence, and its valid
-  /// records are still served.
+  /// Throws `.damaged` if a segment has damage that is not dropped. Such a segment stays as
+  /// evidence, and its valid records are still served.
   func copy(_ sources: [Segment]) throws(SegmentStoreError) -> (CompactedSegment, CompactionResult)
   {
     let header = SegmentHeader(
@@ -72,7 +76,8 @@ struct Compactor {
       target.result.sizeBytesAfter = target.sizeBytes
       let compacted = CompactedSegment(
         header: header, sources: sources.map(\.identifier), sizeBytes: target.sizeBytes,
-        nextSequence: nextSequence, moves: target.moves, hints: target.hints)
+        nextSequence: nextSequence, moves: target.moves, valueBytes: target.valueBytes,
+        hints: target.hints)
       return (compacted, target.result)
     } catch {
       try? files.removeTemporarySegment(header.segmentIdentifier)
@@ -90,6 +95,12 @@ struct Compactor {
     while let item = try scanner.next(collectingPayload: true) {
       if shouldStop() { throw .closed }
       guard case .record(let header, let key, let payload, let offset) = item else {
+        // A read error may pass, and the bytes may be valid then.
+        if dropsDamagedGarbage, window.readError == nil,
+          shared.withLock({ $0.keys(in: source, from: item.offset, to: scanner.offset).isEmpty })
+        {
+          continue
+        }
         throw .damaged(item.damage(in: source.identifier, window.readError))
       }
       throttle.spend(bytes: Int(clamping: header.recordSizeBytes))
@@ -124,6 +135,7 @@ private struct CompactionTarget {
   private let staging = StagingBuffer()
   private(set) var sizeBytes = UInt64(SegmentHeader.sizeBytes)
   private(set) var moves: [CompactedSegment.Move] = []
+  private(set) var valueBytes: UInt64 = 0
   private(set) var hints = HintBuilder()
   var result = CompactionResult()
 
@@ -149,6 +161,7 @@ private struct CompactionTarget {
       header.kind, key, sequence: header.sequence, offsetBytes: sizeBytes,
       payloadSizeBytes: header.payloadSizeBytes)
     if header.kind == .value {
+      valueBytes += header.recordSizeBytes
       moves.append(CompactedSegment.Move(key: key, from: location, toOffsetBytes: sizeBytes))
     }
     sizeBytes += header.recordSizeBytes

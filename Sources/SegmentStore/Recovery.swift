@@ -126,21 +126,21 @@ struct Recovery {
     for name in names {
       if let identifier = FileName.segmentIdentifier(of: name) {
         identifiers.append(identifier)
-      } else if isTemporary(name) {
+      } else if Self.isTemporary(name) {
         let files = files
         if repair({ () throws(DiskError) in try files.disk.remove(files.path(name)) }) {
           report.removedFiles.append(name)
         }
       } else if let identifier = FileName.hintIdentifier(of: name) {
         hintIdentifiers.insert(identifier)
-      } else if ![FileName.lock, FileName.manifest, FileName.scrub, FileName.note].contains(name) {
+      } else if !FileName.fixed.contains(name) {
         report.unknownFiles.append(name)
       }
     }
     return identifiers
   }
 
-  private func isTemporary(_ name: String) -> Bool {
+  static func isTemporary(_ name: String) -> Bool {
     guard name.hasSuffix(FileName.temporarySuffix) else { return false }
     let base = String(name.dropLast(FileName.temporarySuffix.count))
     return [FileName.manifest, FileName.scrub, FileName.note].contains(base)

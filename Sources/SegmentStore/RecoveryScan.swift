@@ -112,6 +112,7 @@ extension Recovery {
       addDamage(.unparseable, segment, offset: offset, size: size)
       explanation = .damage(index: report.damages.count - 1)
     }
+    state.unpurged.insert(segment)
     tail.hints.giveUp()
     let index = report.damages.count - 1
     tail.suspects.append(
@@ -127,12 +128,16 @@ extension Recovery {
     if header.kind == .void {
       report.sealedSizeBytes += header.recordSizeBytes
       explanation = .sealedHole
+      // A hint file would hide the bytes of the hole from a purge after the next start.
+      state.unpurged.insert(segment)
+      tail.hints.giveUp()
       return
     }
     if tail.mayJump { skip(to: header.sequence) }
     guard checkSequence(header.sequence, segment, offset: offset, size: header.recordSizeBytes)
     else {
       tail.hints.giveUp()
+      state.unpurged.insert(segment)
       addDamage(
         .sequenceRepeated, segment, offset: offset, size: header.recordSizeBytes,
         key: header.isData ? key : nil)

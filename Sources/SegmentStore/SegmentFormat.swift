@@ -129,6 +129,7 @@ enum FileName {
   static let manifest = "store.manifest"
   static let scrub = "store.scrub"
   static let note = "store.note"
+  static let fixed = [lock, manifest, scrub, note]
   static let temporarySuffix = ".new"
   private static let segmentSuffix = ".segment"
   private static let hintSuffix = ".hint"

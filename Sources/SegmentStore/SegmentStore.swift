@@ -12,12 +12,12 @@ import Base
 ///   (``status``).
 /// - A later record of the same key replaces the earlier one.
 public final class SegmentStore: Sendable {
-  private let shared: Monitor<StoreState>
+  let shared: Monitor<StoreState>
   private let writer: SegmentWriter
   private let readers: ReaderPool
   /// The thread for compaction, so that reads never wait for it.
-  private let compactionThread: ReaderPool
-  private let files: SegmentFiles
+  let compactionThread: ReaderPool
+  let files: SegmentFiles
   private let configuration: SegmentStoreConfiguration
 
   /// Opens the store in a folder, and creates both if they do not exist.
@@ -61,7 +61,7 @@ public final class SegmentStore: Sendable {
       threads: configuration.isStepped ? 0 : configuration.readerThreads,
       maximumWaitingJobs: configuration.maximumWaitingReads)
     compactionThread = try ReaderPool(
-      threads: configuration.isStepped ? 0 : 1, maximumWaitingJobs: 1)
+      threads: configuration.isStepped ? 0 : 1, maximumWaitingJobs: 2)
     writer = SegmentWriter(
       recovered: recovered, shared: shared, files: files, configuration: configuration, lock: lock)
     guard !configuration.isStepped else { return }
@@ -147,6 +147,13 @@ public final class SegmentStore: Sendable {
     return try result.get()
   }
 
+  /// Starts a new segment after the writes that are queued, unless the present one is empty.
+  ///
+  /// Calls `completion` on the writer thread, with nil on success.
+  public func roll(completion: @escaping @Sendable (SegmentStoreError?) -> Void) {
+    submit([PendingWrite(action: .roll, completion: .rolled(completion))])
+  }
+
   /// Removes the oldest rolled segments whose records all have sequence numbers up to the given
   /// one.
   ///
@@ -219,7 +226,7 @@ public final class SegmentStore: Sendable {
   /// Copies the live records of the segments with the most garbage into one new file, which then
   /// replaces these segments. Reads and writes continue in the meantime.
   ///
-  /// Throws `.damaged` if a segment has damage; that segment is never compacted again. Throws
+  /// Throws `.damaged` if a segment has damage; only a purge tries that segment again. Throws
   /// `.overloaded` if other compactions are waiting, and `.disk` for example if there is no space.
   /// Nothing has changed then.
   /// - Returns: what was done, or nil if no segment has enough garbage.
@@ -230,37 +237,39 @@ public final class SegmentStore: Sendable {
       throw .invalidConfiguration("compaction: \(settings)")
     }
     if case .readOnly(let reason) = status { throw .readOnly(reason) }
-    let (shared, files, writer, limit) = (
-      shared, files, writer, configuration.maximumSegmentSizeBytes
-    )
-    let configuration = configuration
-    return try await on(compactionThread) { () throws(SegmentStoreError) in
+    return try await on(compactionThread) { [self] () throws(SegmentStoreError) in
+      let limit = configuration.maximumSegmentSizeBytes
       let sources = shared.withLock {
         $0.segmentsToCompact(settings, maximumSegmentSizeBytes: limit)
       }
       guard !sources.isEmpty else { return nil }
-      let compactor = Compactor(
-        shared: shared, files: files, store: writer.store,
-        throttle: Throttle(bytesPerSecond: settings.maximumBytesPerSecond),
-        shouldStop: { writer.queue.withLock { $0.isClosing } })
-      let outcome = ReplacementOutcome()
-      let result: CompactionResult
-      do throws(SegmentStoreError) {
-        let compacted: CompactedSegment
-        (compacted, result) = try compactor.copy(sources)
-        let write = PendingWrite(
-          action: .replaceSegments(compacted), completion: .replaced(outcome))
-        if let refusal = writer.queue.withLockSignalling({ $0.accept([write], configuration) }) {
-          try? files.removeTemporarySegment(compacted.header.segmentIdentifier)
-          throw refusal
-        }
-        return try outcome.wait() ? result : nil
-      } catch {
-        if case .damaged(let damage) = error {
-          shared.withLock { _ = $0.uncompactable.insert(damage.segmentIdentifier) }
-        }
-        throw error
+      return try replace(sources, bytesPerSecond: settings.maximumBytesPerSecond)
+    }
+  }
+
+  /// Replaces segments by a file with their live records. Runs on the compaction thread.
+  func replace(
+    _ sources: [Segment], bytesPerSecond: Int, dropsDamagedGarbage: Bool = false,
+    isCancelled: @escaping () -> Bool = { false }
+  ) throws(SegmentStoreError) -> CompactionResult? {
+    let compactor = Compactor(
+      shared: shared, files: files, store: writer.store,
+      throttle: Throttle(bytesPerSecond: bytesPerSecond), dropsDamagedGarbage: dropsDamagedGarbage,
+      shouldStop: { [writer] in isCancelled() || writer.queue.withLock { $0.isClosing } })
+    let outcome = ReplacementOutcome()
+    do throws(SegmentStoreError) {
+      let (compacted, result) = try compactor.copy(sources)
+      let write = PendingWrite(action: .replaceSegments(compacted), completion: .replaced(outcome))
+      if let refusal = writer.queue.withLockSignalling({ $0.accept([write], configuration) }) {
+        try? files.removeTemporarySegment(compacted.header.segmentIdentifier)
+        throw refusal
       }
+      return try outcome.wait() ? result : nil
+    } catch {
+      if case .damaged(let damage) = error {
+        shared.withLock { _ = $0.uncompactable.insert(damage.segmentIdentifier) }
+      }
+      throw error
     }
   }
 
@@ -382,7 +391,7 @@ public final class SegmentStore: Sendable {
   ///
   /// The result passes through a mutex because the thread sanitizer does not know that resuming a
   /// continuation on a thread of ours happens before the waiting task continues.
-  private func on<Value: Sendable>(
+  func on<Value: Sendable>(
     _ threads: ReaderPool, _ job: @escaping @Sendable () throws(SegmentStoreError) -> Value
   ) async throws(SegmentStoreError) -> Value {
     let outcome = Monitor<Result<Value, SegmentStoreError>?>(nil)

@@ -81,6 +81,12 @@ final class SegmentWriter: @unchecked Sendable {
   }
 
   private func performNext() throws(BatchFailure) {
+    if case .rolled(let answer) = backlog.first!.completion {
+      if active!.sizeBytes > UInt64(SegmentHeader.sizeBytes) { try roll() }
+      _ = takeFirst(1)
+      answer(nil)
+      return
+    }
     if case .dropSegments(let sequence) = backlog.first!.action {
       let count = try dropSegments(throughSequence: sequence)
       guard case .dropped(let answer) = takeFirst(1).first!.completion else {
@@ -195,7 +201,7 @@ final class SegmentWriter: @unchecked Sendable {
           }
           let header = batch.add(.tombstone, key, 0, 0, in: active)
           try staging.append(header, key, [], active)
-        case .dropSegments, .replaceSegments:
+        case .roll, .dropSegments, .replaceSegments:
           preconditionFailure("\(write.action) inside a batch of \(writes.count) writes")
         }
       } catch {
@@ -382,7 +388,7 @@ final class SegmentWriter: @unchecked Sendable {
       let moves = compacted.moves[start..<min(start + step, compacted.moves.count)]
       shared.withLock { $0.move(moves, to: segment) }
     }
-    shared.withLock { $0.endReplacement(by: segment.identifier, sources: compacted.sources) }
+    shared.withLock { $0.endReplacement(by: compacted) }
   }
 
   /// Ends the thread: makes everything durable, unless an earlier error made the store read-only.

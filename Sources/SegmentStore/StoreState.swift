@@ -39,8 +39,10 @@ struct StoreState {
   /// Records whose payload recovery found damaged, by sequence number. Not in the index, because
   /// its entries move.
   var damages: [UInt64: SegmentDamage] = [:]
-  /// Damaged segments. They stay as evidence.
+  /// Damaged segments. They stay as evidence until a purge.
   var uncompactable: Set<UInt64> = []
+  /// Segments with payload bytes that no key points to: deleted, replaced, torn or damaged ones.
+  var unpurged: Set<UInt64> = []
   /// Bytes of the records that keys point to, by segment.
   private(set) var liveBytes: [UInt64: UInt64] = [:]
   var status = SegmentStoreStatus.readWrite
@@ -103,6 +105,7 @@ struct StoreState {
       liveSizeBytes += entry.recordSizeBytes
       liveBytes[identifier, default: 0] += entry.recordSizeBytes
     } else {
+      unpurged.insert(identifier)
       liveSizeBytes -= entry.recordSizeBytes
       liveBytes[identifier, default: 0] -= entry.recordSizeBytes
     }
@@ -135,7 +138,12 @@ struct StoreState {
   }
 
   /// Removes the sources after all keys were moved.
-  mutating func endReplacement(by identifier: UInt64, sources: [UInt64]) {
+  mutating func endReplacement(by compacted: CompactedSegment) {
+    let (identifier, sources) = (compacted.header.segmentIdentifier, compacted.sources)
+    uncompactable.subtract(sources)
+    unpurged.subtract(sources)
+    // A key may have been deleted or replaced after its record was copied.
+    if liveBytes[identifier, default: 0] < compacted.valueBytes { unpurged.insert(identifier) }
     replaced[identifier] = nil
     segments.removeAll { sources.contains($0.identifier) && $0.identifier != identifier }
     for source in sources where source != identifier { liveBytes[source] = nil }
@@ -149,6 +157,7 @@ struct StoreState {
   mutating func dropSegments(through identifier: UInt64) {
     segments.removeAll { $0.identifier <= identifier }
     liveBytes = liveBytes.filter { $0.key > identifier }
+    unpurged = unpurged.filter { $0 > identifier }
     var droppedSizeBytes: UInt64 = 0
     index.removeAll { entry in
       guard entry.location.segmentIdentifier <= identifier else { return false }

@@ -6,6 +6,7 @@ enum WriteCompletion: Sendable {
   case existed(CheckedContinuation<Result<Bool, SegmentStoreError>, Never>)
   case part(GroupCompletion)
   case dropped(@Sendable (Result<Int, SegmentStoreError>) -> Void)
+  case rolled(@Sendable (SegmentStoreError?) -> Void)
   case replaced(ReplacementOutcome)
 
   func fail(_ error: SegmentStoreError) {
@@ -14,6 +15,7 @@ enum WriteCompletion: Sendable {
     case .existed(let continuation): continuation.resume(returning: .failure(error))
     case .part(let group): group.finishPart(.failure(error))
     case .dropped(let answer): answer(.failure(error))
+    case .rolled(let answer): answer(error)
     case .replaced(let outcome): outcome.set(.failure(error))
     }
   }
@@ -64,6 +66,7 @@ struct PendingWrite: Sendable {
   enum Action: Sendable {
     case append(key: [UInt8], payload: [UInt8], payloadChecksum: UInt32)
     case delete(key: [UInt8])
+    case roll
     case dropSegments(throughSequence: UInt64)
     case replaceSegments(CompactedSegment)
   }
@@ -74,7 +77,7 @@ struct PendingWrite: Sendable {
   var changesSegments: Bool {
     switch action {
     case .append, .delete: false
-    case .dropSegments, .replaceSegments: true
+    case .roll, .dropSegments, .replaceSegments: true
     }
   }
 
@@ -88,7 +91,7 @@ struct PendingWrite: Sendable {
     case .append(let key, let payload, _):
       UInt64(RecordHeader.sizeBytes + key.count + payload.count)
     case .delete(let key): UInt64(RecordHeader.sizeBytes + key.count)
-    case .dropSegments, .replaceSegments: 0
+    case .roll, .dropSegments, .replaceSegments: 0
     }
   }
 }

@@ -9,11 +9,11 @@ import SegmentStore
 /// It has no keys and no thresholds. It cannot find out which shadows belong together either,
 /// because the master removes a shadow's header before sending it.
 public final class SlaveService: Sendable {
-  private let node: String
+  let node: String
   public let directory: String
   private let disk: any Disk
   private let segments: ReopenableStore
-  private let maintenance: SegmentMaintenance
+  let maintenance: SegmentMaintenance
   private let running = Locked<Task<Void, Never>?>(nil)
   /// Refuses replaced masters. It must be one of the server's interceptors.
   public let masters: KnownMasters

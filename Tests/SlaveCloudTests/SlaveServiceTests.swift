@@ -211,6 +211,19 @@ import Testing
     }
   }
 
+  @Test func aPurgeRemovesADeletedShadowFromAllFiles() async throws {
+    let slave = try ServedSlave(EventLoopGroup(count: 1))
+    let (gone, kept) = (Array("a deleted shadow".utf8), Array("a stored shadow".utf8))
+    try await slave.put(gone, named: name(1))
+    try await slave.put(kept, named: name(2))
+    let deletion = DeleteShadowsRequest(names: [name(1)])
+    _ = try await slave.channel.unary(SlaveCloudMethods.deleteShadows, deletion, options)
+    #expect(try slave.directory.files(containing: gone).count == 1)
+    #expect(try await slave.service.purge(through: 0) == [])
+    #expect(try slave.directory.files(containing: gone) == [])
+    #expect(try slave.directory.files(containing: kept).count == 1)
+  }
+
   /// The certificate of a replaced master is still valid, and the master could delete every shadow.
   @Test func aReplacedMasterStaysRefusedAfterARestart() async throws {
     let group = EventLoopGroup(count: 1)

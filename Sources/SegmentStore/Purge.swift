@@ -1,0 +1,100 @@
+import Base
+
+/// The files in which a purge may have left deleted bytes, by name.
+public struct PurgeResult: Sendable, Equatable {
+  /// Segments with a read error, a damaged header, or a damaged record that a key points to.
+  public internal(set) var damagedFiles: [String] = []
+  /// Files in the folder that the store does not use.
+  public internal(set) var unknownFiles: [String] = []
+}
+
+extension SegmentStore {
+  /// Removes all payloads that were deleted or replaced before the call from the files.
+  ///
+  /// Compacts one segment at a time, in turn with ``compact(_:)``. Reads and writes continue.
+  /// After an error or a cancellation, the next call continues with the remaining segments.
+  ///
+  /// - Parameter maximumBytesPerSecond: 0 for no limit.
+  public func purge(maximumBytesPerSecond: Int = 0) async throws -> PurgeResult {
+    if case .readOnly(let reason) = status { throw SegmentStoreError.readOnly(reason) }
+    let last = shared.withLock { $0.segments.last?.identifier ?? 0 }
+    if shared.withLock({ $0.unpurged.contains(last) }) {
+      let failure: SegmentStoreError? = await withCheckedContinuation { continuation in
+        roll { continuation.resume(returning: $0) }
+      }
+      if let failure { throw failure }
+    }
+    var result = PurgeResult()
+    // Visit each segment once, so that later deletions cannot keep the purge from ending.
+    var done: UInt64 = 0
+    while true {
+      try Task.checkCancellation()
+      do {
+        guard let next = try await purgeFirst(in: done + 1..<last + 1, maximumBytesPerSecond)
+        else { break }
+        done = next
+      } catch SegmentStoreError.damaged(let damage) {
+        done = damage.segmentIdentifier
+        result.damagedFiles.append(FileName.segment(done))
+      } catch SegmentStoreError.closed where Task.isCancelled {
+        throw CancellationError()
+      }
+    }
+    result.unknownFiles = try await on(compactionThread) { [self] () throws(SegmentStoreError) in
+      // Another compaction may have failed to remove its sources.
+      if case .readOnly(let reason) = status { throw .readOnly(reason) }
+      do throws(DiskError) { return try sweepFolder() } catch { throw .disk(error) }
+    }
+    return result
+  }
+
+  /// Compacts the first segment in the range that needs it, and returns its identifier.
+  private func purgeFirst(in range: Range<UInt64>, _ bytesPerSecond: Int) async throws -> UInt64? {
+    let isCancelled = Locked(false)
+    // Choose on the compaction thread: a running compaction may move deleted bytes to another file.
+    let job: @Sendable () throws(SegmentStoreError) -> UInt64? = {
+      [self] () throws(SegmentStoreError) in
+      let segment = shared.withLock { state in
+        state.segments.dropLast().first {
+          range.contains($0.identifier) && state.unpurged.contains($0.identifier)
+        }
+      }
+      guard let segment else { return nil }
+      guard segment.header != nil else {
+        throw .damaged(SegmentDamage(kind: .segmentHeader, segmentIdentifier: segment.identifier))
+      }
+      _ = try replace(
+        [segment], bytesPerSecond: bytesPerSecond, dropsDamagedGarbage: true,
+        isCancelled: { isCancelled.withLock { $0 } })
+      return segment.identifier
+    }
+    return try await withTaskCancellationHandler {
+      try await on(compactionThread, job)
+    } onCancel: {
+      isCancelled.withLock { $0 = true }
+    }
+  }
+
+  /// Removes the files of failed compactions and returns the names of unknown files. Runs on the
+  /// compaction thread.
+  private func sweepFolder() throws(DiskError) -> [String] {
+    let known = Set(shared.withLock { $0.segments.map(\.identifier) })
+    // The writer may be creating later segments.
+    let active = known.max() ?? 0
+    var unknown: [String] = []
+    for name in try files.disk.listDirectory(files.directory).sorted() {
+      if Recovery.isTemporary(name) {
+        let base = String(name.dropLast(FileName.temporarySuffix.count))
+        if let identifier = FileName.segmentIdentifier(of: base), identifier < active {
+          try files.removeTemporarySegment(identifier)
+        }
+      } else if let identifier = FileName.segmentIdentifier(of: name) {
+        if identifier < active && !known.contains(identifier) { unknown.append(name) }
+      } else if FileName.hintIdentifier(of: name) == nil, !FileName.fixed.contains(name) {
+        unknown.append(name)
+      }
+    }
+    try files.disk.synchronizeDirectory(files.directory)
+    return unknown
+  }
+}
