@@ -25,6 +25,8 @@ public struct ConsensusStatus: Sendable {
   public var haltReason: String?
   /// This voter acknowledged entries up to here, but its log was shorter when it learned that.
   public var lostEntriesThrough: Index?
+  /// No file of the journal contains an entry up to this index.
+  public var purgedThrough: Index = 0
 }
 
 /// Why this node did not carry out a command or a read.

@@ -20,6 +20,7 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
     case read(FailureAnswer)
     case readStale(maximumAge: Tick, FailureAnswer)
     case change(MembershipChange, FailureAnswer)
+    case purge(through: Index)
     case journalWritten(Result<Journal.Written, SegmentStoreError>)
     case completed(Replica.Completion)
     /// The state machine has installed the received snapshot, or has failed.
@@ -130,6 +131,15 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
   /// result.
   public func transfer(to node: NodeID?) { put(.event(.transfer(to: node))) }
 
+  /// Starts to remove the entries up to `index` from the journal's files, unless another voter
+  /// lacks them. ``status()`` shows the result.
+  ///
+  /// - Parameter checkpoint: the state machine is durable up to here; nil on a witness.
+  public func purge(through index: Index, checkpoint: Index?) {
+    if let checkpoint { put(.event(.checkpointed(checkpoint))) }
+    put(.purge(through: index))
+  }
+
   public func status() async -> ConsensusStatus {
     await withCheckedContinuation { put(.status($0)) }
   }
@@ -178,7 +188,7 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
       arrived.answer.resume(returning: nil)
     case .completed(.writeSnapshot): unlink(outgoingSnapshotPath)
     case .status(let answer): answer.resume(returning: lastStatus.withLock { $0! })
-    case .event, .journalWritten, .completed, .snapshotInstalled, .failed, .stop: break
+    case .event, .purge, .journalWritten, .completed, .snapshotInstalled, .failed, .stop: break
     }
   }
 
@@ -257,6 +267,7 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
       let id = makeID()
       changeAnswers[id] = answer
       perform(replica.step(.change(id: id, change), at: now))
+    case .purge(let index): perform(replica.purge(through: index, at: now))
     case .journalWritten(let result): journalWritten(result)
     case .completed(let work): perform(replica.completed(work, at: now))
     case .snapshotInstalled(let failure): snapshotInstalled(failure)
@@ -348,6 +359,7 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
       case .send(let message): outgoing[message.to, default: []].append(message)
       case .persist(let persist): journal.write(persist)
       case .compact(let base): journal.compact(to: base)
+      case .rewrite(let base, let entries): journal.rewrite(base, entries)
       case .leadership(let leadership): changed(leadership)
       case .failed(let id, let failure): fail(id, reason(failure))
       case .readable(let id): readAnswers.removeValue(forKey: id)?.resume(returning: nil)
@@ -418,6 +430,7 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
         raft.membership.member(peer.id).map {
           .init(member: $0, match: peer.match, millisecondsSinceHeard: peer.ticksSinceHeard)
         }
-      }, haltReason: replica.haltReason, lostEntriesThrough: raft.lostEntriesThrough)
+      }, haltReason: replica.haltReason, lostEntriesThrough: raft.lostEntriesThrough,
+      purgedThrough: journal.purgedThrough)
   }
 }

@@ -126,6 +126,7 @@ public struct Raft: Sendable {
     case .read(let id): read(id)
     case .persisted(let number): persisted(number)
     case .checkpointed(let index): checkpoint = max(checkpoint, min(index, applied))
+    case .compact: compact(atLeast: 1)
     case .snapshotArrived(let from, _, let base): install(base, from: from)
     case .snapshotSent(let node, let installed): snapshotSent(node, installed)
     case .unreachable(let node): unreachable(node)
@@ -157,6 +158,8 @@ public struct Raft: Sendable {
   public var lastPosition: Position { log.last }
   public var firstIndex: Index { log.firstIndex }
   public var base: LogBase { log.base }
+  /// All entries after the base, durable or not.
+  public var entries: [Entry] { log.entries(from: log.firstIndex, through: log.lastIndex) }
   public var durableIndex: Index { durability.index }
   public var logSizeBytes: UInt64 { log.sizeBytes }
 
@@ -199,7 +202,7 @@ public struct Raft: Sendable {
     emitPersist()
     apply()
     if role == .leader { replicate() }
-    compact()
+    compact(atLeast: configuration.compactionStep)
     checkInvariants()
   }
 
@@ -258,7 +261,7 @@ public struct Raft: Sendable {
   }
 
   /// Compacts entries that neither the state machine nor another node needs.
-  private mutating func compact() {
+  private mutating func compact(atLeast count: UInt64) {
     var target = min(applied, durability.index)
     var isTooLong = isLogFull
     var others = retained
@@ -276,7 +279,7 @@ public struct Raft: Sendable {
       isTooLong = log.sizeBytes > configuration.retainedLogBytes * (isSending ? 4 : 1)
       if !isTooLong { target = min(target, others) }
     }
-    let step = isTooLong ? 1 : configuration.compactionStep
+    let step = isTooLong ? 1 : count
     guard target >= log.base.position.index + step else { return }
     log.compact(through: target)
     refreshMembership()

@@ -38,6 +38,8 @@ public final class Journal {
     var lastIndex: Index
     var dropThrough: UInt64?
     var sequence: UInt64 = 0
+    /// The index of the base, if the write contains the whole log.
+    var rewrittenBase: Index?
   }
 
   private let store: SegmentStore
@@ -49,6 +51,10 @@ public final class Journal {
   private var queue: [JournalRecord] = []
   private var next = Written(number: nil, lastIndex: 0, dropThrough: nil)
   public private(set) var isWriting = false
+  private let purged = Locked<Index>(0)
+
+  /// No file contains an entry up to this index. It is 0 until a rewrite has ended.
+  public var purgedThrough: Index { purged.withLock { $0 } }
 
   /// All records have the same key, because none is ever looked up.
   private static let key: [UInt8] = Array("journal".utf8)
@@ -205,6 +211,20 @@ public final class Journal {
     queue.append(record)
   }
 
+  /// Puts the whole log into a new segment with the next write, and then drops all other segments.
+  ///
+  /// - Parameter entries: all entries after the base, including those of queued changes.
+  public func rewrite(_ base: LogBase, _ entries: [Entry]) {
+    var record = JournalRecord()
+    carryOver(into: &record)
+    record.base = .reset(base)
+    record.first = base.position.index + 1
+    record.entries = entries
+    queue = [record]
+    next.lastIndex = base.position.index + UInt64(entries.count)
+    next.rewrittenBase = base.position.index
+  }
+
   /// Repeats the state that earlier records may contain, so that these can be dropped.
   private func carryOver(into record: inout JournalRecord) {
     record.identity = identity
@@ -223,6 +243,8 @@ public final class Journal {
     queue.removeAll(keepingCapacity: true)
     let written = next
     next = Written(number: nil, lastIndex: 0, dropThrough: nil)
+    // If this fails, the append fails too.
+    if written.rewrittenBase != nil { store.roll { _ in } }
     store.append(key: Self.key, payload: payload) { result in
       completion(
         result.map { location in
@@ -238,7 +260,12 @@ public final class Journal {
     isWriting = false
     records.append((written.sequence, written.lastIndex))
     // If this fails, the store becomes read-only, and the next write reports it.
-    if let sequence = written.dropThrough {
+    if let base = written.rewrittenBase {
+      records.removeFirst(records.count - 1)
+      store.dropSegments(throughSequence: written.sequence - 1) { [purged] result in
+        if case .success = result { purged.withLock { $0 = base } }
+      }
+    } else if let sequence = written.dropThrough {
       store.dropSegments(throughSequence: sequence) { _ in }
     }
   }

@@ -14,6 +14,8 @@ public struct Replica: Sendable {
   /// Proposals in the log by their index.
   private var proposals: [Index: (id: UInt64, term: Term)] = [:]
   private var reads: [Read] = []
+  /// The base of the last ``Effect/rewrite(_:_:)``.
+  private var rewrittenThrough: Index = 0
 
   /// A read that is answered once the state machine has applied `index`.
   private struct Read {
@@ -40,6 +42,8 @@ public struct Replica: Sendable {
     case send(Message)
     case persist(Persist)
     case compact(LogBase)
+    /// Replace the files of the journal by one with this log.
+    case rewrite(LogBase, [Entry])
     case leadership(Leadership)
     /// The proposal or read failed. The state machine gives no answer.
     case failed(id: UInt64, Failure)
@@ -137,6 +141,21 @@ public struct Replica: Sendable {
     step(event, at: now, &effects)
     if case .tick = event { perform(queue.tick(at: now), at: now, &effects) }
     return effects
+  }
+
+  /// A rewritten log is one record, and later writes wait for it.
+  private static let maximumRewrittenBytes: UInt64 = 32 << 20
+
+  /// Compacts the log as far as possible, and rewrites the journal if that removes all entries up
+  /// to `index`. Entries stay while the state machine or another voter needs them.
+  public mutating func purge(through index: Index, at now: Tick) -> [Effect] {
+    guard index > rewrittenThrough else { return [] }
+    let effects = step(.compact, at: now)
+    guard canWriteJournal, raft.base.position.index >= index,
+      raft.logSizeBytes <= Self.maximumRewrittenBytes
+    else { return effects }
+    rewrittenThrough = raft.base.position.index
+    return effects + [.rewrite(raft.base, raft.entries)]
   }
 
   /// Requests a read of a state that is not older than `maximumAge`, on any data node.

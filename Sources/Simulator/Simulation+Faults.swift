@@ -4,7 +4,7 @@ import Replication
 enum SimulatedFault: String, CaseIterable {
   case cutOneWay, cutBothWays, isolate, crash, crashInWrite, losePowerEverywhere, loseTwo, pause
   case slowDisk, fullDisk, failedSynchronization, badNetwork, clockJump, transfer, lostDisk
-  case corruptedDisk
+  case corruptedDisk, purge
 }
 
 /// The end of a temporary fault.
@@ -60,6 +60,7 @@ extension Simulation {
       // is only tested without leases.
       if !raftConfiguration.readsUseLease { node.clockJumps += draw(200...8000) }
     case .transfer: try step(node, .transfer(to: nil))
+    case .purge: for node in upNodes where node.pausedUntil <= time { try purge(node) }
     case .lostDisk:
       if mayLose(node) {
         node.stop()
@@ -67,6 +68,17 @@ extension Simulation {
       }
     case .corruptedDisk: if mayLose(node) { corrupt(node) }
     }
+  }
+
+  /// Makes a checkpoint out of turn and rewrites the journal, as an erasure does.
+  private mutating func purge(_ node: SimulatedNode) throws {
+    if node.role == .data {
+      node.checkpoint()
+      try step(node, .checkpointed(node.machine.base.position.index))
+    }
+    guard node.isUp else { return }
+    let index = node.raft!.base.position.index + draw(0...1)
+    try process(at: node) { $0.purge(through: index, at: $1) }
   }
 
   private mutating func cut(_ links: [SimulatedLinks.Link]) {

@@ -82,6 +82,11 @@ extension Simulation {
         node.journal!.compact(to: base)
         if profile.faults.contains(.fullDisk) && !isRecovering && chance(10) { fillDisk(of: node) }
         planFlush(node)
+      case .rewrite(let base, let entries):
+        node.journal!.rewrite(base, entries)
+        report.faults["rewrite", default: 0] += 1
+        if chance(30) { node.disk.cutPower(atOperation: node.disk.operations + Int(draw(0...30))) }
+        planFlush(node)
       case .failed(let id, let failure): fail(id, failure, at: node)
       case .readable(let id): read(id, at: node)
       case .commit: plan(.commit, at: node)

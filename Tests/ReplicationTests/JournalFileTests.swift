@@ -107,6 +107,36 @@ extension Journal {
     #expect(stored.hardState == HardState(term: 1))
   }
 
+  @Test func aRewriteRemovesOldEntriesAndSurvivesEveryPowerFailure() throws {
+    let base = LogBase(position: Position(term: 1, index: 8), membership: threeNodes)
+    func hasOldEntry(_ disk: SimulatedDisk) -> Bool {
+      disk.paths.contains { disk.content($0)!.contains([UInt8](repeating: 8, count: 32)) }
+    }
+    for cut in 0..<1000 {
+      let disk = SimulatedDisk()
+      let journal = try create(disk)
+      for index in 1...9 as ClosedRange<Index> { #expect(journal.append(index, [entry(index)])) }
+      #expect(hasOldEntry(disk))
+      disk.cutPower(atOperation: disk.operations + cut)
+      let voted = HardState(term: 2, vote: "b")
+      journal.write(Persist(number: 10, hardState: voted, first: 10, entries: [entry(10)]))
+      journal.rewrite(base, [entry(9), entry(10)])
+      let isWritten = journal.write()
+      var random = SplitMix64(seed: UInt64(cut))
+      for model in CrashModel.allCases {
+        let image = disk.afterCrash(model, &random)
+        if journal.purgedThrough == 8 { #expect(!hasOldEntry(image)) }
+        let stored = try open(image).1
+        let isNew =
+          stored == StoredLog(hardState: voted, base: base, entries: [entry(9), entry(10)])
+        let isOld = stored.entries == (1...9).map { entry($0) }
+        #expect(isNew || isOld && !isWritten, "cut \(cut), \(model)")
+      }
+      if journal.purgedThrough == 8 { return }
+    }
+    Issue.record("no rewrite succeeded")
+  }
+
   /// Cuts the power at every disk operation, and compares what the journal had confirmed with what
   /// a restart finds.
   @Test func aPowerFailureLosesNothingThatWasConfirmed() throws {

@@ -91,6 +91,7 @@ private func text(_ effects: [Replica.Effect]) -> [String] {
     case .checkpoint: "checkpoint"
     case .writeSnapshot: "write snapshot"
     case .sendSnapshot(let base, let member, _): "send \(base.position) to \(member.id)"
+    case .rewrite(let base, _): "rewrite after \(base.position.index)"
     case .deleteSnapshot: "delete snapshot"
     case .installSnapshot(let base): "install \(base.position)"
     case .discardSnapshot: "discard snapshot"

@@ -13,6 +13,7 @@ import Testing
     #expect(campaign.total.operations > 10_000, "clients must make progress")
     #expect(campaign.total.elections > 1000, "the runs must contain elections")
     #expect(campaign.total.snapshots > 20)
+    #expect(campaign.total.faults["rewrite", default: 0] > 20)
     #expect(campaign.total.replacements > 20)
     #expect(campaign.total.staleReads > 200)
   }
