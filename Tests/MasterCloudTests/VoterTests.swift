@@ -101,6 +101,51 @@ import Testing
     }
   }
 
+  @Test func votersPurgeEntriesOnlyWhenAllHaveThem() async throws {
+    let directory = try TemporaryDirectory("voters")
+    var cluster = try Cluster()
+    cluster.configuration.retainedLogBytes = 1 << 20
+    let one = try ClusterState(path: directory.path("one.sqlite"))
+    let two = try ClusterState(path: directory.path("two.sqlite"))
+    let first = try await Voter(
+      cluster.members[0], one, state: try await one.base(), in: directory, cluster)
+    var witness = try await Voter(
+      cluster.members[2], NoStateMachine(), state: nil, in: directory, cluster)
+    let log = ConsensusLog(driver: first.node.driver)
+    for command in Self.commit(1) { try await Self.propose(command, to: log) }
+    let index = try await one.appliedIndex()
+    let key = TestImage(seed: 1, bytes: 10).record.wrappedDataKey
+    func journalsWithTheKey() throws -> Int {
+      try directory.files(containing: key).count { $0.contains("/raft/") }
+    }
+    await eventually { await witness.node.driver.status().applied >= index }
+    await #expect(throws: RPCError.self) {
+      try await witness.node.purge(through: index, polls: 5) { nil }
+    }
+    await #expect(throws: RPCError.self) {
+      try await first.node.purge(through: index, polls: 5) { try await one.purge() }
+    }
+    #expect(try journalsWithTheKey() == 2)
+
+    let second = try await Voter(
+      cluster.members[1], two, state: try await two.base(), in: directory, cluster)
+    _ = try await first.node.purge(through: index, polls: .max) { try await one.purge() }
+    _ = try await witness.node.purge(through: index, polls: .max) { nil }
+    // The second master got the entry and no snapshot.
+    #expect(try journalsWithTheKey() == 1)
+    _ = try await second.node.purge(through: index, polls: .max) { try await two.purge() }
+    #expect(try journalsWithTheKey() == 0)
+
+    await second.stop()
+    await witness.stop()
+    witness = try await Voter(
+      cluster.members[2], NoStateMachine(), state: nil, in: directory, cluster)
+    for command in Self.commit(2) { try await Self.propose(command, to: log) }
+    #expect(try await one.counts().images == 2)
+    await first.stop()
+    await witness.stop()
+  }
+
   /// The log no longer has the entries that a returning master lacks, so the leader sends a
   /// snapshot.
   @Test func aMasterThatWasAwayGetsASnapshot() async throws {

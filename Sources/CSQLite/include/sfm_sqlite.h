@@ -10,4 +10,11 @@ int sfm_sqlite_bind_blob(sqlite3_stmt *_Nonnull statement, int index, const void
 int sfm_sqlite_bind_text(sqlite3_stmt *_Nonnull statement, int index, const char *_Nonnull text,
                          int count);
 
+/// The most pages that a database may have with the wiping VFS: 128 GiB at 4 KiB a page.
+#define SFM_SQLITE_MAXIMUM_PAGES 0x1ffffff
+
+/// Returns the name of a VFS that zeroes the unallocated space of each b-tree page that it writes
+/// to a database file. The database must not use auto_vacuum.
+const char *_Nonnull sfm_sqlite_wiping_vfs(void);
+
 #endif

@@ -12,6 +12,7 @@ import Replication
 final class ConsensusNode<Machine: ReplicatedStateMachine>: Sendable {
   let driver: ReplicaDriver<Machine>
   let links: PeerLinks
+  let directory: String
 
   /// Opens the journal in `directory`, which ``ConsensusFolder/create(in:cluster:node:members:)``
   /// created.
@@ -25,6 +26,7 @@ final class ConsensusNode<Machine: ReplicatedStateMachine>: Sendable {
     logger: Logger, onLeadership: @escaping @Sendable (Leadership) -> Void,
     onHalt: @escaping @Sendable (String) -> Void
   ) async throws {
+    self.directory = directory
     let id = NodeID(node)
     let begin = SystemClock().monotonicNanoseconds()
     let (journal, stored) = try await offload { () throws -> (JournalBox, StoredLog) in
@@ -41,7 +43,7 @@ final class ConsensusNode<Machine: ReplicatedStateMachine>: Sendable {
         "after_milliseconds": "\((SystemClock().monotonicNanoseconds() - begin) / 1_000_000)",
       ])
     // Delete the files of a snapshot transfer or backup that a crash interrupted.
-    for name in ["snapshot.incoming", "snapshot.outgoing", MasterService.backupFile] {
+    for name in ConsensusFolder.transferFiles {
       for suffix in ["", "-wal", "-shm"] { unlink("\(directory)/\(name)\(suffix)") }
     }
     if let state = machine as? ClusterState { try await state.adopt(stored.base.membership) }
@@ -93,6 +95,9 @@ struct JournalBox: @unchecked Sendable {
 
 /// The folder of a voter's journal inside the daemon's state directory.
 public enum ConsensusFolder {
+  /// Copies of the state that are in the state directory while they are transferred.
+  static let transferFiles = ["snapshot.incoming", "snapshot.outgoing", MasterService.backupFile]
+
   static func path(in directory: String) -> String { directory + "/raft" }
 
   /// Creates the journal of a new voter.

@@ -274,6 +274,16 @@ actor ClusterState: ReplicatedStateMachine {
     return index
   }
 
+  /// Makes a checkpoint after which no file of the state has bytes of deleted rows.
+  func purge() throws -> Index {
+    let index = try checkpoint()
+    // Cached pages are not wiped. A change would copy them to the write-ahead log again.
+    try machine.database.execute("PRAGMA shrink_memory")
+    // SQLite does not synchronize the truncation.
+    try SystemDisk().open(path + "-wal", mode: .readWrite).synchronize()
+    return index
+  }
+
   // MARK: Snapshots
 
   /// Makes a last change and closes the file for good. The change is in no log.

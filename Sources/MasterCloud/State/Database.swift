@@ -24,7 +24,7 @@ final class Database {
   /// from the applied index that every transaction stores.
   init(path: String) throws(DatabaseError) {
     let flags = SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_NOMUTEX
-    guard sqlite3_open_v2(path, &connection, flags, nil) == SQLITE_OK else {
+    guard sqlite3_open_v2(path, &connection, flags, sfm_sqlite_wiping_vfs()) == SQLITE_OK else {
       let error = failure("open \(path)")
       sqlite3_close_v2(connection)
       connection = nil
@@ -32,6 +32,13 @@ final class Database {
     }
     // Wait if a person reads the file with another tool, instead of stopping the master.
     sqlite3_busy_timeout(connection, 10_000)
+    // The VFS recognizes b-tree pages only under these two conditions.
+    try execute("PRAGMA max_page_count = \(SFM_SQLITE_MAXIMUM_PAGES)")
+    try query("PRAGMA auto_vacuum") { (row) throws(DatabaseError) in
+      guard row.integer(0) == 0 else {
+        throw DatabaseError(code: 0, description: "SQLite: \(path) uses auto_vacuum; turn it off")
+      }
+    }
     try execute("PRAGMA journal_mode = WAL")
     try execute("PRAGMA synchronous = NORMAL")
     // Deleting a record must shred its wrapped key: the bytes must not stay in free pages.

@@ -1,0 +1,67 @@
+import Base
+import Messages
+import RPC
+import TestSupport
+import Testing
+
+@testable import MasterCloud
+
+@Suite(.teardown, .timeLimit(.minutes(5))) struct MasterPurgeTests {
+  @Test func aSingleMasterPurgesADeletedRecordDuringUploads() async throws {
+    let harness = try await MasterHarness(slaves: 3, background: false)
+    let gone = try await harness.store(TestImage(seed: 1, bytes: 100)).record
+    try await harness.master.state.commit()
+    #expect(try await harness.owner.delete(DeleteImageRequest(imageID: gone.imageID)))
+    #expect(try harness.directory.files(containing: gone.wrappedDataKey) != [])
+    let images = (2..<10).map { TestImage(seed: $0, bytes: 100) }
+    let uploads = Task { for image in images { _ = try await harness.store(image) } }
+    for _ in 0..<3 { #expect(try await harness.master.purge(through: 0) == []) }
+    try await uploads.value
+    for secret in [gone.wrappedDataKey, gone.sealedTags, gone.pictures[0].sealedDescriptor] {
+      #expect(try harness.directory.files(containing: secret) == [])
+    }
+    let again = try await harness.restart(background: false)
+    for image in images { #expect(try await again.returns(image)) }
+  }
+
+  @Test func oldFoldersAreNamedAndARunningBackupFailsThePurge() async throws {
+    let harness = try await MasterHarness(slaves: 3, background: false)
+    try harness.directory.write("recovery.old/state.sqlite", [1])
+    #expect(
+      try await harness.master.purge(through: 0).map { $0.contains("recovery.old") } == [true])
+    try harness.directory.write(MasterService.backupFile, [1])
+    #expect(await rpcError { try await harness.master.purge(through: 0) }?.reason == "NotPurged")
+  }
+
+  /// With `secure_delete` alone, some of the deleted rows stay in the file.
+  @Test func rebalancedPagesKeepNoCopiesOfDeletedRows() throws {
+    let directory = try TemporaryDirectory("pages")
+    let database = try Database(path: directory.path("rows.sqlite"))
+    let secret = Array("SECRET".utf8)
+    try database.execute(
+      """
+      CREATE TABLE t (k INTEGER PRIMARY KEY, n INTEGER, v TEXT) WITHOUT ROWID;
+      WITH RECURSIVE c(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM c WHERE n < 10000)
+      INSERT INTO t SELECT n * n * 7919 % 1000003, n,
+        replace(hex(zeroblob(iif(n % 51, 20 + n % 61, 2000))), '00', iif(n % 2, 'SECRET', 'public'))
+        FROM c;
+      PRAGMA wal_checkpoint(TRUNCATE)
+      """)
+    #expect(try directory.files(containing: secret) == ["rows.sqlite"])
+    try database.execute(
+      """
+      DELETE FROM t WHERE n % 4 = 1;
+      UPDATE t SET v = 'public' WHERE n % 4 = 3;
+      PRAGMA wal_checkpoint(TRUNCATE);
+      PRAGMA shrink_memory;
+      UPDATE t SET n = n + 1
+      """)
+    #expect(try directory.files(containing: secret) == [])
+    try database.checkIntegrity()
+    var intact: Int64 = 0
+    try database.query("SELECT count(*) FROM t WHERE hex(replace(v, 'public', '')) = ''") {
+      (row) throws(DatabaseError) in intact = row.integer(0)
+    }
+    #expect(intact == 7500)
+  }
+}
