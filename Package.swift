@@ -57,6 +57,7 @@ let package = Package(
       name: "CWire", cSettings: [.unsafeFlags(["-O2"])],
       linkerSettings: [.linkedLibrary("protobuf-c")]),
     .target(name: "CSystem", cSettings: [.unsafeFlags(["-O3"])]),
+    .target(name: "CSyslog", linkerSettings: [.linkedLibrary("ssl"), .linkedLibrary("crypto")]),
     .target(name: "CAllocationCount", cSettings: [.unsafeFlags(["-O2"])]),
     .target(name: "CKernels", cSettings: [.unsafeFlags(["-O3"])]),
 
@@ -96,10 +97,13 @@ let package = Package(
       dependencies: ["Base", "COpenSSL", "Messages", "RPC", logging, crypto],
       swiftSettings: house),
     .target(
+      name: "Audit", dependencies: ["Base", "CSyslog", "Messages", "Monitoring", "RPC", logging],
+      swiftSettings: onLoops),
+    .target(
       name: "DaemonSupport",
       dependencies: [
-        "Base", "CSystem", "Enrollment", "Messages", "Monitoring", "RPC", "SegmentStore", logging,
-        toml,
+        "Audit", "Base", "CSystem", "Enrollment", "Messages", "Monitoring", "RPC", "SegmentStore",
+        logging, toml,
       ],
       swiftSettings: house),
     .target(
@@ -217,8 +221,8 @@ let package = Package(
     .target(
       name: "CommandLineTool",
       dependencies: [
-        "Base", "Benchmarks", "ClusterClient", "DevCluster", "ImagePipeline", "Imaging", "Messages",
-        "ModelCommands", "RPC", "SegmentStore", "Terminal", argumentParser, logging,
+        "Audit", "Base", "Benchmarks", "ClusterClient", "DevCluster", "ImagePipeline", "Imaging",
+        "Messages", "ModelCommands", "RPC", "SegmentStore", "Terminal", argumentParser, logging,
       ],
       swiftSettings: cold),
     .executableTarget(
@@ -268,6 +272,10 @@ let package = Package(
         "Base", "CSystem", "CWire", "Messages", "Monitoring", "RPC", "RPCTesting", "TestSupport",
         "Transport", logging,
       ],
+      swiftSettings: house),
+    .testTarget(
+      name: "AuditTests",
+      dependencies: ["Audit", "Base", "Messages", "RPC", "RPCTesting", "TestSupport"],
       swiftSettings: house),
     .testTarget(
       name: "InteropTests", dependencies: ["Base", "Messages", "RPC", "TestSupport", logging],

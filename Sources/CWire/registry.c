@@ -12,6 +12,7 @@
 #include "mo.pb-c.h"
 #include "mu.pb-c.h"
 #include "raft.pb-c.h"
+#include "audit.pb-c.h"
 #include "echo.pb-c.h"
 
 static const sfm_registered_message messages[] = {
@@ -163,6 +164,10 @@ static const sfm_registered_message messages[] = {
   {"raft", &sfmedir__v1__transfer_leadership_request__descriptor},
   {"raft", &sfmedir__v1__change_voters_request__descriptor},
   {"raft", &sfmedir__v1__check_join_reply__descriptor},
+  {"audit", &sfmedir__v1__audit_entry__descriptor},
+  {"audit", &sfmedir__v1__audit_filter__descriptor},
+  {"audit", &sfmedir__v1__audit_matches__descriptor},
+  {"audit", &sfmedir__v1__audit_segment_header__descriptor},
   {"echo", &sfmedir__v1__echo_message__descriptor},
   {"echo", &sfmedir__v1__echo_bulk_header__descriptor},
 };
@@ -246,6 +251,8 @@ static const sfm_registered_method methods[] = {
   {"raft", &sfmedir__v1__consensus__descriptor, "TransferLeadership", 0, 0, 2},
   {"raft", &sfmedir__v1__consensus__descriptor, "ChangeVoters", 0, 0, 2},
   {"raft", &sfmedir__v1__consensus__descriptor, "CheckJoin", 0, 0, 1},
+  {"audit", &sfmedir__v1__audit_journal__descriptor, "SearchAudit", 0, 1, 1},
+  {"audit", &sfmedir__v1__audit_journal__descriptor, "CopyAudit", 0, 1, 1},
   {"echo", &sfmedir__v1__echo__descriptor, "EchoOnce", 0, 0, 1},
   {"echo", &sfmedir__v1__echo__descriptor, "EchoBulk", 1, 1, 1},
 };

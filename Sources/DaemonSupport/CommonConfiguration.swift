@@ -1,3 +1,4 @@
+import Audit
 import Base
 import Logging
 import RPC
@@ -18,6 +19,7 @@ public struct CommonConfiguration: Sendable, Equatable {
   /// The address for GET /metrics; nil: none.
   public var metrics: Address?
   public var rpc: RPCSettings
+  public var audit = AuditSettings()
 
   public init(
     cluster: String, node: String, listen: Address, stateDirectory: String,
@@ -60,5 +62,6 @@ public struct CommonConfiguration: Sendable, Equatable {
     revocationList = try file.table("tls").optionalAbsolutePath("revocation_list")
     metrics = try file.table("metrics").optionalAddress("listen")
     rpc = try RPCSettings(file.table("rpc"))
+    audit = try AuditSettings(file)
   }
 }

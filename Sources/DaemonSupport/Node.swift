@@ -1,3 +1,4 @@
+import Audit
 import Base
 import Enrollment
 import Logging
@@ -9,6 +10,7 @@ import RPC
 public final class Node: Sendable {
   public let settings: CommonConfiguration
   public let certificates: CertificateKeeper
+  let auditLog: AuditLog
   private let context: DaemonContext
   private let tls: TLSContext
   private let closeActions = Locked<[@Sendable () -> Void]>([])
@@ -26,16 +28,21 @@ public final class Node: Sendable {
     self.certificates = certificates
     self.context = context
     tls = try certificates.clientContext()
+    auditLog = AuditLog(
+      AuditFolder("\(settings.stateDirectory)/audit"), node: certificates.identity.identity,
+      settings: settings.audit, logger: context.logger)
   }
 
   public var identity: Identity { certificates.identity.identity }
   public var logger: Logger { context.logger }
   public var group: EventLoopGroup { context.group }
+  public var audit: any AuditTrail { auditLog }
 
   /// Adds the figures of the process, this build, the disk and the certificate.
   func collect(into page: inout MetricsPage) async {
     context.process.collect(into: &page)
     context.metrics.collect(into: &page)
+    auditLog.collect(into: &page)
     page.flag(
       "sfmedir_build_info", "The version and kind of this program.", true,
       [("version", Build.version), ("build", Build.kind)])

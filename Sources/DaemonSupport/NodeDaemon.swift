@@ -162,16 +162,19 @@ public final class RunningNode: RunningDaemon {
   ) async throws -> RunningNode {
     var router = Router()
     let service = try await setUp(node, &router)
+    node.auditLog.register(on: &router)
     let health = router.addHealthAndReflection()
     let settings = node.settings
     var configuration = settings.serverConfiguration(logger: node.logger)
     configuration.interceptors += service.interceptors
+    configuration.auditor = node.auditLog.auditor
     let server = Server(
       configuration: configuration,
       tls: try node.certificates.serverContext(allowsAnonymousClients: allowsAnonymousClients),
       router: router,
       group: node.group, logger: node.logger)
     let metrics = try await listenForMetrics(node, service, server)
+    await node.auditLog.start()
     await service.start()
     // The lookup of the host name may block.
     try await offload { try server.start() }
@@ -223,6 +226,7 @@ public final class RunningNode: RunningDaemon {
     await service.handOver()
     await server.shutdown(graceMilliseconds: graceMilliseconds)
     await service.stop()
+    await node.auditLog.stop()
     node.close()
   }
 }

@@ -91,7 +91,7 @@ public struct RPCSettings: Sendable, Equatable {
 }
 
 extension CommonConfiguration {
-  /// The server's configuration: address, limits, audit log and traces.
+  /// The server's configuration: address, limits and traces.
   public func serverConfiguration(logger: Logger) -> ServerConfiguration {
     var server = ServerConfiguration(address: listen, cluster: cluster, permissions: .cluster)
     server.limits = rpc.limits
@@ -101,8 +101,7 @@ extension CommonConfiguration {
     server.maximumHandshakes = rpc.maximumHandshakes
     server.maximumRunningCalls = rpc.maximumRunningCalls
     server.maximumUnreadBytes = rpc.maximumUnreadMebibytes << 20
-    let audit = Logger(label: "audit") { _ in logger.handler }
-    server.interceptors = [AuditInterceptor(logger: audit), TracingInterceptor(logger: logger)]
+    server.interceptors = [TracingInterceptor(logger: logger)]
     return server
   }
 }

@@ -88,6 +88,8 @@ extension PermissionTable {
       ReflectionMethods.describeTypes.name: [.operatorTool],
       ReflectionMethods.methodMetrics.name: [.operatorTool],
       ReflectionMethods.version.name: [.operatorTool],
+      AuditJournalMethods.searchAudit.name: [.operatorTool],
+      AuditJournalMethods.copyAudit.name: [.operatorTool],
       KeyControlMethods.renew.name: Set(Role.joining),
       KeyControlMethods.fetchKeys.name: holdersOfKeys,
       KeyControlMethods.returnKeys.name: holdersOfKeys,

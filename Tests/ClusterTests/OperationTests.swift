@@ -5,46 +5,32 @@ import Testing
 /// Operations on running daemons. They share a suite with the inspection tests, because a small
 /// machine cannot run two clusters at once.
 extension InspectionTests {
-  @Test func uploadsAreTracedThroughAllDaemons() async throws {
-    try await TestCluster.run(slaves: 4) { cluster in
+  @Test func theAuditNamesPersonPurposeAndTraceAndFindsChanges() async throws {
+    try await TestCluster.run(slaves: 3) { cluster in
       let folder = try await cluster.phantoms(1)
       try await cluster.lines(
-        of: ["upload", folder, "--recursive"], environment: ["SFMEDIR_TRACE": "1"])
-      // Slaves log the call when it has ended, which may be after the reply to the client.
-      let stored = try audit(cluster, "mo-1").filter { $0.contains("ImageOwner/StoreImage") }
-      #expect(stored.count == 1)
-      let trace = try #require(
-        stored.first?.split(separator: " ").first { $0.hasPrefix("trace=") })
-      #expect(trace.count == "trace=".count + 32)
-      try await cluster.wait {
-        let put = masters(cluster)
-        let shadows = ["scs-1", "scs-2", "scs-3", "scs-4"].flatMap {
-          (try? audit(cluster, $0)) ?? []
-        }
-        return put.contains { $0.contains("MasterCloud/PutImage") && $0.contains(trace) }
-          && shadows.filter { $0.contains("PutShadow") && $0.contains(trace) }.count >= 3
+        of: ["upload", folder, "--recursive", "--purpose", "tumour board"],
+        environment: ["SFMEDIR_TRACE": "1"])
+      let lines = try await cluster.lines(of: ["audit", "--since", "2020-01-01"])
+      #expect(lines.last?["daemons"]?.number == 9)
+      let stored = lines.filter { $0["action"]?.text == "stored" }
+      #expect(stored.contains { $0["caller"]?.text == "sfmedir://dev/main/mo/mo-1" })
+      #expect(stored.contains { $0["node"]?.text == "sfmedir://dev/main/mo/mo-1" })
+      for key in ["person", "purpose", "trace"] {
+        let values = Set(stored.map { $0[key]?.text ?? "" })
+        #expect(values.count == 1 && values != [""], "\(key)")
       }
-      let line = try #require(
-        masters(cluster).first { $0.contains("MasterCloud/PutImage") && $0.contains(trace) })
-      #expect(line.contains("caller=sfmedir://dev/main/mo/mo-1"), "\(line)")
 
-      // Without SFMEDIR_TRACE there is no trace id.
-      let other = try await cluster.phantoms(1, seed: 2)
-      #expect(try await cluster.run(["upload", other, "--recursive"]).status == 0)
-      let lines = try audit(cluster, "mo-1").filter { $0.contains("ImageOwner/StoreImage") }
-      #expect(lines.count == 2)
-      #expect(lines.last?.contains("trace=") == false)
-    }
-  }
-
-  /// The audit lines of both masters: either may lead.
-  private func masters(_ cluster: TestCluster) -> [String] {
-    ((try? audit(cluster, "mcs-1")) ?? []) + ((try? audit(cluster, "mcs-2")) ?? [])
-  }
-
-  private func audit(_ cluster: TestCluster, _ node: String) throws -> [String] {
-    try cluster.log(node).split(separator: "\n").map(String.init).filter {
-      $0.contains("audit: ")
+      try await cluster.lines(of: ["audit", "verify"])
+      let journal = cluster.directory.path("dev/state/mo-1/audit")
+      let file = try #require(FileHandle(forWritingAtPath: "\(journal)/0000000001.audit"))
+      try file.write(contentsOf: [0xff])
+      for options in [[], ["--folder", journal]] {
+        let verified = try await cluster.run(["audit", "verify"] + options)
+        #expect(verified.status == 1)
+        #expect(verified.lines.compactMap { $0["entry"]?.number } == [1])
+      }
+      #expect(try await cluster.run(["audit"]).status == 1)
     }
   }
 

@@ -171,7 +171,7 @@ import Testing
     "model train --data d --out o --clients 0", "model train --data d --out o --fraction 0.5",
     "model train --data d --out o --local-epochs 2", "model train --data d --out o --unweighted",
     "model train --data d --out o --label-skew 0.5", "model train --data d --out o --proximity 0.1",
-    "model compact m --data d",
+    "model compact m --data d", "audit --image 12", "audit --since 2026-02-30",
     "model eval --data d", "model attack i --data d",
     "bench model --net tiny", "dev logs mcs-1 -n 0",
   ]) func usageErrorsExitWith64(_ line: String) { #expect(exitCode(line) == 64) }
@@ -186,7 +186,7 @@ import Testing
 
   @Test func allCommandsHaveJSONAndAnExample() {
     let all = commands(below: SFMedIR.self)
-    #expect(all.count == 56)
+    #expect(all.count == 58)
     for command in all {
       let help = command.helpMessage(columns: 100)
       #expect(help.contains("--json"), "\(command)")

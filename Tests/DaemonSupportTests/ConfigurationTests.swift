@@ -178,7 +178,7 @@ import Testing
     #expect(server.limits.maximumAgeMilliseconds == 0)
     #expect(server.limits.streamWindowBytes == 2000 << 10)
     #expect(server.limits.connectionWindowBytes == 3000 << 10)
-    #expect(server.interceptors.contains { $0 is AuditInterceptor })
+    #expect(server.interceptors.contains { $0 is TracingInterceptor })
     #expect(server.interceptors.contains { $0 is TracingInterceptor })
   }
 
@@ -226,7 +226,10 @@ import Testing
     expected.eventLoops = 2
     #expect(common.rpc == expected)
     #expect(common.metrics == Address(host: "127.0.0.1", port: 9464))
-    #expect(shown.count == 17)
+    #expect(shown.count == 26)
+    var audit = common.audit
+    #expect(audit.syslog.take()?.serverName == "audit.example")
+    #expect(try audit == load(text).audit)
   }
 
   @Test func mistakesInTheTablesAreNamed() throws {

@@ -148,13 +148,13 @@ import Testing
     for _ in 0..<LogLimiter.linesAtOnce {
       #expect(limiter.take("closed") == .granted(leftOut: 0))
     }
-    for number in 0..<1000 {
-      #expect(limiter.take("closed") == .leftOut(isFirst: number == 0))
+    for _ in 0..<1000 {
+      #expect(limiter.take("closed") == .leftOut)
     }
     #expect(limiter.take("another kind") == .granted(leftOut: 0))
     clock.advance(seconds: 1)
     #expect(limiter.take("closed") == .granted(leftOut: 1000))
     #expect(limiter.take("closed") == .granted(leftOut: 0))
-    #expect(limiter.take("closed") == .leftOut(isFirst: true))
+    #expect(limiter.take("closed") == .leftOut)
   }
 }

@@ -1,6 +1,7 @@
 import ArgumentParser
 import ClusterClient
 import Logging
+import RPC
 import Terminal
 
 /// Options for every command that calls a cluster.
@@ -18,10 +19,15 @@ public struct ConnectionOptions: ParsableArguments, Sendable {
   @Flag(help: "Log connections on standard error, and trace the calls.")
   public var verbose = false
 
+  @Option(help: ArgumentHelp("The reason for this command, for the audit.", valueName: "text"))
+  public var purpose: String?
+
   public init() {}
 
   public mutating func validate() throws {
     try (1...3600).check(timeout, of: "--timeout", unit: " seconds")
+    try (1...Attribution.maximumPurposeBytes).check(
+      purpose?.utf8.count, of: "--purpose", unit: " bytes")
   }
 
   var timeouts: CallTimeouts { CallTimeouts(chosenSeconds: timeout) }
@@ -30,9 +36,10 @@ public struct ConnectionOptions: ParsableArguments, Sendable {
     let configuration = try ClientConfiguration.load(option: config)
     let trace = CommandTrace(verbose: verbose)
     if let trace { output.remark("trace \(trace.id)") }
+    let interceptors: [(any ClientInterceptor)?] = [trace, purpose.map(CommandPurpose.init)]
     return try await ClusterConnection.open(
       configuration, logger: WarningLog.logger(output: output, verbose: verbose),
-      interceptors: trace.map { [$0] } ?? [])
+      interceptors: interceptors.compactMap { $0 })
   }
 }
 

@@ -25,7 +25,7 @@ public struct SFMedIR: AsyncParsableCommand {
       UploadCommand.self, QueryCommand.self, GetCommand.self, RemoveCommand.self,
       ListCommand.self, StatusCommand.self, WhyCommand.self, EndangeredCommand.self,
       NodeCommand.self, ClusterCommand.self, QuotaCommand.self, KeysCommand.self,
-      BackupCommand.self,
+      AuditCommand.self, BackupCommand.self,
       RestoreCommand.self, RPCCommand.self, DevCommand.self, SegmentsCommand.self,
       ModelCommand.self, BenchCommand.self, PhantomCommand.self, VersionCommand.self,
     ])
@@ -42,7 +42,8 @@ extension SFMedIR {
   /// Moves options that all commands have behind the command, so that 'sfmedir --config FILE
   /// status' works.
   static func reordered(_ arguments: [String]) -> [String] {
-    let (flags, withValue): (Set, Set) = (["--json", "--verbose"], ["--config", "--timeout"])
+    let flags: Set = ["--json", "--verbose"]
+    let withValue: Set = ["--config", "--timeout", "--purpose"]
     var leading: [String] = []
     var rest = arguments[...]
     while let first = rest.first {

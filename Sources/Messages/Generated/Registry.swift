@@ -151,6 +151,10 @@ public let registeredMessageTypes: [any WireMessage.Type] = [
   TransferLeadershipRequest.self,
   ChangeVotersRequest.self,
   CheckJoinReply.self,
+  AuditEntry.self,
+  AuditFilter.self,
+  AuditMatches.self,
+  AuditSegmentHeader.self,
   EchoMessage.self,
   EchoBulkHeader.self,
 ]

@@ -11,6 +11,9 @@ public enum Role: String, Sendable, CaseIterable, CustomStringConvertible {
   case operatorTool = "operator"
 
   public var description: String { rawValue }
+
+  /// Whether people have this role, not daemons.
+  public var isPerson: Bool { self == .operatorTool }
 }
 
 /// A node's identity: the URI `sfmedir://CLUSTER/SITE/ROLE/NAME` in its certificate.

@@ -16,10 +16,12 @@ public struct CallOptions: Sendable {
 
   public init(timeout: Duration) { self.timeout = timeout }
 
-  /// Options for a call that is made to serve another: deadline and trace are passed on.
+  /// Options for a call that is made to serve another. Passes on deadline, trace, person and
+  /// purpose.
   public init(within context: CallContext, atMost limit: Duration = .seconds(3600)) {
     timeout = min(context.remaining, limit)
     if let trace = context.trace { self.trace = trace.child() }
+    attribute(to: context)
   }
 
   public var trace: TraceContext? {

@@ -7,7 +7,7 @@ final class LineAllowance: Sendable {
   enum Permit: Equatable {
     /// `leftOut` is the number of lines that were left out since the last one.
     case granted(leftOut: UInt64)
-    case leftOut(isFirst: Bool)
+    case leftOut
   }
 
   private struct State {
@@ -15,12 +15,10 @@ final class LineAllowance: Sendable {
     var leftOut: UInt64 = 0
   }
 
-  let perSecond: Double
   private let clock: any Clock
   private let state: Locked<State>
 
   init(burst: Int, perSecond: Double, clock: any Clock = SystemClock()) {
-    self.perSecond = perSecond
     self.clock = clock
     state = Locked(
       State(
@@ -33,7 +31,7 @@ final class LineAllowance: Sendable {
     return state.withLock { state in
       guard state.bucket.take(at: now) else {
         state.leftOut += 1
-        return .leftOut(isFirst: state.leftOut == 1)
+        return .leftOut
       }
       defer { state.leftOut = 0 }
       return .granted(leftOut: state.leftOut)

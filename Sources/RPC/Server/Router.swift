@@ -46,7 +46,13 @@ public struct Router: Sendable {
       stream.connection.load.callBegan()
       let task = Task.immediate(executorPreference: stream.loop) { @Sendable in
         do {
-          try await body(ServerCall(context: context, stream: stream))
+          if let audit = context.callAudit {
+            try await audit.run(context) {
+              try await body(ServerCall(context: context, stream: stream))
+            }
+          } else {
+            try await body(ServerCall(context: context, stream: stream))
+          }
           stream.loop.execute { stream.connection.finish(stream, nil) }
         } catch {
           let answer = call.answer(to: error)

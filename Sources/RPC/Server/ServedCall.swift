@@ -13,19 +13,7 @@ public struct CallRecord: Sendable {
   public let sentBytes: Int
 }
 
-/// A call that the server refused before its handler: no such method, no permission, or overload.
-public struct RefusedCall: Sendable {
-  /// The first 100 bytes of the name that the caller sent.
-  public let method: String
-  public let caller: Identity?
-  public let error: RPCError
-  let metadata: [MetadataEntry]
-
-  /// Nil if the caller sent no valid trace.
-  public var trace: TraceContext? { metadata.isEmpty ? nil : TraceContext(metadata) }
-}
-
-/// Sees every call that a server takes, for audit, tracing, or quotas.
+/// Sees every call that a server takes, for tracing or quotas.
 ///
 /// All methods run on the connection's loop and must not block.
 public protocol ServerInterceptor: Sendable {
@@ -34,12 +22,6 @@ public protocol ServerInterceptor: Sendable {
   func begins(_ context: CallContext) throws(RPCError)
   /// Called once for each call that ``begins(_:)`` accepted.
   func ended(_ context: CallContext, _ record: CallRecord)
-  /// Called when the server refuses a call itself, without ``begins(_:)``. Does nothing by default.
-  func refused(_ call: RefusedCall)
-}
-
-extension ServerInterceptor {
-  public func refused(_ call: RefusedCall) {}
 }
 
 /// A call on the server's side. Confined to its loop.
@@ -80,6 +62,11 @@ class ServedCall: @unchecked Sendable {
       ?? stream.connection.refusalOfUnreadAnswers
     if let refusal { server.countRefusal(refusal) }
     return refusal
+  }
+
+  /// Ends the call at once, because further frames must not start its handler.
+  final func refuse(_ stream: Stream, with error: RPCError) {
+    server.refuse(stream, error, context, waits: false)
   }
 
   /// Cancels the handler's task when the call ends. Most handlers of small calls have returned
@@ -136,14 +123,14 @@ final class UnaryInvocation<Request: WireMessage, Reply: WireMessage>: ServedCal
   func finished(_ error: RPCError?) {}
 
   private func refuse(_ stream: Stream, _ why: String) {
-    stream.connection.finish(stream, RPCError(.invalidArgument, why))
+    refuse(stream, with: RPCError(.invalidArgument, why))
   }
 
   private func start(_ stream: Stream) {
     guard let request = request.take() else { return }
     // Many headers may have arrived before the first request was complete.
     if let refusal = refusalOfLoad(stream) {
-      stream.connection.finish(stream, refusal)
+      refuse(stream, with: refusal)
       return
     }
     let load = stream.connection.load
@@ -153,7 +140,11 @@ final class UnaryInvocation<Request: WireMessage, Reply: WireMessage>: ServedCal
     // Runs at once on the loop, up to the handler's first wait.
     let task = Task.immediate(executorPreference: stream.loop) { @Sendable [self] in
       do {
-        answer(stream, try await body(request, context))
+        if let audit = context.callAudit {
+          answer(stream, try await audit.run(context) { try await body(request, context) })
+        } else {
+          answer(stream, try await body(request, context))
+        }
       } catch {
         let answer = answer(to: error)
         stream.loop.execute { stream.connection.finish(stream, answer) }

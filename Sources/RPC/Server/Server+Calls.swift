@@ -11,24 +11,25 @@ extension Server {
     let entry = routes.find(start.method)
     if let refusal = full ?? refusal(entry, start, connection) {
       note(refusal, start, connection.peer)
-      connection.finish(stream, refusal)
+      refuse(stream, refusal, Self.context(ofRefused: start, connection), waits: full == nil)
       return
     }
     guard let entry else { preconditionFailure("an unknown method was not refused") }
     let now = connection.loop.nowNanoseconds()
     let deadline = now + start.timeoutMicroseconds * 1000
-    let context = CallContext(
+    var context = CallContext(
       method: entry.route.name, caller: connection.peer,
       network: connection.peer == nil ? connection.network : "", deadlineNanoseconds: deadline,
       arrivalNanoseconds: now, metadata: start.metadata,
       idempotency: entry.route.idempotency, loop: connection.loop)
+    context.callAudit = configuration.auditor.map(CallAudit.init)
     for (index, interceptor) in configuration.interceptors.enumerated() {
       do throws(RPCError) {
         try interceptor.begins(context)
       } catch {
         // Earlier interceptors have seen the call begin.
         end(context, error, interceptors: index)
-        connection.finish(stream, error)
+        refuse(stream, error, context, waits: true)
         return
       }
     }
@@ -37,13 +38,17 @@ extension Server {
     entry.route.start(stream, context, self, entry.index)
   }
 
+  private static func context(
+    ofRefused start: RequestStart, _ connection: Connection
+  ) -> CallContext {
+    CallContext(
+      method: text(start.method), caller: connection.peer,
+      network: connection.peer == nil ? connection.network : "", deadlineNanoseconds: 0,
+      arrivalNanoseconds: 0, metadata: start.metadata, idempotency: .unknown, loop: nil)
+  }
+
   private func note(_ refusal: RPCError, _ start: RequestStart, _ caller: Identity?) {
     let counter = countRefusal(refusal)
-    if !configuration.interceptors.isEmpty {
-      let call = RefusedCall(
-        method: Self.text(start.method), caller: caller, error: refusal, metadata: start.metadata)
-      for interceptor in configuration.interceptors { interceptor.refused(call) }
-    }
     guard refusal.code == .permissionDenied || refusal.code == .unauthenticated else { return }
     log(
       .warning, "call refused",

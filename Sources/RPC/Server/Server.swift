@@ -35,6 +35,8 @@ public struct ServerConfiguration: Sendable {
   public var rolesWithReservedConnections: Set<Role> = []
   /// Called in this order when a call begins, and in reverse order when it ends.
   public var interceptors: [any ServerInterceptor] = []
+  /// Nil if calls are not recorded.
+  public var auditor: (any CallAuditor)?
 
   public init(
     address: Address, cluster: String, permissions: PermissionTable = PermissionTable([:])

@@ -17,6 +17,8 @@ public struct CallContext: Sendable {
   public let idempotency: Idempotency
   /// The loop whose clock is used; nil for the machine's clock.
   private let loop: EventLoop?
+  /// Nil if the server has no auditor.
+  var callAudit: CallAudit?
 
   public init(
     method: String, caller: Identity?, deadlineNanoseconds: UInt64,
@@ -151,6 +153,7 @@ public struct ServerCall<Request: WireMessage, Reply: WireMessage>: Sendable {
   }
 
   public func send(_ reply: Reply) async throws(RPCError) {
+    if let audit = context.callAudit { try await audit.commit(context) }
     try await stream.send(.message, reply.encoded(), ends: false)
   }
 
@@ -160,6 +163,7 @@ public struct ServerCall<Request: WireMessage, Reply: WireMessage>: Sendable {
   /// which refuse new calls above a limit, so a few whole images would lock everybody out.
   public func send(bulk bytes: [UInt8]) async throws(RPCError) {
     if bytes.isEmpty { return }
+    if let audit = context.callAudit { try await audit.commit(context) }
     guard bytes.count > Self.largestPieceBytes else {
       return try await stream.send(.bulk, bytes, ends: false)
     }

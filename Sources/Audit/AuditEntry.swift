@@ -1,0 +1,66 @@
+import Messages
+import RPC
+
+extension AuditEntry {
+  static let maximumImages = 10_000
+  /// The outcome of the entry before a change, if the audit is required.
+  public static let begun = "BEGUN"
+
+  /// The action in plain words.
+  public var verb: String { AuditPolicy.actions[action]?.verb ?? shortAction }
+
+  /// The action without the package of its method.
+  var shortAction: String { String(action.trimmingPrefix("sfmedir.v1.")) }
+
+  /// An upper bound that is cheap to compute.
+  var maximumBytes: Int { 2000 + detail.utf8.count + 18 * images.count }
+
+  init(_ event: JournalEvent, _ detail: String = "") {
+    self.init(
+      action: event.rawValue, detail: detail.harmless(1000), outcome: "OK", alarm: event.isAlarm)
+  }
+}
+
+/// The events that the audit records about itself.
+enum JournalEvent: String {
+  case started = "audit started"
+  case stopped = "audit stopped"
+  case disabled = "audit disabled"
+  case torn = "journal torn"
+  case damaged = "journal damaged"
+  case expired = "journal expired"
+  case lost = "entries lost"
+  case counted = "refusals counted"
+
+  /// The detail of ``expired`` is this text and the number of the last deleted entry.
+  static let expiryPrefix = "up to entry "
+
+  var isAlarm: Bool { [.disabled, .damaged, .lost, .counted].contains(self) }
+}
+
+extension AuditFilter {
+  func matches(_ entry: AuditEntry) -> Bool {
+    guard entry.timeMilliseconds >= sinceMilliseconds, entry.alarm || !onlyAlarms,
+      imageID.isEmpty || entry.images.contains(imageID)
+    else { return false }
+    if person.isEmpty || person == entry.person { return true }
+    guard let identity = Identity(uri: entry.person) else { return false }
+    return person == identity.name || person == "\(identity.site)/\(identity.name)"
+  }
+}
+
+extension String {
+  /// A prefix of this text without characters that control terminals or that XML forbids.
+  func harmless(_ maximumBytes: Int) -> String {
+    let text = shortened(toBytes: maximumBytes)
+    if text.utf8.allSatisfy({ (0x20..<0x7f).contains($0) }) { return text }
+    var result = ""
+    for scalar in text.unicodeScalars {
+      switch scalar.properties.generalCategory {
+      case .control, .format, .lineSeparator, .paragraphSeparator, .unassigned: result += "?"
+      default: result.unicodeScalars.append(scalar)
+      }
+    }
+    return result
+  }
+}

@@ -1,0 +1,84 @@
+import Base
+import Messages
+import RPC
+
+extension AuditLog: CallAuditor {
+  /// So many ids take as much space as an entry without ids.
+  private static let imagesPerCall = 16
+
+  public func admit(_ context: CallContext) async throws(RPCError) {
+    if AuditPolicy.exempt.contains(context.method) { return }
+    guard takeCalls(1, context) else {
+      throw RPCError(
+        .resourceExhausted, "this caller fills the audit journal too fast; slow down",
+        reason: "AuditBudget"
+      ).retry(afterMilliseconds: 100).asRefusal
+    }
+    guard settings.isRequired else { return }
+    guard journal.status.problem == nil else { throw Self.unavailable.asRefusal }
+    // A read's answer can be withheld, but a change cannot be undone. Anonymous callers have no
+    // budget of calls, so they must not cause these entries.
+    guard context.idempotency != .noSideEffects, context.caller != nil else { return }
+    var entry = makeEntry(context, detail: "", error: nil)
+    entry.outcome = AuditEntry.begun
+    guard await journal.append(entry, .flushed) else { throw Self.unavailable.asRefusal }
+  }
+
+  public func record(
+    _ context: CallContext, images: [[UInt8]], detail: String, error: RPCError?
+  ) async throws(RPCError) {
+    let isExempt = AuditPolicy.exempt.contains(context.method) && images.isEmpty && detail.isEmpty
+    if isExempt, error?.deniesPermission != true { return }
+    if let error, error.notLeader != nil, !error.isAnswer { return }
+    if error != nil, isExempt || context.caller == nil, !takeRefusal(context) { return }
+    if images.count >= Self.imagesPerCall {
+      _ = takeCalls(images.count / Self.imagesPerCall, context)
+    }
+    // Auditors read flushed entries only, and must see all that precede their call.
+    let flushes =
+      settings.isRequired || context.idempotency != .noSideEffects
+      || AuditPolicy.actions[context.method]?.event == .auditUsed
+    let isRecorded = await append(
+      makeEntry(context, detail: detail, error: error), images: images,
+      flushes ? .flushed : .written)
+    if settings.isRequired, !isRecorded { throw Self.unavailable }
+  }
+
+  public func recordRefusal(_ context: CallContext, _ error: RPCError) async {
+    guard error.deniesPermission || !AuditPolicy.exempt.contains(context.method),
+      error.notLeader == nil, takeRefusal(context)
+    else { return }
+    var entry = makeEntry(context, detail: "", error: error)
+    entry.refused = true
+    await journal.append(entry, .written)
+  }
+
+  private func takeCalls(_ count: Int, _ context: CallContext) -> Bool {
+    guard let caller = context.caller else { return true }
+    return budgets.withLock { $0.takeCalls(count, of: caller, at: clock.monotonicNanoseconds()) }
+  }
+
+  private func takeRefusal(_ context: CallContext) -> Bool {
+    budgets.withLock { $0.takeRefusal(of: .init(context), at: clock.monotonicNanoseconds()) }
+  }
+
+  private func makeEntry(
+    _ context: CallContext, detail: String, error: RPCError?
+  ) -> AuditEntry {
+    let names = callers.names(of: context)
+    var details = detail.isEmpty ? [] : [detail.harmless(2000)]
+    if let error { details.append(error.message.harmless(200)) }
+    if let claim = names.falseClaim { details.append("falsely claimed to act for \(claim)") }
+    return AuditEntry(
+      caller: names.caller, person: names.person, site: names.site,
+      purpose: context.purpose?.harmless(Attribution.maximumPurposeBytes) ?? "",
+      action: context.method.harmless(100), detail: details.joined(separator: "; "),
+      outcome: (error?.code ?? .ok).description, traceID: context.trace?.traceID ?? [],
+      alarm: names.falseClaim != nil && context.caller != nil,
+      refused: error?.deniesPermission ?? false)
+  }
+}
+
+extension RPCError {
+  fileprivate var deniesPermission: Bool { code == .permissionDenied || code == .unauthenticated }
+}

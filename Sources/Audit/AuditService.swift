@@ -1,0 +1,91 @@
+import Base
+import Dispatch
+import Messages
+import RPC
+
+extension AuditLog {
+  /// Adds the methods for auditors.
+  public func register(on router: inout Router) {
+    let service = AuditService(journal: journal)
+    router.streaming(AuditJournalMethods.searchAudit) { try await service.search($0) }
+    router.streaming(AuditJournalMethods.copyAudit) { try await service.copy($0) }
+  }
+}
+
+/// Reads the journal for auditors.
+private struct AuditService: Sendable {
+  /// Each call holds a segment in memory.
+  private static let maximumCallsOfCaller = 2
+  private static let replyBytes = 512 << 10
+
+  let journal: Journal
+  let reading = DispatchQueue(label: "audit-read")
+  let running = Locked<[Identity: Int]>([:])
+
+  func search(_ call: ServerCall<AuditFilter, AuditMatches>) async throws {
+    let filter = try await call.receiveMessage()
+    call.context.audit(
+      detail: [Array(filter.imageID.prefix(32)).hex, filter.person.harmless(300)]
+        .filter { !$0.isEmpty }.joined(separator: " "))
+    try await forEachSegment(call.context, newestFirst: true) { segment in
+      for reply in try await reading.perform({ Self.matches(filter, in: segment) }) {
+        try await call.send(reply)
+      }
+    }
+  }
+
+  func copy(_ call: ServerCall<Empty, AuditSegmentHeader>) async throws {
+    _ = try await call.receiveMessage()
+    try await forEachSegment(call.context, newestFirst: false) { segment in
+      try await call.send(
+        AuditSegmentHeader(number: segment.number, sizeBytes: UInt64(segment.bytes.count)))
+      try await call.send(bulk: segment.bytes)
+    }
+  }
+
+  private func forEachSegment(
+    _ context: CallContext, newestFirst: Bool, _ body: (AuditSegment) async throws -> Void
+  ) async throws {
+    defer { _ = count(-1, context.identity) }
+    guard count(1, context.identity) <= Self.maximumCallsOfCaller else {
+      throw RPCError(.resourceExhausted, "this caller reads the audit already; try again later")
+    }
+    try await context.commitAudit()
+    // If the disk has been full since the start, nothing was flushed, and all files are old.
+    let flushed = journal.status.flushed
+    let end = flushed == JournalPosition() ? JournalPosition(segment: .max) : flushed
+    let numbers = try await reading.perform { try journal.folder.numbers() }
+    for number in newestFirst ? numbers.reversed() : numbers where number <= end.segment {
+      try Task.checkCancellation()
+      let segment = try await reading.perform {
+        try journal.folder.read(from: JournalPosition(segment: number), before: end)
+      }
+      try await body(segment)
+    }
+  }
+
+  private func count(_ change: Int, _ caller: Identity) -> Int {
+    running.withLock { running in
+      let count = running[caller, default: 0] + change
+      running[caller] = count == 0 ? nil : count
+      return count
+    }
+  }
+
+  private static func matches(_ filter: AuditFilter, in segment: AuditSegment) -> [AuditMatches] {
+    var (replies, reply, bytes) = ([AuditMatches](), AuditMatches(), 0)
+    for piece in segment.pieces().reversed() {
+      if case .damage = piece { reply.damaged = true }
+      guard case .record(let record) = piece, var entry = record.entry, filter.matches(entry)
+      else { continue }
+      if !filter.imageID.isEmpty { entry.images = [filter.imageID] }
+      reply.entries.append(entry)
+      bytes += record.range.count
+      if bytes >= replyBytes {
+        replies.append(reply)
+        (reply, bytes) = (AuditMatches(), 0)
+      }
+    }
+    return reply.entries.isEmpty && !reply.damaged ? replies : replies + [reply]
+  }
+}

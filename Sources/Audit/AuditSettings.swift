@@ -1,0 +1,16 @@
+import RPC
+
+/// The key `audit_required` and the table `[audit]` of a daemon's configuration.
+public struct AuditSettings: Sendable, Equatable {
+  /// Whether calls are recorded. Events are always recorded.
+  public var isEnabled = true
+  /// Whether calls that cannot be recorded are refused.
+  public var isRequired = false
+  /// Six years (45 CFR 164.316(b)(2)).
+  public var retentionDays = 2192
+  /// The rate of one person's calls. A daemon may make ten times as many.
+  public var callsPerSecond = 5000
+  public var syslog: SyslogReceiver?
+
+  public init() {}
+}

@@ -1,0 +1,69 @@
+import Base
+import RPC
+
+/// Bounds how fast each caller can fill the journal.
+struct CallerBudgets {
+  enum Caller: Hashable {
+    case member(Identity)
+    case anonymous(network: String)
+
+    init(_ context: CallContext) {
+      self = context.caller.map(Self.member) ?? .anonymous(network: context.network)
+    }
+
+    var name: String {
+      switch self {
+      case .member(let identity): identity.uri
+      case .anonymous(let network): "anonymous \(network)"
+      }
+    }
+  }
+
+  static let burstSeconds = 60
+  static let refusalsOfMember = 10_000
+  static let refusalsOfNetwork = 1000
+  /// Further networks share one budget.
+  private static let maximumCallers = 64
+
+  private let callsPerSecond: Int
+  private var calls: [Identity: TokenBucket] = [:]
+  private var refusals: [Caller: TokenBucket] = [:]
+  private var counted: [Caller: Int] = [:]
+
+  init(callsPerSecond: Int) { self.callsPerSecond = callsPerSecond }
+
+  /// Returns false if the caller's budget is used up.
+  mutating func takeCalls(_ count: Int, of caller: Identity, at now: UInt64) -> Bool {
+    let rate = callsPerSecond * (caller.role.isPerson ? 1 : 10)
+    let full = TokenBucket(capacity: rate * Self.burstSeconds, perSecond: Double(rate), at: now)
+    return (0..<count).allSatisfy { _ in calls[caller, default: full].take(at: now) }
+  }
+
+  /// Returns false if the refusal gets no entry of its own. It is counted then.
+  mutating func takeRefusal(of caller: Caller, at now: UInt64) -> Bool {
+    var caller = caller
+    var full = TokenBucket(capacity: Self.refusalsOfMember, perSecond: 10, at: now)
+    if case .anonymous = caller {
+      full = TokenBucket(capacity: Self.refusalsOfNetwork, perSecond: 0.1, at: now)
+      if refusals[caller] == nil, refusals.count >= Self.maximumCallers {
+        caller = .anonymous(network: "of other networks")
+      }
+    }
+    if refusals[caller, default: full].take(at: now) { return true }
+    counted[caller, default: 0] += 1
+    return false
+  }
+
+  /// Returns the refusals that were counted since the last call, and forgets idle callers.
+  mutating func summarize(at now: UInt64) -> [Caller: Int] {
+    func inUse(_ bucket: TokenBucket) -> TokenBucket? {
+      var bucket = bucket
+      bucket.refill(at: now)
+      return bucket.isFull ? nil : bucket
+    }
+    calls = calls.compactMapValues(inUse)
+    refusals = refusals.compactMapValues(inUse)
+    defer { counted = [:] }
+    return counted
+  }
+}

@@ -1,0 +1,36 @@
+import Base
+import RPC
+
+/// A cache of the names in entries. Parsing and printing identities takes as long as the write.
+final class CallerNames: Sendable {
+  struct Names {
+    let caller: String
+    let person: String
+    let site: String
+    /// The person for whom the caller claims to act, if it may not.
+    var falseClaim: String?
+  }
+
+  private struct Key: Hashable {
+    let caller: CallerBudgets.Caller
+    let claim: String?
+  }
+
+  private static let capacity = 1024
+  private let known = Locked<[Key: Names]>([:])
+
+  func names(of context: CallContext) -> Names {
+    let claim = context.metadata.first { $0.key == Attribution.personKey }
+      .map { String(decoding: $0.value.prefix(300), as: UTF8.self).harmless(300) }
+    let key = Key(caller: .init(context), claim: claim)
+    if let names = known.withLock({ $0[key] }) { return names }
+    var names = Names(
+      caller: key.caller.name, person: context.person?.uri ?? "", site: context.caller?.site ?? "")
+    if claim != names.person { names.falseClaim = claim }
+    known.withLock { known in
+      if known.count >= Self.capacity { known = [:] }
+      known[key] = names
+    }
+    return names
+  }
+}

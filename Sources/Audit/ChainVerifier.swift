@@ -1,0 +1,107 @@
+import Messages
+
+/// Finds the places at which a journal was changed.
+public struct ChainVerifier: Sendable {
+  public struct Finding: Sendable, Equatable {
+    public let file: String
+    /// The number of the entry that belongs at this place.
+    public let entry: UInt64
+    public let offset: Int
+    public let problem: Problem
+  }
+
+  public enum Problem: String, Sendable {
+    case changed = "the entry was changed"
+    case misplaced = "entries are missing or out of order"
+    case unlinked = "the entry before this one was replaced"
+    case incomplete = "the entry is incomplete, and no restart has recorded that"
+    case startMissing = "the oldest entries are missing"
+    case truncated = "entries that were verified earlier are missing"
+    case rewritten = "this entry or an earlier one differs from the last verification"
+  }
+
+  private static let maximumFindings = 1000
+
+  public private(set) var head = ChainHead.empty
+  public private(set) var entries = 0
+  /// The time of the oldest entry.
+  public private(set) var sinceMilliseconds: UInt64 = 0
+  /// Nil once the chain has reached it.
+  private var remembered: ChainHead?
+  private var found: [Finding] = []
+  /// Torn tails for which no entry has vouched yet, by their description.
+  private var tails: [String: Finding] = [:]
+  /// The entries before the first one, until an entry says that they have expired.
+  private var missingStart: (last: UInt64, finding: Finding)?
+  /// Damage explains the gap that follows it.
+  private var followsDamage = false
+  private var place = (file: AuditSegment.name(1), offset: 0)
+
+  /// - Parameter remembered: the head at the last verification.
+  public init(remembered: ChainHead? = nil) { self.remembered = remembered }
+
+  /// The findings if the journal ends here.
+  public var findings: [Finding] {
+    var all = found + tails.values.sorted { $0.file < $1.file }
+    if let missingStart { all.insert(missingStart.finding, at: 0) }
+    if all.isEmpty, remembered != nil { all.append(finding(.truncated)) }
+    if all.isEmpty, entries == 0 { all.append(finding(.startMissing)) }
+    return all
+  }
+
+  /// Checks the next segment.
+  public mutating func add(_ segment: AuditSegment) {
+    place = (AuditSegment.name(segment.number), 0)
+    for piece in segment.pieces() where found.count + tails.count < Self.maximumFindings {
+      switch piece {
+      case .record(let record): add(record)
+      case .damage(let offset):
+        place.offset = offset
+        found.append(finding(.changed))
+        followsDamage = true
+      case .tornTail(let offset):
+        place.offset = offset
+        tails[segment.describeTail(at: offset)] = finding(.incomplete)
+      }
+    }
+  }
+
+  private mutating func add(_ record: AuditSegment.Record) {
+    place.offset = record.range.lowerBound
+    let (sequence, entry) = (record.head.sequence, record.entry)
+    if entry?.sequence != sequence {
+      found.append(finding(.changed))
+    } else if followsDamage {
+      followsDamage = false
+    } else if entries == 0, sequence > 1 {
+      missingStart = (sequence - 1, finding(.startMissing))
+    } else if sequence != head.sequence &+ 1 {
+      found.append(finding(.misplaced))
+    } else if record.previousHash != head.hash[...] {
+      found.append(finding(.unlinked))
+    }
+    if sequence == remembered?.sequence, remembered.take() != record.head {
+      found.append(finding(.rewritten))
+    }
+    if let entry { acceptExplanation(entry) }
+    if entries == 0 { sinceMilliseconds = entry?.timeMilliseconds ?? 0 }
+    head = record.head
+    entries += 1
+    place.offset = record.range.upperBound
+  }
+
+  private mutating func acceptExplanation(_ entry: AuditEntry) {
+    // A caller chooses the action of a refused call.
+    guard entry.caller.isEmpty else { return }
+    if entry.action == JournalEvent.torn.rawValue { tails[entry.detail] = nil }
+    if entry.action == JournalEvent.expired.rawValue, let last = missingStart?.last,
+      UInt64(entry.detail.trimmingPrefix(JournalEvent.expiryPrefix)) ?? 0 >= last
+    {
+      missingStart = nil
+    }
+  }
+
+  private func finding(_ problem: Problem) -> Finding {
+    Finding(file: place.file, entry: head.sequence &+ 1, offset: place.offset, problem: problem)
+  }
+}

@@ -1,0 +1,32 @@
+import Dispatch
+import Messages
+
+extension Journal {
+  /// Deletes the oldest segments if all their entries are older than a time, and records that.
+  ///
+  /// - Parameter kept: the first segment that must stay.
+  func expire(
+    beforeMilliseconds limit: UInt64, keeping kept: UInt64, on queue: DispatchQueue
+  ) async throws {
+    let kept = min(kept, status.flushed.segment)
+    let last = try await queue.perform { [folder] in
+      var last: (segment: UInt64, sequence: UInt64)?
+      for number in try folder.numbers() where number < kept {
+        let entries = try folder.read(number).records().compactMap(\.entry)
+        guard entries.allSatisfy({ $0.timeMilliseconds < limit }) else { break }
+        if let entry = entries.last { last = (number, entry.sequence) }
+      }
+      return last
+    }
+    guard let last,
+      await append(AuditEntry(.expired, "\(JournalEvent.expiryPrefix)\(last.sequence)"), .flushed)
+    else { return }
+    try await queue.perform { [folder] in
+      for number in try folder.numbers() where number <= last.segment {
+        try folder.disk.remove(folder.path(of: number))
+        // A crash must not leave a gap.
+        try folder.disk.synchronizeDirectory(folder.path)
+      }
+    }
+  }
+}

@@ -1,0 +1,81 @@
+import Base
+import Dispatch
+import Logging
+
+/// Sends each flushed entry of a journal to a syslog receiver at least once.
+final class SyslogExport: Sendable {
+  private static let windowBytes = 2 << 20
+  private static let batchBytes = 4 << 20
+
+  private let journal: Journal
+  private let receiver: SyslogReceiver
+  private let logger: Logger
+  private let queue = DispatchQueue(label: "audit-export")
+  private let failing = Locked(false)
+  /// Nil until the file of the cursor has been read.
+  private let position = Locked<JournalPosition?>(nil)
+
+  init(_ journal: Journal, to receiver: SyslogReceiver, logger: Logger) {
+    self.journal = journal
+    self.receiver = receiver
+    self.logger = logger
+  }
+
+  /// The receiver has all entries before this position.
+  var cursor: JournalPosition { position.withLock { $0 } ?? JournalPosition() }
+  var isFailing: Bool { failing.withLock { $0 } }
+  private var cursorPath: String { "\(journal.folder.path)/exported" }
+
+  /// Sends batches until the receiver has the entries that are flushed now, or until one fails.
+  func catchUp() async {
+    let end = journal.status.flushed
+    do {
+      while cursor < end, !Task.isCancelled {
+        try await queue.perform { try self.sendBatch(before: end) }
+        if failing.withLock({ exchange(&$0, with: false) }) {
+          logger.notice("audit export works again")
+        }
+      }
+    } catch {
+      if failing.withLock({ exchange(&$0, with: true) }) { return }
+      logger.warning("audit export failed; retrying", metadata: ["reason": "\(error)"])
+    }
+  }
+
+  private func sendBatch(before end: JournalPosition) throws {
+    let known = position.withLock { $0 } ?? storedCursor(before: end)
+    let number = try journal.folder.numbers().first { $0 >= known.segment } ?? end.segment
+    var next = max(known, JournalPosition(segment: number))
+    let window = try journal.folder.read(from: next, before: end, maximumBytes: Self.windowBytes)
+    var (batch, used) = ([UInt8](), 0)
+    for record in window.records() where batch.count < Self.batchBytes {
+      if let entry = record.entry { batch += DicomMessage(entry, hash: record.head.hash).frames }
+      used = record.range.upperBound
+    }
+    if !batch.isEmpty { try receiver.send(batch) }
+    if used > 0 {
+      next.offset += UInt64(used)
+    } else if window.bytes.count == Self.windowBytes {
+      // Skip damage. A record may begin near the end of the window.
+      next.offset += UInt64(Self.windowBytes - AuditSegment.maximumRecordBytes)
+    } else {
+      next = min(end, JournalPosition(segment: number + 1))
+    }
+    position.withLock { $0 = next }
+    var bytes: [UInt8] = []
+    bytes.append(bigEndian: next.segment)
+    bytes.append(bigEndian: next.offset)
+    bytes.append(bigEndian: Checksum.crc32c(bytes))
+    try PrivateFile.write(bytes, to: cursorPath)
+  }
+
+  /// The start of the journal if the file is missing or invalid.
+  private func storedCursor(before end: JournalPosition) -> JournalPosition {
+    guard let bytes = try? RegularFile.contents(of: cursorPath, maximumBytes: 20),
+      UInt32(bigEndian: bytes, at: 16) == Checksum.crc32c(Array(bytes.prefix(16))),
+      let segment = UInt64(bigEndian: bytes, at: 0), let offset = UInt64(bigEndian: bytes, at: 8),
+      JournalPosition(segment: segment, offset: offset) <= end
+    else { return JournalPosition() }
+    return JournalPosition(segment: segment, offset: offset)
+  }
+}

@@ -1,0 +1,59 @@
+import Messages
+import RPC
+import Terminal
+
+/// A daemon with an audit journal.
+package struct AuditedDaemon: Sendable {
+  package let role: Role
+  /// Nil if only the address is known.
+  package let node: String?
+  package let address: Address
+
+  package var name: String { printable(node ?? "\(role) at \(address)") }
+}
+
+extension ClusterConnection {
+  /// The folder in which an auditor keeps the heads of the journals.
+  package var auditHeadsFolder: String { "\(configuration.stateDirectory)/audit-heads" }
+
+  /// Lists all daemons. The failures say which may be missing.
+  package func auditedDaemons(
+    timeout: Duration
+  ) async -> (daemons: [AuditedDaemon], failures: [CommandFailure]) {
+    var (daemons, failures) = ([AuditedDaemon](), [CommandFailure]())
+    func add(_ role: Role, _ node: String?, _ address: Address?) {
+      guard let address else {
+        if let node {
+          failures.append(CommandFailure(.unavailable, "\(printable(node)) has no valid address"))
+        }
+        return
+      }
+      if daemons.contains(where: { $0.address == address }) { return }
+      daemons.append(AuditedDaemon(role: role, node: node, address: address))
+    }
+    let options = CallOptions(timeout: timeout)
+    add(.keyControl, nil, configuration.keyControl)
+    add(.imageOwner, configuration.imageOwnerNode, configuration.imageOwner)
+    add(.imageUser, configuration.imageUserNode, configuration.imageUser)
+    let views = await configuration.masters.concurrentMap { [self] in
+      try? await channel(to: $0.address, role: .master, node: $0.node)
+        .unary(ConsensusMethods.consensusStatus, Empty(), options)
+    }
+    let newest = views.compactMap { $0 }.max { $0.commitIndex < $1.commitIndex }
+    if newest == nil { failures.append(CommandFailure(.unavailable, "no master lists the voters")) }
+    for voter in newest?.members ?? [] {
+      let known = configuration.masters.first { $0.node == voter.node }?.address
+      add(voter.witness ? .witness : .master, voter.node, known ?? Address(voter.address))
+    }
+    if newest?.members.isEmpty ?? true {
+      for master in configuration.masters { add(.master, master.node, master.address) }
+    }
+    do {
+      let state = try await master().unary(MasterCloudMethods.clusterStatus, Empty(), options)
+      for slave in state.slaves { add(.slave, slave.node, Address(slave.address)) }
+    } catch {
+      failures.append(CommandFailure(error, during: "listing the slaves"))
+    }
+    return (daemons, failures)
+  }
+}

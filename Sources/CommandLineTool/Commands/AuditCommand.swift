@@ -1,0 +1,187 @@
+import ArgumentParser
+import Audit
+import Base
+import ClusterClient
+import FoundationEssentials
+import Messages
+import RPC
+import Terminal
+
+struct AuditCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "audit",
+    abstract: "Show who searched, opened, stored or changed what, and verify these records.",
+    discussion: """
+      EXAMPLE
+        sfmedir audit --image ID
+        sfmedir audit --person alice --since 2026-03-01
+        sfmedir audit verify
+      """,
+    subcommands: [AuditShowCommand.self, AuditVerifyCommand.self],
+    defaultSubcommand: AuditShowCommand.self)
+
+  /// Sends the request. By default the call may take an hour, because it reads a whole journal.
+  static func open<Request, Reply>(
+    _ method: Method<Request, Reply>, _ request: Request, at daemon: AuditedDaemon,
+    _ cluster: ClusterConnection, _ options: ConnectionOptions
+  ) async throws -> ClientCall<Request, Reply> {
+    let call = try await cluster.channel(to: daemon.address, role: daemon.role, node: daemon.node)
+      .open(method, CallOptions(timeout: .seconds(options.timeout ?? 3600)))
+    try await call.sendLast(request)
+    return call
+  }
+
+  static func report(_ failures: [CommandFailure], to output: Output) {
+    for failure in failures {
+      var line: JSONObject = ["type": "problem"]
+      failure.add(to: &line)
+      output.emit(line)
+    }
+    output.fail(items: failures)
+  }
+}
+
+struct AuditShowCommand: ToolCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "show",
+    abstract: "Show the audit entries of all daemons, oldest first.",
+    discussion: """
+      EXAMPLE
+        sfmedir audit --person alice --since 2026-03-01
+
+      JSON: a line {"type":"entry"} for each entry with time_milliseconds, node, sequence, caller, \
+      person, site, purpose, action, method, image_ids, detail, outcome, refused, alarm, trace; a \
+      line {"type":"problem"} with error, advice, code for each daemon with missing entries; then \
+      one {"type":"summary"} with entries, daemons, complete.
+
+      Exit codes: 0; 1 entries may be missing; see docs/command-line.md.
+      """)
+
+  @OptionGroup var outputOptions: OutputOptions
+  @OptionGroup var connection: ConnectionOptions
+
+  @Option(help: ArgumentHelp("Only entries about this image.", valueName: "id"))
+  var image: String?
+  @Option(help: ArgumentHelp("Only entries of this person: NAME or SITE/NAME.", valueName: "name"))
+  var person: String?
+  @Option(
+    help: ArgumentHelp(
+      "Only entries from this time on, in UTC: 2026-03-01 or 2026-03-01T14:30:00Z.",
+      valueName: "date"))
+  var since: String?
+  @Flag(help: "Only alarms.") var alarms = false
+
+  /// Bounds the memory that one daemon's answer takes.
+  private static let maximumAnswerBytes = 128 << 20
+
+  func validate() throws { _ = try filter() }
+
+  private func filter() throws -> AuditFilter {
+    var filter = AuditFilter(person: person ?? "", onlyAlarms: alarms)
+    if let image {
+      guard let id = ImageID(hex: image) else {
+        throw ValidationError("--image must have 32 hexadecimal digits")
+      }
+      filter.imageID = id.bytes
+    }
+    if let since {
+      let (text, style) = (
+        since.count == 10 ? since + "T00:00:00Z" : since, Date.ISO8601FormatStyle()
+      )
+      guard let date = try? style.parse(text), style.format(date) == text else {
+        throw ValidationError("--since must be a date such as 2026-03-01 or 2026-03-01T14:30:00Z")
+      }
+      filter.sinceMilliseconds = UInt64(max(0, date.timeIntervalSince1970) * 1000)
+    }
+    return filter
+  }
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    let cluster = try await connection.connect(output)
+    let (daemons, unlisted) = await cluster.auditedDaemons(timeout: connection.timeouts.small)
+    let answers = await daemons.concurrentMap { await search($0, cluster) }
+    let entries = answers.flatMap(\.entries).sorted {
+      ($0.timeMilliseconds, $0.node, $0.sequence) < ($1.timeMilliseconds, $1.node, $1.sequence)
+    }
+    let failures = unlisted + answers.compactMap(\.failure)
+    for entry in entries { output.emit(Self.line(of: entry)) }
+    if !entries.isEmpty, !output.json { output.print(Self.table(entries)) }
+    output.print(
+      "\(Units.count(entries.count, "entry", "entries")); "
+        + "\(answers.count { $0.failure == nil }) of \(daemons.count) daemons answered in full")
+    AuditCommand.report(failures, to: output)
+    output.emit([
+      "type": "summary", "entries": JSONValue(entries.count), "daemons": JSONValue(daemons.count),
+      "complete": JSONValue(failures.isEmpty),
+    ])
+    return failures.isEmpty ? .success : .someFailed
+  }
+
+  private func search(
+    _ daemon: AuditedDaemon, _ cluster: ClusterConnection
+  ) async -> (entries: [AuditEntry], failure: CommandFailure?) {
+    var (entries, bytes) = ([AuditEntry](), 0)
+    var failure: CommandFailure?
+    func note(_ problem: String, advice: String = "run 'sfmedir audit verify'") {
+      failure = CommandFailure(.someFailed, "\(daemon.name): \(problem)", advice: advice)
+    }
+    do {
+      let call = try await AuditCommand.open(
+        AuditJournalMethods.searchAudit, filter(), at: daemon, cluster, connection)
+      defer { call.cancel() }
+      while let reply = try await call.receiveMessage() {
+        // A daemon must not be able to speak for another one.
+        let own = Set(reply.entries.map(\.node)).filter { uri in
+          guard let writer = Identity(uri: uri) else { return false }
+          return writer.role == daemon.role && writer.node == daemon.node ?? writer.node
+        }
+        let accepted = reply.entries.filter { own.contains($0.node) }
+        if accepted.count < reply.entries.count { note("entries of another node were left out") }
+        if reply.damaged { note("the journal is damaged") }
+        entries += accepted
+        bytes += reply.encoded().count + accepted.reduce(0) { $0 + 300 + 64 * $1.images.count }
+        guard bytes < Self.maximumAnswerBytes else {
+          note("too many entries; older ones are missing", advice: "use --image or --person")
+          break
+        }
+      }
+    } catch {
+      failure = CommandFailure(error, during: "reading the audit of \(daemon.name)")
+    }
+    return (entries, failure)
+  }
+
+  static func line(of entry: AuditEntry) -> JSONObject {
+    [
+      "type": "entry", "time_milliseconds": JSONValue(entry.timeMilliseconds),
+      "node": .string(entry.node), "sequence": JSONValue(entry.sequence),
+      "caller": .string(entry.caller), "person": .string(entry.person),
+      "site": .string(entry.site), "purpose": .string(entry.purpose),
+      "action": .string(entry.refused ? "refused" : entry.verb), "method": .string(entry.action),
+      "image_ids": .array(entry.images.map { .string($0.hex) }), "detail": .string(entry.detail),
+      "outcome": .string(entry.outcome), "refused": JSONValue(entry.refused),
+      "alarm": JSONValue(entry.alarm), "trace": .string(entry.traceID.hex),
+    ]
+  }
+
+  static func table(_ entries: [AuditEntry]) -> Table {
+    func name(_ uri: String) -> String { Identity(uri: uri)?.node ?? (uri.isEmpty ? "-" : uri) }
+    var table = Table([
+      .init("time"), .init("who"), .init("action"), .init("images"), .init("outcome"),
+      .init("recorded by"), .init("purpose"), .init("detail", isCut: true),
+    ])
+    for entry in entries {
+      let images = entry.images
+      let cells = [
+        Units.time(milliseconds: entry.timeMilliseconds),
+        name(entry.person.isEmpty ? entry.caller : entry.person),
+        (entry.alarm ? "ALARM: " : "") + (entry.refused ? "refused: " : "") + entry.verb,
+        images.count > 1 ? "\(images.count) images" : images.first?.hex ?? "-",
+        entry.outcome.lowercased().split(separator: "_").joined(separator: " "), name(entry.node),
+        entry.purpose,
+      ]
+      table.add(cells.map { cutAtEnd($0, to: 48) } + [cutAtEnd(entry.detail, to: 200)])
+    }
+    return table
+  }
+}

@@ -1,0 +1,114 @@
+import ArgumentParser
+import Audit
+import Base
+import ClusterClient
+import Messages
+import RPC
+import Terminal
+
+struct AuditVerifyCommand: ToolCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "verify",
+    abstract: "Check that no audit journal was changed, and remember the end of each.",
+    discussion: """
+      EXAMPLE
+        sfmedir audit verify
+        sfmedir audit verify --folder /var/lib/sfmedir/mu/audit
+
+      JSON: a line {"type":"finding"} for each change with node, file, entry, offset, problem; a \
+      line {"type":"journal"} for each journal with node, entries, since_milliseconds, \
+      head_sequence, head_hash, intact; a line {"type":"problem"} with error, advice, code for \
+      each journal that could not be checked.
+
+      Exit codes: 0 all are intact; 1 some are not, or were not checked; see docs/command-line.md.
+      """)
+
+  @OptionGroup var outputOptions: OutputOptions
+  @OptionGroup var connection: ConnectionOptions
+
+  @Option(help: ArgumentHelp("Check this journal without a cluster.", valueName: "dir"))
+  var folder: String?
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    if let folder {
+      var verifier = ChainVerifier()
+      let files = AuditFolder(folder)
+      do throws(DiskError) {
+        for number in try files.numbers() { verifier.add(try files.read(number)) }
+      } catch { throw CommandFailure(.inputOutput, "\(error)") }
+      return Self.report(verifier, of: folder, to: output) ? .success : .someFailed
+    }
+    let cluster = try await connection.connect(output)
+    var (daemons, failures) = await cluster.auditedDaemons(timeout: connection.timeouts.small)
+    try PrivateFile.makeDirectory(cluster.auditHeadsFolder)
+    var areIntact = true
+    for daemon in daemons {
+      do {
+        if try await !verify(daemon, cluster, output) { areIntact = false }
+      } catch {
+        failures.append(CommandFailure(error, during: "verifying the audit of \(daemon.name)"))
+      }
+    }
+    AuditCommand.report(failures, to: output)
+    return areIntact && failures.isEmpty ? .success : .someFailed
+  }
+
+  private func verify(
+    _ daemon: AuditedDaemon, _ cluster: ClusterConnection, _ output: Output
+  ) async throws -> Bool {
+    let name = "\(daemon.role).\(daemon.node ?? "\(daemon.address)")".utf8
+      .map { $0 == UInt8(ascii: "/") ? UInt8(ascii: ".") : $0 }
+    let path = "\(cluster.auditHeadsFolder)/\(printable(String(decoding: name, as: UTF8.self)))"
+    var verifier = ChainVerifier(remembered: try Self.head(at: path))
+    let call = try await AuditCommand.open(
+      AuditJournalMethods.copyAudit, Empty(), at: daemon, cluster, connection)
+    defer { call.cancel() }
+    while let header = try await call.receiveMessage() {
+      let bytes = try await call.receiveBulk(
+        count: header.sizeBytes, maximum: AuditSegment.maximumBytes)
+      verifier.add(AuditSegment(number: header.number, bytes: bytes))
+    }
+    // After a finding the old head stays, because it is the evidence.
+    guard Self.report(verifier, of: daemon.name, to: output) else { return false }
+    try PrivateFile.write(
+      Array("\(verifier.head.sequence) \(verifier.head.hash.hex)\n".utf8), to: path)
+    return true
+  }
+
+  private static func head(at path: String) throws -> ChainHead? {
+    guard try PrivateFile.isThere(path) else { return nil }
+    let words = try RegularFile.contents(of: path, maximumBytes: 100).split { $0 <= 0x20 }
+    guard words.count == 2, let sequence = UInt64(String(decoding: words[0], as: UTF8.self)),
+      let hash = [UInt8](hex: words[1])
+    else { throw CommandFailure(.badInput, "\(path) is damaged", advice: "restore or delete it") }
+    return ChainHead(sequence: sequence, hash: hash)
+  }
+
+  /// Returns whether the journal is intact.
+  private static func report(
+    _ verifier: ChainVerifier, of node: String, to output: Output
+  ) -> Bool {
+    let findings = verifier.findings
+    for finding in findings {
+      output.emit([
+        "type": "finding", "node": .string(node), "file": .string(finding.file),
+        "entry": JSONValue(finding.entry), "offset": JSONValue(finding.offset),
+        "problem": .string(finding.problem.rawValue),
+      ])
+      output.print(
+        "\(node): \(finding.file), entry \(finding.entry), offset \(finding.offset): "
+          + finding.problem.rawValue)
+    }
+    output.emit([
+      "type": "journal", "node": .string(node), "entries": JSONValue(verifier.entries),
+      "since_milliseconds": JSONValue(verifier.sinceMilliseconds),
+      "head_sequence": JSONValue(verifier.head.sequence),
+      "head_hash": .string(verifier.head.hash.hex), "intact": JSONValue(findings.isEmpty),
+    ])
+    output.print(
+      "\(node): \(findings.isEmpty ? "intact" : output.styled("CHANGED", .red)), "
+        + "\(Units.count(verifier.entries, "entry", "entries")) since "
+        + Units.time(milliseconds: verifier.sinceMilliseconds))
+    return findings.isEmpty
+  }
+}

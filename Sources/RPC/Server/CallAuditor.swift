@@ -1,0 +1,102 @@
+import Base
+
+/// Records the calls of a server. The server answers a call only after these methods have returned.
+public protocol CallAuditor: Sendable {
+  /// Called before the handler. If it throws, the call is refused.
+  func admit(_ context: CallContext) async throws(RPCError)
+  /// Records a call whose handler has run. If it throws, the error replaces a successful answer.
+  func record(
+    _ context: CallContext, images: [[UInt8]], detail: String, error: RPCError?
+  ) async throws(RPCError)
+  /// Records a call whose handler has not run.
+  func recordRefusal(_ context: CallContext, _ error: RPCError) async
+}
+
+extension CallContext {
+  /// Adds image ids and a detail to the call's audit entry.
+  public func audit(images: [[UInt8]] = [], detail: String = "") {
+    callAudit?.add(images, detail)
+  }
+
+  /// Writes what was added to the call's audit entry so far. Sending a part of a reply does so too.
+  ///
+  /// The end of the call writes another entry only if the call failed or more was added.
+  public func commitAudit() async throws(RPCError) {
+    try await callAudit?.commit(self)
+  }
+}
+
+/// The audit of one call.
+final class CallAudit: Sendable {
+  private struct State {
+    var images: [[UInt8]] = []
+    var details: [String] = []
+    /// Advances only after the write, so that a concurrent commit cannot return too early. Nil
+    /// before the first entry.
+    var written: (images: Int, details: Int)?
+  }
+
+  private let auditor: any CallAuditor
+  private let state = Locked(State())
+
+  init(_ auditor: any CallAuditor) { self.auditor = auditor }
+
+  func add(_ images: [[UInt8]], _ detail: String) {
+    state.withLock { state in
+      state.images += images
+      if !detail.isEmpty { state.details.append(detail) }
+    }
+  }
+
+  /// Runs a handler and records its outcome, also if the call was cancelled meanwhile.
+  func run<Reply>(
+    _ context: CallContext, _ handler: () async throws -> Reply
+  ) async throws -> Reply {
+    do throws(RPCError) { try await auditor.admit(context) } catch {
+      await auditor.recordRefusal(context, error)
+      throw error
+    }
+    let reply: Reply
+    do { reply = try await handler() } catch {
+      let all = state.withLock { $0 }
+      try? await auditor.record(
+        context, images: all.images, detail: all.details.joined(separator: "; "),
+        error: RPCError(answering: error))
+      throw error
+    }
+    try await commit(context)
+    return reply
+  }
+
+  func commit(_ context: CallContext) async throws(RPCError) {
+    let seen = state.withLock { $0 }
+    let end = (images: seen.images.count, details: seen.details.count)
+    if let written = seen.written, written == end { return }
+    let start = seen.written ?? (images: 0, details: 0)
+    try await auditor.record(
+      context, images: Array(seen.images[start.images...]),
+      detail: seen.details[start.details...].joined(separator: "; "), error: nil)
+    state.withLock { state in
+      if state.written.map({ $0 < end }) ?? true { state.written = end }
+    }
+  }
+}
+
+extension Server {
+  /// Records a refusal and answers with it.
+  ///
+  /// - Parameter waits: whether the stream may stay open while the journal is busy.
+  func refuse(
+    _ stream: Stream, _ error: RPCError, _ context: @autoclosure () -> CallContext, waits: Bool
+  ) {
+    guard let auditor = configuration.auditor else {
+      return stream.connection.finish(stream, error)
+    }
+    let context = context()
+    Task.immediate(executorPreference: stream.loop) { @Sendable in
+      await auditor.recordRefusal(context, error)
+      if waits { stream.loop.execute { stream.connection.finish(stream, error) } }
+    }
+    if !waits { stream.connection.finish(stream, error) }
+  }
+}

@@ -1,0 +1,122 @@
+import Base
+import Messages
+import RPC
+import RPCTesting
+import TestSupport
+import Testing
+
+@testable import Audit
+
+let someImage = [UInt8](repeating: 7, count: 16)
+
+func identity(_ role: Role, _ node: String) -> Identity {
+  Identity(cluster: "test", role: role, node: node)!
+}
+
+extension AuditFolder {
+  func entries() throws -> [AuditEntry] {
+    try numbers().flatMap { try read($0).records().compactMap(\.entry) }
+  }
+
+  func verified(remembered: ChainHead? = nil) throws -> ChainVerifier {
+    var verifier = ChainVerifier(remembered: remembered)
+    for number in try numbers() { verifier.add(try read(number)) }
+    return verifier
+  }
+}
+
+/// A server with an audit, whose clock stands still.
+final class AuditedServer: Sendable {
+  static let options = CallOptions(timeout: .seconds(280))
+  private static let address = Address(host: "server", port: 1)
+
+  let disk = FillableDisk()
+  let log: AuditLog
+  /// How often the handler of the change has run.
+  let removals = Locked(0)
+  let gate = Gate()
+  private let directory: TemporaryDirectory
+  private let network = InProcessNetwork()
+  private let group = EventLoopGroup(count: 2)
+  private let logger = CapturedLog().logger
+
+  private struct NoSlaves: ServerInterceptor {
+    func begins(_ context: CallContext) throws(RPCError) {
+      if context.caller?.role == .slave { throw RPCError(.permissionDenied, "no slaves") }
+    }
+    func ended(_ context: CallContext, _ record: CallRecord) {}
+  }
+
+  init(_ change: (inout AuditSettings) -> Void = { _ in }) async throws {
+    var settings = AuditSettings()
+    change(&settings)
+    directory = try TemporaryDirectory()
+    let node = identity(.master, "mcs-1")
+    log = AuditLog(
+      AuditFolder(directory.path, disk: disk), node: node, settings: settings, logger: logger,
+      clock: ManualClock())
+    var router = Router()
+    router.unary(ImageOwnerMethods.ownerStatus) { _, _ in NodeStatusReply() }
+    router.unary(MasterCloudMethods.hasImages) { _, _ in HasImagesReply() }
+    router.unary(MasterCloudMethods.acceptState) { _, _ in throw RPCError.notLeader() }
+    router.unary(MasterCloudMethods.deleteImage) { [removals] _, context in
+      removals.withLock { $0 += 1 }
+      context.audit(images: [someImage])
+      return DeleteImageReply()
+    }
+    router.streaming(MasterCloudMethods.fetchImage) { [gate] call in
+      call.context.audit(images: [someImage])
+      try await call.context.commitAudit()
+      try await call.send(FetchImageHeader())
+      await gate.wait()
+      try Task.checkCancellation()
+    }
+    log.register(on: &router)
+    let roles = Set(Role.allCases).subtracting([.witness])
+    var configuration = ServerConfiguration(
+      address: Self.address, cluster: "test",
+      permissions: PermissionTable(
+        Dictionary(uniqueKeysWithValues: router.methods.map { ($0, roles) })))
+    configuration.auditor = log.auditor
+    configuration.interceptors = [NoSlaves()]
+    let server = Server(inProcess: configuration, router: router, group: group, logger: logger)
+    await log.start()
+    try network.listen(server, as: node, at: Self.address, allowsAnonymousClients: true)
+    _ = Teardown { [self] in
+      await server.shutdown(graceMilliseconds: 0)
+      await log.stop()
+    }
+  }
+
+  func channel(_ caller: Identity?) -> Channel {
+    network.channel(
+      to: Self.address, as: caller, expecting: PeerExpectation(cluster: "test", role: .master),
+      group: group, logger: logger)
+  }
+
+  /// The entries after that of the start.
+  func entries() throws -> [AuditEntry] { Array(try log.journal.folder.entries().dropFirst()) }
+}
+
+extension Channel {
+  @discardableResult
+  func ask<Request, Reply>(
+    _ method: Method<Request, Reply>, _ options: CallOptions = AuditedServer.options
+  ) async -> RPCError? {
+    await rpcError { try await unary(method, Request(), options) }
+  }
+
+  /// Returns the number of calls that succeeded.
+  func flood<Request, Reply>(_ method: Method<Request, Reply>, count: Int) async -> Int {
+    await withTaskGroup(of: Int.self) { group in
+      for _ in 0..<50 {
+        group.addTask {
+          var succeeded = 0
+          for _ in 0..<count / 50 where await self.ask(method) == nil { succeeded += 1 }
+          return succeeded
+        }
+      }
+      return await group.reduce(0, +)
+    }
+  }
+}
