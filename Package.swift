@@ -128,7 +128,7 @@ let package = Package(
     .target(
       name: "KeyControl",
       dependencies: [
-        "Base", "DaemonSupport", "Enrollment", "Messages", "Monitoring", "RPC", logging,
+        "Base", "DaemonSupport", "Enrollment", "Messages", "Monitoring", "RPC", "Shadows", logging,
       ],
       swiftSettings: house),
     .target(
@@ -160,7 +160,7 @@ let package = Package(
     .executableTarget(
       name: "sfmedir-kce",
       dependencies: [
-        "Base", "DaemonSupport", "Enrollment", "KeyControl", "RPC", argumentParser,
+        "Base", "DaemonSupport", "Enrollment", "KeyControl", "Messages", "RPC", argumentParser,
       ],
       swiftSettings: house),
     .executableTarget(
@@ -173,7 +173,8 @@ let package = Package(
     .executableTarget(
       name: "sfmedir-scs",
       dependencies: [
-        "Base", "DaemonSupport", "RPC", "SegmentStore", "SlaveCloud", logging, argumentParser,
+        "Base", "DaemonSupport", "Messages", "RPC", "SegmentStore", "SlaveCloud", logging,
+        argumentParser,
       ],
       swiftSettings: house),
     .executableTarget(
@@ -221,8 +222,9 @@ let package = Package(
     .target(
       name: "CommandLineTool",
       dependencies: [
-        "Audit", "Base", "Benchmarks", "ClusterClient", "DevCluster", "ImagePipeline", "Imaging",
-        "Messages", "ModelCommands", "RPC", "SegmentStore", "Terminal", argumentParser, logging,
+        "Audit", "Base", "Benchmarks", "ClusterClient", "DevCluster", "Enrollment", "ImagePipeline",
+        "Imaging", "Messages", "ModelCommands", "RPC", "SegmentStore", "Terminal", argumentParser,
+        logging,
       ],
       swiftSettings: cold),
     .executableTarget(

@@ -1,13 +1,13 @@
 #include "sfm_certificates.h"
 
-#include "dates.h"
-
 #include <openssl/core_names.h>
 #include <openssl/err.h>
 #include <openssl/evp.h>
 #include <openssl/pem.h>
+#include <openssl/pkcs12.h>
 #include <openssl/x509v3.h>
 #include <string.h>
+#include <time.h>
 
 enum {
   // SFMedIR's certificates have less than 1 KiB.
@@ -16,6 +16,8 @@ enum {
   signature_bytes = 72,
   // RFC 5280 allows 20 bytes, and the first bit is the sign.
   serial_bits = 159,
+  // OWASP's recommendation for PBKDF2-HMAC-SHA256.
+  passphrase_iterations = 600000,
 };
 
 // 9999-12-31 23:59:59, the latest date that X.509 can express.
@@ -23,10 +25,18 @@ static const int64_t latest_date = 253402300799;
 
 void sfm_bytes_free(uint8_t *bytes, size_t count) { OPENSSL_clear_free(bytes, count); }
 
-// Prevents OpenSSL from asking for a password at the terminal.
-static int no_password(char *buffer, int capacity, int writing, void *context) {
-  (void)buffer, (void)capacity, (void)writing, (void)context;
-  return -1;
+typedef struct {
+  const uint8_t *bytes;
+  size_t count;
+} passphrase_text;
+
+// Also prevents OpenSSL from asking at the terminal.
+static int passphrase_of(char *buffer, int capacity, int writing, void *context) {
+  (void)writing;
+  const passphrase_text *given = context;
+  if (!given || given->count == 0 || given->count > (size_t)capacity) return -1;
+  memcpy(buffer, given->bytes, given->count);
+  return (int)given->count;
 }
 
 static BIO *reading(const char *text) {
@@ -99,9 +109,10 @@ sfm_key *sfm_key_from_scalar(const uint8_t *scalar32) {
   return checked(key);
 }
 
-sfm_key *sfm_key_from_pem(const char *pem) {
+sfm_key *sfm_key_from_pem(const char *pem, const uint8_t *passphrase, size_t passphrase_count) {
+  passphrase_text given = {passphrase, passphrase_count};
   BIO *bio = reading(pem);
-  EVP_PKEY *key = bio ? PEM_read_bio_PrivateKey(bio, NULL, no_password, NULL) : NULL;
+  EVP_PKEY *key = bio ? PEM_read_bio_PrivateKey(bio, NULL, passphrase_of, &given) : NULL;
   BIO_free(bio);
   return checked(key);
 }
@@ -121,6 +132,29 @@ uint8_t *sfm_key_pem(sfm_key *key, size_t *count) {
   BIO *bio = BIO_new(BIO_s_mem());
   int ok = bio && PEM_write_bio_PrivateKey(bio, key, NULL, NULL, 0, NULL, NULL) == 1;
   return written(bio, ok, count);
+}
+
+uint8_t *sfm_key_encrypted_pem(sfm_key *key, const uint8_t *passphrase, size_t passphrase_count,
+                               size_t *count) {
+  BIO *bio = BIO_new(BIO_s_mem());
+  PKCS8_PRIV_KEY_INFO *plain = EVP_PKEY2PKCS8(key);
+  X509_SIG *encrypted = NULL;
+  if (plain)
+    encrypted = PKCS8_encrypt(-1, EVP_aes_256_cbc(), (const char *)passphrase,
+                              (int)passphrase_count, NULL, 16, passphrase_iterations, plain);
+  int ok = bio && encrypted && PEM_write_bio_PKCS8(bio, encrypted) == 1;
+  X509_SIG_free(encrypted);
+  PKCS8_PRIV_KEY_INFO_free(plain);
+  return written(bio, ok, count);
+}
+
+int sfm_key_digest(sfm_key *key, uint8_t *digest32) {
+  uint8_t *point = NULL;
+  size_t count = EVP_PKEY_get1_encoded_public_key(key, &point);
+  int ok = count > 0 && EVP_Digest(point, count, digest32, NULL, EVP_sha256(), NULL) == 1;
+  OPENSSL_free(point);
+  ERR_clear_error();
+  return ok;
 }
 
 int sfm_key_equal(sfm_key *left, sfm_key *right) {
@@ -221,7 +255,7 @@ sfm_certificate *sfm_certificate_from_pem(const char *pem) {
   uint8_t *der = NULL;
   long count = 0;
   X509 *certificate = NULL;
-  if (bio && PEM_bytes_read_bio(&der, &count, NULL, PEM_STRING_X509, bio, no_password, NULL) == 1)
+  if (bio && PEM_bytes_read_bio(&der, &count, NULL, PEM_STRING_X509, bio, passphrase_of, NULL) == 1)
     certificate = sfm_certificate_from_der(der, (size_t)count);
   OPENSSL_free(der);
   BIO_free(bio);
@@ -278,8 +312,8 @@ static X509 *sign(X509 *certificate, EVP_PKEY *key, int ok) {
 sfm_certificate *sfm_certificate_new_authority(sfm_key *key, const char *organization,
                                                const char *name, int64_t starts, int64_t ends) {
   static const extension_text extensions[] = {
-      {NID_basic_constraints, "critical,CA:TRUE,pathlen:0"},
-      {NID_key_usage, "critical,keyCertSign,cRLSign"},
+      {NID_basic_constraints, "critical,CA:TRUE,pathlen:1"},
+      {NID_key_usage, "critical,keyCertSign,digitalSignature"},
       {NID_subject_key_identifier, "hash"},
       {0, NULL},
   };
@@ -289,6 +323,25 @@ sfm_certificate *sfm_certificate_new_authority(sfm_key *key, const char *organiz
            X509_set_issuer_name(certificate, subject) == 1 &&
            add_extensions(certificate, certificate, extensions);
   return sign(certificate, key, ok);
+}
+
+sfm_certificate *sfm_certificate_new_endorsement(sfm_certificate *authority, sfm_key *authority_key,
+                                                 sfm_certificate *successor) {
+  static const extension_text extensions[] = {
+      {NID_basic_constraints, "critical,CA:TRUE,pathlen:0"},
+      {NID_key_usage, "critical,keyCertSign"},
+      {NID_subject_key_identifier, "hash"},
+      {NID_authority_key_identifier, "keyid:always"},
+      {0, NULL},
+  };
+  int64_t starts, ends;
+  if (!sfm_certificate_dates(successor, &starts, &ends)) return NULL;
+  X509 *certificate = new_certificate(X509_get0_pubkey(successor), starts, ends);
+  int ok = certificate &&
+           X509_set_subject_name(certificate, X509_get_subject_name(successor)) == 1 &&
+           X509_set_issuer_name(certificate, X509_get_subject_name(authority)) == 1 &&
+           add_extensions(certificate, authority, extensions);
+  return sign(certificate, authority_key, ok);
 }
 
 sfm_certificate *sfm_certificate_new_leaf(sfm_certificate *authority, sfm_key *authority_key,
@@ -324,6 +377,25 @@ uint8_t *sfm_certificate_der(sfm_certificate *certificate, size_t *count) {
 uint8_t *sfm_certificate_pem(sfm_certificate *certificate, size_t *count) {
   BIO *bio = BIO_new(BIO_s_mem());
   return written(bio, bio && PEM_write_bio_X509(bio, certificate) == 1, count);
+}
+
+sfm_key *sfm_certificate_key(sfm_certificate *certificate) {
+  EVP_PKEY *key = X509_get_pubkey(certificate);
+  ERR_clear_error();
+  return key;
+}
+
+const uint8_t *sfm_certificate_serial(sfm_certificate *certificate, size_t *count) {
+  const ASN1_INTEGER *serial = X509_get0_serialNumber(certificate);
+  *count = (size_t)ASN1_STRING_length(serial);
+  return ASN1_STRING_get0_data(serial);
+}
+
+static int seconds_of(const ASN1_TIME *time, int64_t *seconds) {
+  struct tm parts;
+  if (ASN1_TIME_to_tm(time, &parts) != 1) return 0;
+  *seconds = (int64_t)timegm(&parts);
+  return 1;
 }
 
 int sfm_certificate_dates(sfm_certificate *certificate, int64_t *starts, int64_t *ends) {

@@ -329,7 +329,7 @@ void sfm_tls_shutdown(sfm_tls *self) {
 }
 
 // OpenSSL does not check the peer's certificate again when it resumes a session. This checks the
-// authority, the dates and the revocation lists as a full handshake does.
+// authority and the dates as a full handshake does.
 static int is_still_valid(sfm_tls *self, X509 *certificate) {
   X509_STORE_CTX *check = X509_STORE_CTX_new();
   X509_STORE *store = SSL_CTX_get_cert_store(SSL_get_SSL_CTX(self->ssl));
@@ -354,16 +354,11 @@ int sfm_tls_peer_uri(sfm_tls *self, char *uri, size_t capacity) {
   return length > 0 ? length : -1;
 }
 
-int sfm_tls_peer_is_revoked(sfm_tls *self, sfm_tls_context *context) {
-  X509 *certificate = SSL_get1_peer_certificate(self->ssl);
-  if (!certificate) return 0;
-  int revoked = 0;
-  for (int i = 0; i < context->revocation_count && !revoked; i++) {
-    X509_REVOKED *entry = NULL;
-    revoked = X509_CRL_get0_by_cert(context->revocations[i], &entry, certificate) == 1;
-  }
-  X509_free(certificate);
-  return revoked;
+int sfm_tls_peer_key(sfm_tls *self, uint8_t *digest32, int64_t *ends) {
+  X509 *certificate = SSL_get0_peer_certificate(self->ssl);
+  EVP_PKEY *key = certificate ? X509_get0_pubkey(certificate) : NULL;
+  int64_t starts;
+  return key && sfm_key_digest(key, digest32) && sfm_certificate_dates(certificate, &starts, ends);
 }
 
 void sfm_tls_error(sfm_tls *self, char *text, size_t capacity) {

@@ -65,29 +65,9 @@ static int trust(SSL_CTX *context, const char *pem, int server) {
   return count > 0;
 }
 
-static int use_revocations(sfm_tls_context *self, const char *pem) {
-  BIO *bio = BIO_new_mem_buf(pem, -1);
-  if (!bio) return 0;
-  X509_STORE *store = SSL_CTX_get_cert_store(self->context);
-  X509_CRL *list;
-  int ok = 1;
-  while (ok && (list = PEM_read_bio_X509_CRL(bio, NULL, NULL, NULL))) {
-    ok = self->revocation_count < maximum_revocation_lists && X509_STORE_add_crl(store, list) == 1;
-    if (ok) {
-      self->revocations[self->revocation_count++] = list;
-    } else {
-      X509_CRL_free(list);
-    }
-  }
-  BIO_free(bio);
-  ERR_clear_error();
-  return ok && self->revocation_count > 0 &&
-         X509_STORE_set_flags(store, X509_V_FLAG_CRL_CHECK) == 1;
-}
-
 sfm_tls_context *sfm_tls_context_new(int server, const char *certificate_pem, const char *key_pem,
-                                     const char *authority_pem, const char *revocation_pem,
-                                     int verify, char *error, size_t error_capacity) {
+                                     const char *authority_pem, int verify, char *error,
+                                     size_t error_capacity) {
   tls_set_up();
   ERR_clear_error();
   sfm_tls_context *self = calloc(1, sizeof *self);
@@ -117,10 +97,6 @@ sfm_tls_context *sfm_tls_context_new(int server, const char *certificate_pem, co
     tls_explain(error, error_capacity, "the certificate authority's certificate cannot be read");
     goto failed;
   }
-  if (revocation_pem && !use_revocations(self, revocation_pem)) {
-    tls_explain(error, error_capacity, "the revocation list cannot be read");
-    goto failed;
-  }
   int mode = SSL_VERIFY_PEER;
   if (server && verify == SFM_TLS_VERIFY_REQUIRED) mode |= SSL_VERIFY_FAIL_IF_NO_PEER_CERT;
   SSL_CTX_set_verify(context, mode, NULL);
@@ -131,7 +107,7 @@ sfm_tls_context *sfm_tls_context_new(int server, const char *certificate_pem, co
   SSL_CTX_set_timeout(context, session_seconds);
   if (server) {
     // Tickets contain the session, encrypted with keys of this context. New certificates or
-    // revocation lists need a new context, which cannot decrypt older tickets.
+    // authorities need a new context, which cannot decrypt older tickets.
     static const unsigned char name[] = "sfmedir";
     SSL_CTX_set_session_id_context(context, name, sizeof name - 1);
     SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
@@ -151,7 +127,6 @@ failed:
 
 void sfm_tls_context_free(sfm_tls_context *self) {
   if (!self) return;
-  for (int i = 0; i < self->revocation_count; i++) X509_CRL_free(self->revocations[i]);
   SSL_CTX_free(self->context);
   free(self);
 }

@@ -6,14 +6,10 @@
 
 #include <openssl/ssl.h>
 
-enum { maximum_revocation_lists = 8 };
-
 struct sfm_tls_context {
   SSL_CTX *context;
   // Unique. The address of a freed context may be used again.
   uint64_t number;
-  X509_CRL *revocations[maximum_revocation_lists];
-  int revocation_count;
 };
 
 /// Registers the socket method and the index of the stream. Every context needs them.

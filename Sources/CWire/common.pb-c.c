@@ -404,7 +404,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__searchable_picture__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__searchable_picture__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__image_record__field_descriptors[10] =
+static const ProtobufCFieldDescriptor sfmedir__v1__image_record__field_descriptors[14] =
 {
   {
     "image_id",
@@ -526,23 +526,75 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_record__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "collection",
+    11,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ImageRecord, collection),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "patient_token",
+    12,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ImageRecord, patient_token),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "withheld",
+    13,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ImageRecord, withheld),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "removed_at_milliseconds",
+    14,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ImageRecord, removed_at_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__image_record__field_indices_by_name[] = {
+  10,   /* field[10] = collection */
   0,   /* field[0] = image_id */
   9,   /* field[9] = image_key_fingerprint */
   4,   /* field[4] = image_key_version */
   1,   /* field[1] = owner */
+  11,   /* field[11] = patient_token */
   2,   /* field[2] = pictures */
+  13,   /* field[13] = removed_at_milliseconds */
   6,   /* field[6] = sealed_bytes */
   7,   /* field[7] = sealed_tag */
   5,   /* field[5] = sealed_tags */
   8,   /* field[8] = stored_at_milliseconds */
+  12,   /* field[12] = withheld */
   3,   /* field[3] = wrapped_data_key */
 };
 static const ProtobufCIntRange sfmedir__v1__image_record__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 10 }
+  { 0, 14 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__image_record__descriptor =
 {
@@ -552,7 +604,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__image_record__descriptor =
   "Sfmedir__V1__ImageRecord",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ImageRecord),
-  10,
+  14,
   sfmedir__v1__image_record__field_descriptors,
   sfmedir__v1__image_record__field_indices_by_name,
   1,  sfmedir__v1__image_record__number_ranges,

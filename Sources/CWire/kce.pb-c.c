@@ -142,141 +142,6 @@ void   sfmedir__v1__renew_request__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__renew_request__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
-void   sfmedir__v1__known_key__init
-                     (Sfmedir__V1__KnownKey         *message)
-{
-  static const Sfmedir__V1__KnownKey init_value = SFMEDIR__V1__KNOWN_KEY__INIT;
-  *message = init_value;
-}
-size_t sfmedir__v1__known_key__get_packed_size
-                     (const Sfmedir__V1__KnownKey *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__known_key__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__known_key__pack
-                     (const Sfmedir__V1__KnownKey *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__known_key__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__known_key__pack_to_buffer
-                     (const Sfmedir__V1__KnownKey *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__known_key__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__KnownKey *
-       sfmedir__v1__known_key__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__KnownKey *)
-     protobuf_c_message_unpack (&sfmedir__v1__known_key__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__known_key__free_unpacked
-                     (Sfmedir__V1__KnownKey *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__known_key__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
-void   sfmedir__v1__key_inventory__init
-                     (Sfmedir__V1__KeyInventory         *message)
-{
-  static const Sfmedir__V1__KeyInventory init_value = SFMEDIR__V1__KEY_INVENTORY__INIT;
-  *message = init_value;
-}
-size_t sfmedir__v1__key_inventory__get_packed_size
-                     (const Sfmedir__V1__KeyInventory *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__key_inventory__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__key_inventory__pack
-                     (const Sfmedir__V1__KeyInventory *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__key_inventory__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__key_inventory__pack_to_buffer
-                     (const Sfmedir__V1__KeyInventory *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__key_inventory__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__KeyInventory *
-       sfmedir__v1__key_inventory__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__KeyInventory *)
-     protobuf_c_message_unpack (&sfmedir__v1__key_inventory__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__key_inventory__free_unpacked
-                     (Sfmedir__V1__KeyInventory *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__key_inventory__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
-void   sfmedir__v1__signed_inventory__init
-                     (Sfmedir__V1__SignedInventory         *message)
-{
-  static const Sfmedir__V1__SignedInventory init_value = SFMEDIR__V1__SIGNED_INVENTORY__INIT;
-  *message = init_value;
-}
-size_t sfmedir__v1__signed_inventory__get_packed_size
-                     (const Sfmedir__V1__SignedInventory *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__signed_inventory__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__signed_inventory__pack
-                     (const Sfmedir__V1__SignedInventory *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__signed_inventory__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__signed_inventory__pack_to_buffer
-                     (const Sfmedir__V1__SignedInventory *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__signed_inventory__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__SignedInventory *
-       sfmedir__v1__signed_inventory__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__SignedInventory *)
-     protobuf_c_message_unpack (&sfmedir__v1__signed_inventory__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__signed_inventory__free_unpacked
-                     (Sfmedir__V1__SignedInventory *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__signed_inventory__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__fetch_keys_request__init
                      (Sfmedir__V1__FetchKeysRequest         *message)
 {
@@ -322,49 +187,49 @@ void   sfmedir__v1__fetch_keys_request__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__fetch_keys_request__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
-void   sfmedir__v1__sealed_key__init
-                     (Sfmedir__V1__SealedKey         *message)
+void   sfmedir__v1__sealed_keys__init
+                     (Sfmedir__V1__SealedKeys         *message)
 {
-  static const Sfmedir__V1__SealedKey init_value = SFMEDIR__V1__SEALED_KEY__INIT;
+  static const Sfmedir__V1__SealedKeys init_value = SFMEDIR__V1__SEALED_KEYS__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__sealed_key__get_packed_size
-                     (const Sfmedir__V1__SealedKey *message)
+size_t sfmedir__v1__sealed_keys__get_packed_size
+                     (const Sfmedir__V1__SealedKeys *message)
 {
-  assert(message->base.descriptor == &sfmedir__v1__sealed_key__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__sealed_keys__descriptor);
   return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
 }
-size_t sfmedir__v1__sealed_key__pack
-                     (const Sfmedir__V1__SealedKey *message,
+size_t sfmedir__v1__sealed_keys__pack
+                     (const Sfmedir__V1__SealedKeys *message,
                       uint8_t       *out)
 {
-  assert(message->base.descriptor == &sfmedir__v1__sealed_key__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__sealed_keys__descriptor);
   return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
 }
-size_t sfmedir__v1__sealed_key__pack_to_buffer
-                     (const Sfmedir__V1__SealedKey *message,
+size_t sfmedir__v1__sealed_keys__pack_to_buffer
+                     (const Sfmedir__V1__SealedKeys *message,
                       ProtobufCBuffer *buffer)
 {
-  assert(message->base.descriptor == &sfmedir__v1__sealed_key__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__sealed_keys__descriptor);
   return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
 }
-Sfmedir__V1__SealedKey *
-       sfmedir__v1__sealed_key__unpack
+Sfmedir__V1__SealedKeys *
+       sfmedir__v1__sealed_keys__unpack
                      (ProtobufCAllocator  *allocator,
                       size_t               len,
                       const uint8_t       *data)
 {
-  return (Sfmedir__V1__SealedKey *)
-     protobuf_c_message_unpack (&sfmedir__v1__sealed_key__descriptor,
+  return (Sfmedir__V1__SealedKeys *)
+     protobuf_c_message_unpack (&sfmedir__v1__sealed_keys__descriptor,
                                 allocator, len, data);
 }
-void   sfmedir__v1__sealed_key__free_unpacked
-                     (Sfmedir__V1__SealedKey *message,
+void   sfmedir__v1__sealed_keys__free_unpacked
+                     (Sfmedir__V1__SealedKeys *message,
                       ProtobufCAllocator *allocator)
 {
   if(!message)
     return;
-  assert(message->base.descriptor == &sfmedir__v1__sealed_key__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__sealed_keys__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__fetch_keys_reply__init
@@ -410,51 +275,6 @@ void   sfmedir__v1__fetch_keys_reply__free_unpacked
   if(!message)
     return;
   assert(message->base.descriptor == &sfmedir__v1__fetch_keys_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
-void   sfmedir__v1__return_keys_request__init
-                     (Sfmedir__V1__ReturnKeysRequest         *message)
-{
-  static const Sfmedir__V1__ReturnKeysRequest init_value = SFMEDIR__V1__RETURN_KEYS_REQUEST__INIT;
-  *message = init_value;
-}
-size_t sfmedir__v1__return_keys_request__get_packed_size
-                     (const Sfmedir__V1__ReturnKeysRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__return_keys_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__return_keys_request__pack
-                     (const Sfmedir__V1__ReturnKeysRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__return_keys_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__return_keys_request__pack_to_buffer
-                     (const Sfmedir__V1__ReturnKeysRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__return_keys_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ReturnKeysRequest *
-       sfmedir__v1__return_keys_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ReturnKeysRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__return_keys_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__return_keys_request__free_unpacked
-                     (Sfmedir__V1__ReturnKeysRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__return_keys_request__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__key_summary__init
@@ -547,229 +367,319 @@ void   sfmedir__v1__list_keys_reply__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__list_keys_reply__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
-void   sfmedir__v1__rotate_key_request__init
-                     (Sfmedir__V1__RotateKeyRequest         *message)
+void   sfmedir__v1__keys_request__init
+                     (Sfmedir__V1__KeysRequest         *message)
 {
-  static const Sfmedir__V1__RotateKeyRequest init_value = SFMEDIR__V1__ROTATE_KEY_REQUEST__INIT;
+  static const Sfmedir__V1__KeysRequest init_value = SFMEDIR__V1__KEYS_REQUEST__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__rotate_key_request__get_packed_size
-                     (const Sfmedir__V1__RotateKeyRequest *message)
+size_t sfmedir__v1__keys_request__get_packed_size
+                     (const Sfmedir__V1__KeysRequest *message)
 {
-  assert(message->base.descriptor == &sfmedir__v1__rotate_key_request__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__keys_request__descriptor);
   return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
 }
-size_t sfmedir__v1__rotate_key_request__pack
-                     (const Sfmedir__V1__RotateKeyRequest *message,
+size_t sfmedir__v1__keys_request__pack
+                     (const Sfmedir__V1__KeysRequest *message,
                       uint8_t       *out)
 {
-  assert(message->base.descriptor == &sfmedir__v1__rotate_key_request__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__keys_request__descriptor);
   return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
 }
-size_t sfmedir__v1__rotate_key_request__pack_to_buffer
-                     (const Sfmedir__V1__RotateKeyRequest *message,
+size_t sfmedir__v1__keys_request__pack_to_buffer
+                     (const Sfmedir__V1__KeysRequest *message,
                       ProtobufCBuffer *buffer)
 {
-  assert(message->base.descriptor == &sfmedir__v1__rotate_key_request__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__keys_request__descriptor);
   return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
 }
-Sfmedir__V1__RotateKeyRequest *
-       sfmedir__v1__rotate_key_request__unpack
+Sfmedir__V1__KeysRequest *
+       sfmedir__v1__keys_request__unpack
                      (ProtobufCAllocator  *allocator,
                       size_t               len,
                       const uint8_t       *data)
 {
-  return (Sfmedir__V1__RotateKeyRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__rotate_key_request__descriptor,
+  return (Sfmedir__V1__KeysRequest *)
+     protobuf_c_message_unpack (&sfmedir__v1__keys_request__descriptor,
                                 allocator, len, data);
 }
-void   sfmedir__v1__rotate_key_request__free_unpacked
-                     (Sfmedir__V1__RotateKeyRequest *message,
+void   sfmedir__v1__keys_request__free_unpacked
+                     (Sfmedir__V1__KeysRequest *message,
                       ProtobufCAllocator *allocator)
 {
   if(!message)
     return;
-  assert(message->base.descriptor == &sfmedir__v1__rotate_key_request__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__keys_request__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
-void   sfmedir__v1__rotate_key_reply__init
-                     (Sfmedir__V1__RotateKeyReply         *message)
+void   sfmedir__v1__changed_keys__init
+                     (Sfmedir__V1__ChangedKeys         *message)
 {
-  static const Sfmedir__V1__RotateKeyReply init_value = SFMEDIR__V1__ROTATE_KEY_REPLY__INIT;
+  static const Sfmedir__V1__ChangedKeys init_value = SFMEDIR__V1__CHANGED_KEYS__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__rotate_key_reply__get_packed_size
-                     (const Sfmedir__V1__RotateKeyReply *message)
+size_t sfmedir__v1__changed_keys__get_packed_size
+                     (const Sfmedir__V1__ChangedKeys *message)
 {
-  assert(message->base.descriptor == &sfmedir__v1__rotate_key_reply__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__changed_keys__descriptor);
   return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
 }
-size_t sfmedir__v1__rotate_key_reply__pack
-                     (const Sfmedir__V1__RotateKeyReply *message,
+size_t sfmedir__v1__changed_keys__pack
+                     (const Sfmedir__V1__ChangedKeys *message,
                       uint8_t       *out)
 {
-  assert(message->base.descriptor == &sfmedir__v1__rotate_key_reply__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__changed_keys__descriptor);
   return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
 }
-size_t sfmedir__v1__rotate_key_reply__pack_to_buffer
-                     (const Sfmedir__V1__RotateKeyReply *message,
+size_t sfmedir__v1__changed_keys__pack_to_buffer
+                     (const Sfmedir__V1__ChangedKeys *message,
                       ProtobufCBuffer *buffer)
 {
-  assert(message->base.descriptor == &sfmedir__v1__rotate_key_reply__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__changed_keys__descriptor);
   return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
 }
-Sfmedir__V1__RotateKeyReply *
-       sfmedir__v1__rotate_key_reply__unpack
+Sfmedir__V1__ChangedKeys *
+       sfmedir__v1__changed_keys__unpack
                      (ProtobufCAllocator  *allocator,
                       size_t               len,
                       const uint8_t       *data)
 {
-  return (Sfmedir__V1__RotateKeyReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__rotate_key_reply__descriptor,
+  return (Sfmedir__V1__ChangedKeys *)
+     protobuf_c_message_unpack (&sfmedir__v1__changed_keys__descriptor,
                                 allocator, len, data);
 }
-void   sfmedir__v1__rotate_key_reply__free_unpacked
-                     (Sfmedir__V1__RotateKeyReply *message,
+void   sfmedir__v1__changed_keys__free_unpacked
+                     (Sfmedir__V1__ChangedKeys *message,
                       ProtobufCAllocator *allocator)
 {
   if(!message)
     return;
-  assert(message->base.descriptor == &sfmedir__v1__rotate_key_reply__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__changed_keys__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
-void   sfmedir__v1__create_token_request__init
-                     (Sfmedir__V1__CreateTokenRequest         *message)
+void   sfmedir__v1__grant_request__init
+                     (Sfmedir__V1__GrantRequest         *message)
 {
-  static const Sfmedir__V1__CreateTokenRequest init_value = SFMEDIR__V1__CREATE_TOKEN_REQUEST__INIT;
+  static const Sfmedir__V1__GrantRequest init_value = SFMEDIR__V1__GRANT_REQUEST__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__create_token_request__get_packed_size
-                     (const Sfmedir__V1__CreateTokenRequest *message)
+size_t sfmedir__v1__grant_request__get_packed_size
+                     (const Sfmedir__V1__GrantRequest *message)
 {
-  assert(message->base.descriptor == &sfmedir__v1__create_token_request__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__grant_request__descriptor);
   return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
 }
-size_t sfmedir__v1__create_token_request__pack
-                     (const Sfmedir__V1__CreateTokenRequest *message,
+size_t sfmedir__v1__grant_request__pack
+                     (const Sfmedir__V1__GrantRequest *message,
                       uint8_t       *out)
 {
-  assert(message->base.descriptor == &sfmedir__v1__create_token_request__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__grant_request__descriptor);
   return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
 }
-size_t sfmedir__v1__create_token_request__pack_to_buffer
-                     (const Sfmedir__V1__CreateTokenRequest *message,
+size_t sfmedir__v1__grant_request__pack_to_buffer
+                     (const Sfmedir__V1__GrantRequest *message,
                       ProtobufCBuffer *buffer)
 {
-  assert(message->base.descriptor == &sfmedir__v1__create_token_request__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__grant_request__descriptor);
   return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
 }
-Sfmedir__V1__CreateTokenRequest *
-       sfmedir__v1__create_token_request__unpack
+Sfmedir__V1__GrantRequest *
+       sfmedir__v1__grant_request__unpack
                      (ProtobufCAllocator  *allocator,
                       size_t               len,
                       const uint8_t       *data)
 {
-  return (Sfmedir__V1__CreateTokenRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__create_token_request__descriptor,
+  return (Sfmedir__V1__GrantRequest *)
+     protobuf_c_message_unpack (&sfmedir__v1__grant_request__descriptor,
                                 allocator, len, data);
 }
-void   sfmedir__v1__create_token_request__free_unpacked
-                     (Sfmedir__V1__CreateTokenRequest *message,
+void   sfmedir__v1__grant_request__free_unpacked
+                     (Sfmedir__V1__GrantRequest *message,
                       ProtobufCAllocator *allocator)
 {
   if(!message)
     return;
-  assert(message->base.descriptor == &sfmedir__v1__create_token_request__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__grant_request__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
-void   sfmedir__v1__create_token_reply__init
-                     (Sfmedir__V1__CreateTokenReply         *message)
+void   sfmedir__v1__list_grants_reply__init
+                     (Sfmedir__V1__ListGrantsReply         *message)
 {
-  static const Sfmedir__V1__CreateTokenReply init_value = SFMEDIR__V1__CREATE_TOKEN_REPLY__INIT;
+  static const Sfmedir__V1__ListGrantsReply init_value = SFMEDIR__V1__LIST_GRANTS_REPLY__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__create_token_reply__get_packed_size
-                     (const Sfmedir__V1__CreateTokenReply *message)
+size_t sfmedir__v1__list_grants_reply__get_packed_size
+                     (const Sfmedir__V1__ListGrantsReply *message)
 {
-  assert(message->base.descriptor == &sfmedir__v1__create_token_reply__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__list_grants_reply__descriptor);
   return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
 }
-size_t sfmedir__v1__create_token_reply__pack
-                     (const Sfmedir__V1__CreateTokenReply *message,
+size_t sfmedir__v1__list_grants_reply__pack
+                     (const Sfmedir__V1__ListGrantsReply *message,
                       uint8_t       *out)
 {
-  assert(message->base.descriptor == &sfmedir__v1__create_token_reply__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__list_grants_reply__descriptor);
   return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
 }
-size_t sfmedir__v1__create_token_reply__pack_to_buffer
-                     (const Sfmedir__V1__CreateTokenReply *message,
+size_t sfmedir__v1__list_grants_reply__pack_to_buffer
+                     (const Sfmedir__V1__ListGrantsReply *message,
                       ProtobufCBuffer *buffer)
 {
-  assert(message->base.descriptor == &sfmedir__v1__create_token_reply__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__list_grants_reply__descriptor);
   return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
 }
-Sfmedir__V1__CreateTokenReply *
-       sfmedir__v1__create_token_reply__unpack
+Sfmedir__V1__ListGrantsReply *
+       sfmedir__v1__list_grants_reply__unpack
                      (ProtobufCAllocator  *allocator,
                       size_t               len,
                       const uint8_t       *data)
 {
-  return (Sfmedir__V1__CreateTokenReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__create_token_reply__descriptor,
+  return (Sfmedir__V1__ListGrantsReply *)
+     protobuf_c_message_unpack (&sfmedir__v1__list_grants_reply__descriptor,
                                 allocator, len, data);
 }
-void   sfmedir__v1__create_token_reply__free_unpacked
-                     (Sfmedir__V1__CreateTokenReply *message,
+void   sfmedir__v1__list_grants_reply__free_unpacked
+                     (Sfmedir__V1__ListGrantsReply *message,
                       ProtobufCAllocator *allocator)
 {
   if(!message)
     return;
-  assert(message->base.descriptor == &sfmedir__v1__create_token_reply__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__list_grants_reply__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
-void   sfmedir__v1__key_store_copy__init
-                     (Sfmedir__V1__KeyStoreCopy         *message)
+void   sfmedir__v1__key_store_header__init
+                     (Sfmedir__V1__KeyStoreHeader         *message)
 {
-  static const Sfmedir__V1__KeyStoreCopy init_value = SFMEDIR__V1__KEY_STORE_COPY__INIT;
+  static const Sfmedir__V1__KeyStoreHeader init_value = SFMEDIR__V1__KEY_STORE_HEADER__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__key_store_copy__get_packed_size
-                     (const Sfmedir__V1__KeyStoreCopy *message)
+size_t sfmedir__v1__key_store_header__get_packed_size
+                     (const Sfmedir__V1__KeyStoreHeader *message)
 {
-  assert(message->base.descriptor == &sfmedir__v1__key_store_copy__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__key_store_header__descriptor);
   return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
 }
-size_t sfmedir__v1__key_store_copy__pack
-                     (const Sfmedir__V1__KeyStoreCopy *message,
+size_t sfmedir__v1__key_store_header__pack
+                     (const Sfmedir__V1__KeyStoreHeader *message,
                       uint8_t       *out)
 {
-  assert(message->base.descriptor == &sfmedir__v1__key_store_copy__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__key_store_header__descriptor);
   return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
 }
-size_t sfmedir__v1__key_store_copy__pack_to_buffer
-                     (const Sfmedir__V1__KeyStoreCopy *message,
+size_t sfmedir__v1__key_store_header__pack_to_buffer
+                     (const Sfmedir__V1__KeyStoreHeader *message,
                       ProtobufCBuffer *buffer)
 {
-  assert(message->base.descriptor == &sfmedir__v1__key_store_copy__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__key_store_header__descriptor);
   return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
 }
-Sfmedir__V1__KeyStoreCopy *
-       sfmedir__v1__key_store_copy__unpack
+Sfmedir__V1__KeyStoreHeader *
+       sfmedir__v1__key_store_header__unpack
                      (ProtobufCAllocator  *allocator,
                       size_t               len,
                       const uint8_t       *data)
 {
-  return (Sfmedir__V1__KeyStoreCopy *)
-     protobuf_c_message_unpack (&sfmedir__v1__key_store_copy__descriptor,
+  return (Sfmedir__V1__KeyStoreHeader *)
+     protobuf_c_message_unpack (&sfmedir__v1__key_store_header__descriptor,
                                 allocator, len, data);
 }
-void   sfmedir__v1__key_store_copy__free_unpacked
-                     (Sfmedir__V1__KeyStoreCopy *message,
+void   sfmedir__v1__key_store_header__free_unpacked
+                     (Sfmedir__V1__KeyStoreHeader *message,
                       ProtobufCAllocator *allocator)
 {
   if(!message)
     return;
-  assert(message->base.descriptor == &sfmedir__v1__key_store_copy__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__key_store_header__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__stored_authority__init
+                     (Sfmedir__V1__StoredAuthority         *message)
+{
+  static const Sfmedir__V1__StoredAuthority init_value = SFMEDIR__V1__STORED_AUTHORITY__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__stored_authority__get_packed_size
+                     (const Sfmedir__V1__StoredAuthority *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__stored_authority__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__stored_authority__pack
+                     (const Sfmedir__V1__StoredAuthority *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__stored_authority__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__stored_authority__pack_to_buffer
+                     (const Sfmedir__V1__StoredAuthority *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__stored_authority__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__StoredAuthority *
+       sfmedir__v1__stored_authority__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__StoredAuthority *)
+     protobuf_c_message_unpack (&sfmedir__v1__stored_authority__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__stored_authority__free_unpacked
+                     (Sfmedir__V1__StoredAuthority *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__stored_authority__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__key_store_state__init
+                     (Sfmedir__V1__KeyStoreState         *message)
+{
+  static const Sfmedir__V1__KeyStoreState init_value = SFMEDIR__V1__KEY_STORE_STATE__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__key_store_state__get_packed_size
+                     (const Sfmedir__V1__KeyStoreState *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__key_store_state__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__key_store_state__pack
+                     (const Sfmedir__V1__KeyStoreState *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__key_store_state__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__key_store_state__pack_to_buffer
+                     (const Sfmedir__V1__KeyStoreState *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__key_store_state__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__KeyStoreState *
+       sfmedir__v1__key_store_state__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__KeyStoreState *)
+     protobuf_c_message_unpack (&sfmedir__v1__key_store_state__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__key_store_state__free_unpacked
+                     (Sfmedir__V1__KeyStoreState *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__key_store_state__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 static const ProtobufCFieldDescriptor sfmedir__v1__join_request__field_descriptors[2] =
@@ -838,20 +748,20 @@ static const ProtobufCFieldDescriptor sfmedir__v1__join_reply__field_descriptors
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "authority",
+    "bulletin",
     2,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
+    PROTOBUF_C_TYPE_MESSAGE,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__JoinReply, authority),
-    NULL,
+    offsetof(Sfmedir__V1__JoinReply, bulletin),
+    &sfmedir__v1__bulletin__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
 static const unsigned sfmedir__v1__join_reply__field_indices_by_name[] = {
-  1,   /* field[1] = authority */
+  1,   /* field[1] = bulletin */
   0,   /* field[0] = certificate */
 };
 static const ProtobufCIntRange sfmedir__v1__join_reply__number_ranges[1 + 1] =
@@ -912,172 +822,6 @@ const ProtobufCMessageDescriptor sfmedir__v1__renew_request__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__renew_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__known_key__field_descriptors[3] =
-{
-  {
-    "kind",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_ENUM,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__KnownKey, kind),
-    &sfmedir__v1__key_kind__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "version",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__KnownKey, version),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "fingerprint",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__KnownKey, fingerprint),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned sfmedir__v1__known_key__field_indices_by_name[] = {
-  2,   /* field[2] = fingerprint */
-  0,   /* field[0] = kind */
-  1,   /* field[1] = version */
-};
-static const ProtobufCIntRange sfmedir__v1__known_key__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 3 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__known_key__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.KnownKey",
-  "KnownKey",
-  "Sfmedir__V1__KnownKey",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__KnownKey),
-  3,
-  sfmedir__v1__known_key__field_descriptors,
-  sfmedir__v1__known_key__field_indices_by_name,
-  1,  sfmedir__v1__known_key__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__known_key__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor sfmedir__v1__key_inventory__field_descriptors[2] =
-{
-  {
-    "cluster",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__KeyInventory, cluster),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "keys",
-    2,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__KeyInventory, n_keys),
-    offsetof(Sfmedir__V1__KeyInventory, keys),
-    &sfmedir__v1__known_key__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned sfmedir__v1__key_inventory__field_indices_by_name[] = {
-  0,   /* field[0] = cluster */
-  1,   /* field[1] = keys */
-};
-static const ProtobufCIntRange sfmedir__v1__key_inventory__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 2 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__key_inventory__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.KeyInventory",
-  "KeyInventory",
-  "Sfmedir__V1__KeyInventory",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__KeyInventory),
-  2,
-  sfmedir__v1__key_inventory__field_descriptors,
-  sfmedir__v1__key_inventory__field_indices_by_name,
-  1,  sfmedir__v1__key_inventory__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__key_inventory__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor sfmedir__v1__signed_inventory__field_descriptors[2] =
-{
-  {
-    "inventory",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__SignedInventory, inventory),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "signature",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__SignedInventory, signature),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned sfmedir__v1__signed_inventory__field_indices_by_name[] = {
-  0,   /* field[0] = inventory */
-  1,   /* field[1] = signature */
-};
-static const ProtobufCIntRange sfmedir__v1__signed_inventory__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 2 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__signed_inventory__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.SignedInventory",
-  "SignedInventory",
-  "Sfmedir__V1__SignedInventory",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__SignedInventory),
-  2,
-  sfmedir__v1__signed_inventory__field_descriptors,
-  sfmedir__v1__signed_inventory__field_indices_by_name,
-  1,  sfmedir__v1__signed_inventory__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__signed_inventory__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
 static const ProtobufCFieldDescriptor sfmedir__v1__fetch_keys_request__field_descriptors[2] =
 {
   {
@@ -1129,39 +873,15 @@ const ProtobufCMessageDescriptor sfmedir__v1__fetch_keys_request__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__fetch_keys_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__sealed_key__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__sealed_keys__field_descriptors[2] =
 {
   {
-    "kind",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_ENUM,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__SealedKey, kind),
-    &sfmedir__v1__key_kind__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "version",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__SealedKey, version),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
     "encapsulated_key",
-    3,
+    1,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__SealedKey, encapsulated_key),
+    offsetof(Sfmedir__V1__SealedKeys, encapsulated_key),
     NULL,
     NULL,
     0,             /* flags */
@@ -1169,53 +889,51 @@ static const ProtobufCFieldDescriptor sfmedir__v1__sealed_key__field_descriptors
   },
   {
     "sealed",
-    4,
+    2,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__SealedKey, sealed),
+    offsetof(Sfmedir__V1__SealedKeys, sealed),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__sealed_key__field_indices_by_name[] = {
-  2,   /* field[2] = encapsulated_key */
-  0,   /* field[0] = kind */
-  3,   /* field[3] = sealed */
-  1,   /* field[1] = version */
+static const unsigned sfmedir__v1__sealed_keys__field_indices_by_name[] = {
+  0,   /* field[0] = encapsulated_key */
+  1,   /* field[1] = sealed */
 };
-static const ProtobufCIntRange sfmedir__v1__sealed_key__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__sealed_keys__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 2 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__sealed_key__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__sealed_keys__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.SealedKey",
-  "SealedKey",
-  "Sfmedir__V1__SealedKey",
+  "sfmedir.v1.SealedKeys",
+  "SealedKeys",
+  "Sfmedir__V1__SealedKeys",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__SealedKey),
-  4,
-  sfmedir__v1__sealed_key__field_descriptors,
-  sfmedir__v1__sealed_key__field_indices_by_name,
-  1,  sfmedir__v1__sealed_key__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__sealed_key__init,
+  sizeof(Sfmedir__V1__SealedKeys),
+  2,
+  sfmedir__v1__sealed_keys__field_descriptors,
+  sfmedir__v1__sealed_keys__field_indices_by_name,
+  1,  sfmedir__v1__sealed_keys__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__sealed_keys__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__fetch_keys_reply__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__fetch_keys_reply__field_descriptors[5] =
 {
   {
     "keys",
     1,
-    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__FetchKeysReply, n_keys),
+    0,   /* quantifier_offset */
     offsetof(Sfmedir__V1__FetchKeysReply, keys),
-    &sfmedir__v1__sealed_key__descriptor,
+    &sfmedir__v1__sealed_keys__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -1256,9 +974,22 @@ static const ProtobufCFieldDescriptor sfmedir__v1__fetch_keys_reply__field_descr
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "grants",
+    5,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__FetchKeysReply, n_grants),
+    offsetof(Sfmedir__V1__FetchKeysReply, grants),
+    &sfmedir__v1__grant__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__fetch_keys_reply__field_indices_by_name[] = {
   1,   /* field[1] = code_spaces */
+  4,   /* field[4] = grants */
   2,   /* field[2] = inventory */
   0,   /* field[0] = keys */
   3,   /* field[3] = return_key */
@@ -1266,7 +997,7 @@ static const unsigned sfmedir__v1__fetch_keys_reply__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__fetch_keys_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__fetch_keys_reply__descriptor =
 {
@@ -1276,92 +1007,30 @@ const ProtobufCMessageDescriptor sfmedir__v1__fetch_keys_reply__descriptor =
   "Sfmedir__V1__FetchKeysReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__FetchKeysReply),
-  4,
+  5,
   sfmedir__v1__fetch_keys_reply__field_descriptors,
   sfmedir__v1__fetch_keys_reply__field_indices_by_name,
   1,  sfmedir__v1__fetch_keys_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__fetch_keys_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__return_keys_request__field_descriptors[1] =
+static const ProtobufCFieldDescriptor sfmedir__v1__key_summary__field_descriptors[2] =
 {
   {
-    "keys",
+    "key",
     1,
-    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__ReturnKeysRequest, n_keys),
-    offsetof(Sfmedir__V1__ReturnKeysRequest, keys),
-    &sfmedir__v1__sealed_key__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned sfmedir__v1__return_keys_request__field_indices_by_name[] = {
-  0,   /* field[0] = keys */
-};
-static const ProtobufCIntRange sfmedir__v1__return_keys_request__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 1 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__return_keys_request__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.ReturnKeysRequest",
-  "ReturnKeysRequest",
-  "Sfmedir__V1__ReturnKeysRequest",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__ReturnKeysRequest),
-  1,
-  sfmedir__v1__return_keys_request__field_descriptors,
-  sfmedir__v1__return_keys_request__field_indices_by_name,
-  1,  sfmedir__v1__return_keys_request__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__return_keys_request__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor sfmedir__v1__key_summary__field_descriptors[5] =
-{
-  {
-    "kind",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_ENUM,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__KeySummary, kind),
-    &sfmedir__v1__key_kind__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "version",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__KeySummary, version),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "created_at_milliseconds",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT64,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__KeySummary, created_at_milliseconds),
-    NULL,
+    offsetof(Sfmedir__V1__KeySummary, key),
+    &sfmedir__v1__known_key__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
     "current",
-    4,
+    2,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
@@ -1371,30 +1040,15 @@ static const ProtobufCFieldDescriptor sfmedir__v1__key_summary__field_descriptor
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
-  {
-    "fingerprint",
-    5,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__KeySummary, fingerprint),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
 };
 static const unsigned sfmedir__v1__key_summary__field_indices_by_name[] = {
-  2,   /* field[2] = created_at_milliseconds */
-  3,   /* field[3] = current */
-  4,   /* field[4] = fingerprint */
-  0,   /* field[0] = kind */
-  1,   /* field[1] = version */
+  1,   /* field[1] = current */
+  0,   /* field[0] = key */
 };
 static const ProtobufCIntRange sfmedir__v1__key_summary__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 0, 2 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__key_summary__descriptor =
 {
@@ -1404,7 +1058,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__key_summary__descriptor =
   "Sfmedir__V1__KeySummary",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__KeySummary),
-  5,
+  2,
   sfmedir__v1__key_summary__field_descriptors,
   sfmedir__v1__key_summary__field_indices_by_name,
   1,  sfmedir__v1__key_summary__number_ranges,
@@ -1449,7 +1103,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_keys_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__list_keys_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__rotate_key_request__field_descriptors[1] =
+static const ProtobufCFieldDescriptor sfmedir__v1__keys_request__field_descriptors[3] =
 {
   {
     "kind",
@@ -1457,281 +1111,515 @@ static const ProtobufCFieldDescriptor sfmedir__v1__rotate_key_request__field_des
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_ENUM,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__RotateKeyRequest, kind),
+    offsetof(Sfmedir__V1__KeysRequest, kind),
     &sfmedir__v1__key_kind__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
-};
-static const unsigned sfmedir__v1__rotate_key_request__field_indices_by_name[] = {
-  0,   /* field[0] = kind */
-};
-static const ProtobufCIntRange sfmedir__v1__rotate_key_request__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 1 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__rotate_key_request__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.RotateKeyRequest",
-  "RotateKeyRequest",
-  "Sfmedir__V1__RotateKeyRequest",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__RotateKeyRequest),
-  1,
-  sfmedir__v1__rotate_key_request__field_descriptors,
-  sfmedir__v1__rotate_key_request__field_indices_by_name,
-  1,  sfmedir__v1__rotate_key_request__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__rotate_key_request__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor sfmedir__v1__rotate_key_reply__field_descriptors[1] =
-{
   {
-    "version",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__RotateKeyReply, version),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned sfmedir__v1__rotate_key_reply__field_indices_by_name[] = {
-  0,   /* field[0] = version */
-};
-static const ProtobufCIntRange sfmedir__v1__rotate_key_reply__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 1 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__rotate_key_reply__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.RotateKeyReply",
-  "RotateKeyReply",
-  "Sfmedir__V1__RotateKeyReply",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__RotateKeyReply),
-  1,
-  sfmedir__v1__rotate_key_reply__field_descriptors,
-  sfmedir__v1__rotate_key_reply__field_indices_by_name,
-  1,  sfmedir__v1__rotate_key_reply__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__rotate_key_reply__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor sfmedir__v1__create_token_request__field_descriptors[3] =
-{
-  {
-    "role",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__CreateTokenRequest, role),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "node",
+    "collection",
     2,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__CreateTokenRequest, node),
+    offsetof(Sfmedir__V1__KeysRequest, collection),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "lifetime_seconds",
+    "version",
     3,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT64,
+    PROTOBUF_C_TYPE_UINT32,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__CreateTokenRequest, lifetime_seconds),
+    offsetof(Sfmedir__V1__KeysRequest, version),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__create_token_request__field_indices_by_name[] = {
-  2,   /* field[2] = lifetime_seconds */
-  1,   /* field[1] = node */
-  0,   /* field[0] = role */
+static const unsigned sfmedir__v1__keys_request__field_indices_by_name[] = {
+  1,   /* field[1] = collection */
+  0,   /* field[0] = kind */
+  2,   /* field[2] = version */
 };
-static const ProtobufCIntRange sfmedir__v1__create_token_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__keys_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 3 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__create_token_request__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__keys_request__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.CreateTokenRequest",
-  "CreateTokenRequest",
-  "Sfmedir__V1__CreateTokenRequest",
+  "sfmedir.v1.KeysRequest",
+  "KeysRequest",
+  "Sfmedir__V1__KeysRequest",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__CreateTokenRequest),
+  sizeof(Sfmedir__V1__KeysRequest),
   3,
-  sfmedir__v1__create_token_request__field_descriptors,
-  sfmedir__v1__create_token_request__field_indices_by_name,
-  1,  sfmedir__v1__create_token_request__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__create_token_request__init,
+  sfmedir__v1__keys_request__field_descriptors,
+  sfmedir__v1__keys_request__field_indices_by_name,
+  1,  sfmedir__v1__keys_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__keys_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__create_token_reply__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__changed_keys__field_descriptors[1] =
 {
   {
-    "token",
+    "keys",
     1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__CreateTokenReply, token),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "expires_at_milliseconds",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT64,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__CreateTokenReply, expires_at_milliseconds),
-    NULL,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ChangedKeys, n_keys),
+    offsetof(Sfmedir__V1__ChangedKeys, keys),
+    &sfmedir__v1__known_key__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__create_token_reply__field_indices_by_name[] = {
-  1,   /* field[1] = expires_at_milliseconds */
-  0,   /* field[0] = token */
+static const unsigned sfmedir__v1__changed_keys__field_indices_by_name[] = {
+  0,   /* field[0] = keys */
 };
-static const ProtobufCIntRange sfmedir__v1__create_token_reply__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 2 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__create_token_reply__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.CreateTokenReply",
-  "CreateTokenReply",
-  "Sfmedir__V1__CreateTokenReply",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__CreateTokenReply),
-  2,
-  sfmedir__v1__create_token_reply__field_descriptors,
-  sfmedir__v1__create_token_reply__field_indices_by_name,
-  1,  sfmedir__v1__create_token_reply__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__create_token_reply__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor sfmedir__v1__key_store_copy__field_descriptors[1] =
-{
-  {
-    "sealed",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__KeyStoreCopy, sealed),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned sfmedir__v1__key_store_copy__field_indices_by_name[] = {
-  0,   /* field[0] = sealed */
-};
-static const ProtobufCIntRange sfmedir__v1__key_store_copy__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__changed_keys__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 1 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__key_store_copy__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__changed_keys__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.KeyStoreCopy",
-  "KeyStoreCopy",
-  "Sfmedir__V1__KeyStoreCopy",
+  "sfmedir.v1.ChangedKeys",
+  "ChangedKeys",
+  "Sfmedir__V1__ChangedKeys",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__KeyStoreCopy),
+  sizeof(Sfmedir__V1__ChangedKeys),
   1,
-  sfmedir__v1__key_store_copy__field_descriptors,
-  sfmedir__v1__key_store_copy__field_indices_by_name,
-  1,  sfmedir__v1__key_store_copy__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__key_store_copy__init,
+  sfmedir__v1__changed_keys__field_descriptors,
+  sfmedir__v1__changed_keys__field_indices_by_name,
+  1,  sfmedir__v1__changed_keys__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__changed_keys__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCEnumValue sfmedir__v1__key_kind__enum_values_by_number[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__grant_request__field_descriptors[2] =
 {
-  { "KEY_KIND_UNSPECIFIED", "SFMEDIR__V1__KEY_KIND__KEY_KIND_UNSPECIFIED", 0 },
-  { "KEY_KIND_IMAGE", "SFMEDIR__V1__KEY_KIND__KEY_KIND_IMAGE", 1 },
-  { "KEY_KIND_THRESHOLD", "SFMEDIR__V1__KEY_KIND__KEY_KIND_THRESHOLD", 2 },
-  { "KEY_KIND_INDEX", "SFMEDIR__V1__KEY_KIND__KEY_KIND_INDEX", 3 },
-  { "KEY_KIND_IDENTITY", "SFMEDIR__V1__KEY_KIND__KEY_KIND_IDENTITY", 4 },
+  {
+    "collection",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GrantRequest, collection),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "receiver",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GrantRequest, receiver),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
-static const ProtobufCIntRange sfmedir__v1__key_kind__value_ranges[] = {
-{0, 0},{0, 5}
+static const unsigned sfmedir__v1__grant_request__field_indices_by_name[] = {
+  0,   /* field[0] = collection */
+  1,   /* field[1] = receiver */
 };
-static const ProtobufCEnumValueIndex sfmedir__v1__key_kind__enum_values_by_name[5] =
+static const ProtobufCIntRange sfmedir__v1__grant_request__number_ranges[1 + 1] =
 {
-  { "KEY_KIND_IDENTITY", 4 },
-  { "KEY_KIND_IMAGE", 1 },
-  { "KEY_KIND_INDEX", 3 },
-  { "KEY_KIND_THRESHOLD", 2 },
-  { "KEY_KIND_UNSPECIFIED", 0 },
+  { 1, 0 },
+  { 0, 2 }
 };
-const ProtobufCEnumDescriptor sfmedir__v1__key_kind__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__grant_request__descriptor =
 {
-  PROTOBUF_C__ENUM_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.KeyKind",
-  "KeyKind",
-  "Sfmedir__V1__KeyKind",
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.GrantRequest",
+  "GrantRequest",
+  "Sfmedir__V1__GrantRequest",
   "sfmedir.v1",
-  5,
-  sfmedir__v1__key_kind__enum_values_by_number,
-  5,
-  sfmedir__v1__key_kind__enum_values_by_name,
-  1,
-  sfmedir__v1__key_kind__value_ranges,
-  NULL,NULL,NULL,NULL   /* reserved[1234] */
+  sizeof(Sfmedir__V1__GrantRequest),
+  2,
+  sfmedir__v1__grant_request__field_descriptors,
+  sfmedir__v1__grant_request__field_indices_by_name,
+  1,  sfmedir__v1__grant_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__grant_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__key_control__method_descriptors[8] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_grants_reply__field_descriptors[2] =
+{
+  {
+    "collections",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__ListGrantsReply, n_collections),
+    offsetof(Sfmedir__V1__ListGrantsReply, collections),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "grants",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ListGrantsReply, n_grants),
+    offsetof(Sfmedir__V1__ListGrantsReply, grants),
+    &sfmedir__v1__grant__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__list_grants_reply__field_indices_by_name[] = {
+  0,   /* field[0] = collections */
+  1,   /* field[1] = grants */
+};
+static const ProtobufCIntRange sfmedir__v1__list_grants_reply__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__list_grants_reply__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ListGrantsReply",
+  "ListGrantsReply",
+  "Sfmedir__V1__ListGrantsReply",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ListGrantsReply),
+  2,
+  sfmedir__v1__list_grants_reply__field_descriptors,
+  sfmedir__v1__list_grants_reply__field_indices_by_name,
+  1,  sfmedir__v1__list_grants_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__list_grants_reply__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__key_store_header__field_descriptors[1] =
+{
+  {
+    "size_bytes",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeyStoreHeader, size_bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__key_store_header__field_indices_by_name[] = {
+  0,   /* field[0] = size_bytes */
+};
+static const ProtobufCIntRange sfmedir__v1__key_store_header__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__key_store_header__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.KeyStoreHeader",
+  "KeyStoreHeader",
+  "Sfmedir__V1__KeyStoreHeader",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__KeyStoreHeader),
+  1,
+  sfmedir__v1__key_store_header__field_descriptors,
+  sfmedir__v1__key_store_header__field_indices_by_name,
+  1,  sfmedir__v1__key_store_header__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__key_store_header__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__stored_authority__field_descriptors[3] =
+{
+  {
+    "certificate",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredAuthority, certificate),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "endorsement",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredAuthority, endorsement),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "used_from_milliseconds",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredAuthority, used_from_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__stored_authority__field_indices_by_name[] = {
+  0,   /* field[0] = certificate */
+  1,   /* field[1] = endorsement */
+  2,   /* field[2] = used_from_milliseconds */
+};
+static const ProtobufCIntRange sfmedir__v1__stored_authority__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__stored_authority__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.StoredAuthority",
+  "StoredAuthority",
+  "Sfmedir__V1__StoredAuthority",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__StoredAuthority),
+  3,
+  sfmedir__v1__stored_authority__field_descriptors,
+  sfmedir__v1__stored_authority__field_indices_by_name,
+  1,  sfmedir__v1__stored_authority__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__stored_authority__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__key_store_state__field_descriptors[12] =
+{
+  {
+    "cluster",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeyStoreState, cluster),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "changed_at_milliseconds",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeyStoreState, changed_at_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "authorities",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__KeyStoreState, n_authorities),
+    offsetof(Sfmedir__V1__KeyStoreState, authorities),
+    &sfmedir__v1__stored_authority__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "keys",
+    4,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__KeyStoreState, n_keys),
+    offsetof(Sfmedir__V1__KeyStoreState, keys),
+    &sfmedir__v1__known_key__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "grants",
+    5,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__KeyStoreState, n_grants),
+    offsetof(Sfmedir__V1__KeyStoreState, grants),
+    &sfmedir__v1__grant__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "members",
+    6,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__KeyStoreState, n_members),
+    offsetof(Sfmedir__V1__KeyStoreState, members),
+    &sfmedir__v1__member_record__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "revocations",
+    7,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__KeyStoreState, n_revocations),
+    offsetof(Sfmedir__V1__KeyStoreState, revocations),
+    &sfmedir__v1__revocation__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "decisions",
+    8,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__KeyStoreState, n_decisions),
+    offsetof(Sfmedir__V1__KeyStoreState, decisions),
+    &sfmedir__v1__decision__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "alarms",
+    9,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__KeyStoreState, n_alarms),
+    offsetof(Sfmedir__V1__KeyStoreState, alarms),
+    &sfmedir__v1__alarm__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "voters",
+    10,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__KeyStoreState, n_voters),
+    offsetof(Sfmedir__V1__KeyStoreState, voters),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "erasures",
+    11,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__KeyStoreState, n_erasures),
+    offsetof(Sfmedir__V1__KeyStoreState, erasures),
+    &sfmedir__v1__erasure__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "purge",
+    12,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeyStoreState, purge),
+    &sfmedir__v1__purge_round__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__key_store_state__field_indices_by_name[] = {
+  8,   /* field[8] = alarms */
+  2,   /* field[2] = authorities */
+  1,   /* field[1] = changed_at_milliseconds */
+  0,   /* field[0] = cluster */
+  7,   /* field[7] = decisions */
+  10,   /* field[10] = erasures */
+  4,   /* field[4] = grants */
+  3,   /* field[3] = keys */
+  5,   /* field[5] = members */
+  11,   /* field[11] = purge */
+  6,   /* field[6] = revocations */
+  9,   /* field[9] = voters */
+};
+static const ProtobufCIntRange sfmedir__v1__key_store_state__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 12 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__key_store_state__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.KeyStoreState",
+  "KeyStoreState",
+  "Sfmedir__V1__KeyStoreState",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__KeyStoreState),
+  12,
+  sfmedir__v1__key_store_state__field_descriptors,
+  sfmedir__v1__key_store_state__field_indices_by_name,
+  1,  sfmedir__v1__key_store_state__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__key_store_state__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCMethodDescriptor sfmedir__v1__key_control__method_descriptors[13] =
 {
   { "Join", &sfmedir__v1__join_request__descriptor, &sfmedir__v1__join_reply__descriptor },
   { "Renew", &sfmedir__v1__renew_request__descriptor, &sfmedir__v1__join_reply__descriptor },
   { "FetchKeys", &sfmedir__v1__fetch_keys_request__descriptor, &sfmedir__v1__fetch_keys_reply__descriptor },
-  { "ReturnKeys", &sfmedir__v1__return_keys_request__descriptor, &sfmedir__v1__empty__descriptor },
+  { "ReturnKeys", &sfmedir__v1__sealed_keys__descriptor, &sfmedir__v1__empty__descriptor },
   { "ListKeys", &sfmedir__v1__empty__descriptor, &sfmedir__v1__list_keys_reply__descriptor },
-  { "CopyKeyStore", &sfmedir__v1__empty__descriptor, &sfmedir__v1__key_store_copy__descriptor },
-  { "RotateKey", &sfmedir__v1__rotate_key_request__descriptor, &sfmedir__v1__rotate_key_reply__descriptor },
-  { "CreateToken", &sfmedir__v1__create_token_request__descriptor, &sfmedir__v1__create_token_reply__descriptor },
+  { "CopyKeyStore", &sfmedir__v1__empty__descriptor, &sfmedir__v1__key_store_header__descriptor },
+  { "RotateKeys", &sfmedir__v1__keys_request__descriptor, &sfmedir__v1__changed_keys__descriptor },
+  { "RewrapKeys", &sfmedir__v1__keys_request__descriptor, &sfmedir__v1__changed_keys__descriptor },
+  { "RetireKeys", &sfmedir__v1__keys_request__descriptor, &sfmedir__v1__changed_keys__descriptor },
+  { "AddCollection", &sfmedir__v1__grant_request__descriptor, &sfmedir__v1__known_key__descriptor },
+  { "AddGrant", &sfmedir__v1__grant_request__descriptor, &sfmedir__v1__grant__descriptor },
+  { "WithdrawGrant", &sfmedir__v1__grant_request__descriptor, &sfmedir__v1__grant__descriptor },
+  { "ListGrants", &sfmedir__v1__empty__descriptor, &sfmedir__v1__list_grants_reply__descriptor },
 };
 const unsigned sfmedir__v1__key_control__method_indices_by_name[] = {
+  9,        /* AddCollection */
+  10,        /* AddGrant */
   5,        /* CopyKeyStore */
-  7,        /* CreateToken */
   2,        /* FetchKeys */
   0,        /* Join */
+  12,        /* ListGrants */
   4,        /* ListKeys */
   1,        /* Renew */
+  8,        /* RetireKeys */
   3,        /* ReturnKeys */
-  6         /* RotateKey */
+  7,        /* RewrapKeys */
+  6,        /* RotateKeys */
+  11         /* WithdrawGrant */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__key_control__descriptor =
 {
@@ -1740,7 +1628,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__key_control__descriptor =
   "KeyControl",
   "Sfmedir__V1__KeyControl",
   "sfmedir.v1",
-  8,
+  13,
   sfmedir__v1__key_control__method_descriptors,
   sfmedir__v1__key_control__method_indices_by_name
 };
@@ -1769,7 +1657,7 @@ void sfmedir__v1__key_control__fetch_keys(ProtobufCService *service,
   service->invoke(service, 2, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__key_control__return_keys(ProtobufCService *service,
-                                           const Sfmedir__V1__ReturnKeysRequest *input,
+                                           const Sfmedir__V1__SealedKeys *input,
                                            Sfmedir__V1__Empty_Closure closure,
                                            void *closure_data)
 {
@@ -1786,27 +1674,67 @@ void sfmedir__v1__key_control__list_keys(ProtobufCService *service,
 }
 void sfmedir__v1__key_control__copy_key_store(ProtobufCService *service,
                                               const Sfmedir__V1__Empty *input,
-                                              Sfmedir__V1__KeyStoreCopy_Closure closure,
+                                              Sfmedir__V1__KeyStoreHeader_Closure closure,
                                               void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__key_control__descriptor);
   service->invoke(service, 5, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
-void sfmedir__v1__key_control__rotate_key(ProtobufCService *service,
-                                          const Sfmedir__V1__RotateKeyRequest *input,
-                                          Sfmedir__V1__RotateKeyReply_Closure closure,
-                                          void *closure_data)
+void sfmedir__v1__key_control__rotate_keys(ProtobufCService *service,
+                                           const Sfmedir__V1__KeysRequest *input,
+                                           Sfmedir__V1__ChangedKeys_Closure closure,
+                                           void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__key_control__descriptor);
   service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
-void sfmedir__v1__key_control__create_token(ProtobufCService *service,
-                                            const Sfmedir__V1__CreateTokenRequest *input,
-                                            Sfmedir__V1__CreateTokenReply_Closure closure,
-                                            void *closure_data)
+void sfmedir__v1__key_control__rewrap_keys(ProtobufCService *service,
+                                           const Sfmedir__V1__KeysRequest *input,
+                                           Sfmedir__V1__ChangedKeys_Closure closure,
+                                           void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__key_control__descriptor);
   service->invoke(service, 7, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void sfmedir__v1__key_control__retire_keys(ProtobufCService *service,
+                                           const Sfmedir__V1__KeysRequest *input,
+                                           Sfmedir__V1__ChangedKeys_Closure closure,
+                                           void *closure_data)
+{
+  assert(service->descriptor == &sfmedir__v1__key_control__descriptor);
+  service->invoke(service, 8, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void sfmedir__v1__key_control__add_collection(ProtobufCService *service,
+                                              const Sfmedir__V1__GrantRequest *input,
+                                              Sfmedir__V1__KnownKey_Closure closure,
+                                              void *closure_data)
+{
+  assert(service->descriptor == &sfmedir__v1__key_control__descriptor);
+  service->invoke(service, 9, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void sfmedir__v1__key_control__add_grant(ProtobufCService *service,
+                                         const Sfmedir__V1__GrantRequest *input,
+                                         Sfmedir__V1__Grant_Closure closure,
+                                         void *closure_data)
+{
+  assert(service->descriptor == &sfmedir__v1__key_control__descriptor);
+  service->invoke(service, 10, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void sfmedir__v1__key_control__withdraw_grant(ProtobufCService *service,
+                                              const Sfmedir__V1__GrantRequest *input,
+                                              Sfmedir__V1__Grant_Closure closure,
+                                              void *closure_data)
+{
+  assert(service->descriptor == &sfmedir__v1__key_control__descriptor);
+  service->invoke(service, 11, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void sfmedir__v1__key_control__list_grants(ProtobufCService *service,
+                                           const Sfmedir__V1__Empty *input,
+                                           Sfmedir__V1__ListGrantsReply_Closure closure,
+                                           void *closure_data)
+{
+  assert(service->descriptor == &sfmedir__v1__key_control__descriptor);
+  service->invoke(service, 12, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__key_control__init (Sfmedir__V1__KeyControl_Service *service,
                                      Sfmedir__V1__KeyControl_ServiceDestroy destroy)

@@ -817,6 +817,141 @@ void   sfmedir__v1__delete_image_reply__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__delete_image_reply__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   sfmedir__v1__list_records_request__init
+                     (Sfmedir__V1__ListRecordsRequest         *message)
+{
+  static const Sfmedir__V1__ListRecordsRequest init_value = SFMEDIR__V1__LIST_RECORDS_REQUEST__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__list_records_request__get_packed_size
+                     (const Sfmedir__V1__ListRecordsRequest *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__list_records_request__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__list_records_request__pack
+                     (const Sfmedir__V1__ListRecordsRequest *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__list_records_request__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__list_records_request__pack_to_buffer
+                     (const Sfmedir__V1__ListRecordsRequest *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__list_records_request__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__ListRecordsRequest *
+       sfmedir__v1__list_records_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__ListRecordsRequest *)
+     protobuf_c_message_unpack (&sfmedir__v1__list_records_request__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__list_records_request__free_unpacked
+                     (Sfmedir__V1__ListRecordsRequest *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__list_records_request__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__reseal_image_request__init
+                     (Sfmedir__V1__ResealImageRequest         *message)
+{
+  static const Sfmedir__V1__ResealImageRequest init_value = SFMEDIR__V1__RESEAL_IMAGE_REQUEST__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__reseal_image_request__get_packed_size
+                     (const Sfmedir__V1__ResealImageRequest *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__reseal_image_request__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__reseal_image_request__pack
+                     (const Sfmedir__V1__ResealImageRequest *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__reseal_image_request__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__reseal_image_request__pack_to_buffer
+                     (const Sfmedir__V1__ResealImageRequest *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__reseal_image_request__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__ResealImageRequest *
+       sfmedir__v1__reseal_image_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__ResealImageRequest *)
+     protobuf_c_message_unpack (&sfmedir__v1__reseal_image_request__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__reseal_image_request__free_unpacked
+                     (Sfmedir__V1__ResealImageRequest *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__reseal_image_request__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__set_withheld_request__init
+                     (Sfmedir__V1__SetWithheldRequest         *message)
+{
+  static const Sfmedir__V1__SetWithheldRequest init_value = SFMEDIR__V1__SET_WITHHELD_REQUEST__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__set_withheld_request__get_packed_size
+                     (const Sfmedir__V1__SetWithheldRequest *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__set_withheld_request__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__set_withheld_request__pack
+                     (const Sfmedir__V1__SetWithheldRequest *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__set_withheld_request__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__set_withheld_request__pack_to_buffer
+                     (const Sfmedir__V1__SetWithheldRequest *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__set_withheld_request__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__SetWithheldRequest *
+       sfmedir__v1__set_withheld_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__SetWithheldRequest *)
+     protobuf_c_message_unpack (&sfmedir__v1__set_withheld_request__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__set_withheld_request__free_unpacked
+                     (Sfmedir__V1__SetWithheldRequest *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__set_withheld_request__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   sfmedir__v1__list_images_request__init
                      (Sfmedir__V1__ListImagesRequest         *message)
 {
@@ -2125,7 +2260,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__fetch_image_header__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__fetch_image_header__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__change_position__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__change_position__field_descriptors[4] =
 {
   {
     "index",
@@ -2163,8 +2298,21 @@ static const ProtobufCFieldDescriptor sfmedir__v1__change_position__field_descri
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "grants",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ChangePosition, grants),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__change_position__field_indices_by_name[] = {
+  3,   /* field[3] = grants */
   1,   /* field[1] = history */
   0,   /* field[0] = index */
   2,   /* field[2] = listed_through */
@@ -2172,7 +2320,7 @@ static const unsigned sfmedir__v1__change_position__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__change_position__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__change_position__descriptor =
 {
@@ -2182,7 +2330,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__change_position__descriptor =
   "Sfmedir__V1__ChangePosition",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ChangePosition),
-  3,
+  4,
   sfmedir__v1__change_position__field_descriptors,
   sfmedir__v1__change_position__field_indices_by_name,
   1,  sfmedir__v1__change_position__number_ranges,
@@ -2240,7 +2388,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__stream_changes_request__descriptor
   (ProtobufCMessageInit) sfmedir__v1__stream_changes_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__image_change__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__image_change__field_descriptors[5] =
 {
   {
     "image_id",
@@ -2290,8 +2438,21 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_change__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "collection",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ImageChange, collection),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__image_change__field_indices_by_name[] = {
+  4,   /* field[4] = collection */
   1,   /* field[1] = deleted */
   0,   /* field[0] = image_id */
   2,   /* field[2] = owner */
@@ -2300,7 +2461,7 @@ static const unsigned sfmedir__v1__image_change__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__image_change__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__image_change__descriptor =
 {
@@ -2310,7 +2471,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__image_change__descriptor =
   "Sfmedir__V1__ImageChange",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ImageChange),
-  4,
+  5,
   sfmedir__v1__image_change__field_descriptors,
   sfmedir__v1__image_change__field_indices_by_name,
   1,  sfmedir__v1__image_change__number_ranges,
@@ -2509,7 +2670,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__fetch_regions_request__descriptor 
   (ProtobufCMessageInit) sfmedir__v1__fetch_regions_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__described_regions__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__described_regions__field_descriptors[6] =
 {
   {
     "image_id",
@@ -2571,9 +2732,22 @@ static const ProtobufCFieldDescriptor sfmedir__v1__described_regions__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "collection",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DescribedRegions, collection),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__described_regions__field_indices_by_name[] = {
   2,   /* field[2] = code_space */
+  5,   /* field[5] = collection */
   1,   /* field[1] = frame */
   0,   /* field[0] = image_id */
   4,   /* field[4] = owner */
@@ -2582,7 +2756,7 @@ static const unsigned sfmedir__v1__described_regions__field_indices_by_name[] = 
 static const ProtobufCIntRange sfmedir__v1__described_regions__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__described_regions__descriptor =
 {
@@ -2592,7 +2766,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__described_regions__descriptor =
   "Sfmedir__V1__DescribedRegions",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__DescribedRegions),
-  5,
+  6,
   sfmedir__v1__described_regions__field_descriptors,
   sfmedir__v1__described_regions__field_indices_by_name,
   1,  sfmedir__v1__described_regions__number_ranges,
@@ -2701,7 +2875,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__delete_image_request__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__delete_image_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__delete_image_reply__field_descriptors[1] =
+static const ProtobufCFieldDescriptor sfmedir__v1__delete_image_reply__field_descriptors[2] =
 {
   {
     "existed",
@@ -2715,14 +2889,27 @@ static const ProtobufCFieldDescriptor sfmedir__v1__delete_image_reply__field_des
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "undo_days",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DeleteImageReply, undo_days),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__delete_image_reply__field_indices_by_name[] = {
   0,   /* field[0] = existed */
+  1,   /* field[1] = undo_days */
 };
 static const ProtobufCIntRange sfmedir__v1__delete_image_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 1 }
+  { 0, 2 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__delete_image_reply__descriptor =
 {
@@ -2732,14 +2919,193 @@ const ProtobufCMessageDescriptor sfmedir__v1__delete_image_reply__descriptor =
   "Sfmedir__V1__DeleteImageReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__DeleteImageReply),
-  1,
+  2,
   sfmedir__v1__delete_image_reply__field_descriptors,
   sfmedir__v1__delete_image_reply__field_indices_by_name,
   1,  sfmedir__v1__delete_image_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__delete_image_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_images_request__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_records_request__field_descriptors[4] =
+{
+  {
+    "after",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListRecordsRequest, after),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "image_id",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__ListRecordsRequest, selection_case),
+    offsetof(Sfmedir__V1__ListRecordsRequest, image_id),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "patient_token",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__ListRecordsRequest, selection_case),
+    offsetof(Sfmedir__V1__ListRecordsRequest, patient_token),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "outdated",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ListRecordsRequest, selection_case),
+    offsetof(Sfmedir__V1__ListRecordsRequest, outdated),
+    &sfmedir__v1__empty__descriptor,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__list_records_request__field_indices_by_name[] = {
+  0,   /* field[0] = after */
+  1,   /* field[1] = image_id */
+  3,   /* field[3] = outdated */
+  2,   /* field[2] = patient_token */
+};
+static const ProtobufCIntRange sfmedir__v1__list_records_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__list_records_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ListRecordsRequest",
+  "ListRecordsRequest",
+  "Sfmedir__V1__ListRecordsRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ListRecordsRequest),
+  4,
+  sfmedir__v1__list_records_request__field_descriptors,
+  sfmedir__v1__list_records_request__field_indices_by_name,
+  1,  sfmedir__v1__list_records_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__list_records_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__reseal_image_request__field_descriptors[2] =
+{
+  {
+    "record",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ResealImageRequest, record),
+    &sfmedir__v1__image_record__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "previous_digest",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ResealImageRequest, previous_digest),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__reseal_image_request__field_indices_by_name[] = {
+  1,   /* field[1] = previous_digest */
+  0,   /* field[0] = record */
+};
+static const ProtobufCIntRange sfmedir__v1__reseal_image_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__reseal_image_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ResealImageRequest",
+  "ResealImageRequest",
+  "Sfmedir__V1__ResealImageRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ResealImageRequest),
+  2,
+  sfmedir__v1__reseal_image_request__field_descriptors,
+  sfmedir__v1__reseal_image_request__field_indices_by_name,
+  1,  sfmedir__v1__reseal_image_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__reseal_image_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__set_withheld_request__field_descriptors[2] =
+{
+  {
+    "patient_token",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SetWithheldRequest, patient_token),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "withheld",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SetWithheldRequest, withheld),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__set_withheld_request__field_indices_by_name[] = {
+  0,   /* field[0] = patient_token */
+  1,   /* field[1] = withheld */
+};
+static const ProtobufCIntRange sfmedir__v1__set_withheld_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__set_withheld_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.SetWithheldRequest",
+  "SetWithheldRequest",
+  "Sfmedir__V1__SetWithheldRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__SetWithheldRequest),
+  2,
+  sfmedir__v1__set_withheld_request__field_descriptors,
+  sfmedir__v1__set_withheld_request__field_indices_by_name,
+  1,  sfmedir__v1__set_withheld_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__set_withheld_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__list_images_request__field_descriptors[4] =
 {
   {
     "after",
@@ -2777,16 +3143,29 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_images_request__field_de
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "removed",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListImagesRequest, removed),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__list_images_request__field_indices_by_name[] = {
   0,   /* field[0] = after */
   1,   /* field[1] = limit */
   2,   /* field[2] = maximum_age_milliseconds */
+  3,   /* field[3] = removed */
 };
 static const ProtobufCIntRange sfmedir__v1__list_images_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_images_request__descriptor =
 {
@@ -2796,7 +3175,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_images_request__descriptor =
   "Sfmedir__V1__ListImagesRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListImagesRequest),
-  3,
+  4,
   sfmedir__v1__list_images_request__field_descriptors,
   sfmedir__v1__list_images_request__field_indices_by_name,
   1,  sfmedir__v1__list_images_request__number_ranges,
@@ -3489,7 +3868,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__repair_status__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__repair_status__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__cluster_status_reply__field_descriptors[10] =
+static const ProtobufCFieldDescriptor sfmedir__v1__cluster_status_reply__field_descriptors[11] =
 {
   {
     "node",
@@ -3611,6 +3990,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__cluster_status_reply__field_d
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "removed_images",
+    11,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ClusterStatusReply, removed_images),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__cluster_status_reply__field_indices_by_name[] = {
   6,   /* field[6] = applied_index */
@@ -3620,6 +4011,7 @@ static const unsigned sfmedir__v1__cluster_status_reply__field_indices_by_name[]
   0,   /* field[0] = node */
   5,   /* field[5] = pending_deletions */
   4,   /* field[4] = pending_uploads */
+  10,   /* field[10] = removed_images */
   8,   /* field[8] = repair */
   3,   /* field[3] = shadows */
   7,   /* field[7] = slaves */
@@ -3627,7 +4019,7 @@ static const unsigned sfmedir__v1__cluster_status_reply__field_indices_by_name[]
 static const ProtobufCIntRange sfmedir__v1__cluster_status_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 10 }
+  { 0, 11 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__cluster_status_reply__descriptor =
 {
@@ -3637,7 +4029,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__cluster_status_reply__descriptor =
   "Sfmedir__V1__ClusterStatusReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ClusterStatusReply),
-  10,
+  11,
   sfmedir__v1__cluster_status_reply__field_descriptors,
   sfmedir__v1__cluster_status_reply__field_indices_by_name,
   1,  sfmedir__v1__cluster_status_reply__number_ranges,
@@ -4837,7 +5229,7 @@ const ProtobufCEnumDescriptor sfmedir__v1__shadow_state__descriptor =
   sfmedir__v1__shadow_state__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__master_cloud__method_descriptors[20] =
+static const ProtobufCMethodDescriptor sfmedir__v1__master_cloud__method_descriptors[24] =
 {
   { "PutImage", &sfmedir__v1__put_image_header__descriptor, &sfmedir__v1__put_image_reply__descriptor },
   { "HasImages", &sfmedir__v1__has_images_request__descriptor, &sfmedir__v1__has_images_reply__descriptor },
@@ -4846,6 +5238,10 @@ static const ProtobufCMethodDescriptor sfmedir__v1__master_cloud__method_descrip
   { "StreamChanges", &sfmedir__v1__stream_changes_request__descriptor, &sfmedir__v1__image_changes__descriptor },
   { "FetchRegions", &sfmedir__v1__fetch_regions_request__descriptor, &sfmedir__v1__image_regions__descriptor },
   { "DeleteImage", &sfmedir__v1__delete_image_request__descriptor, &sfmedir__v1__delete_image_reply__descriptor },
+  { "RestoreImage", &sfmedir__v1__delete_image_request__descriptor, &sfmedir__v1__delete_image_reply__descriptor },
+  { "ListRecords", &sfmedir__v1__list_records_request__descriptor, &sfmedir__v1__list_images_reply__descriptor },
+  { "ResealImage", &sfmedir__v1__reseal_image_request__descriptor, &sfmedir__v1__empty__descriptor },
+  { "SetWithheld", &sfmedir__v1__set_withheld_request__descriptor, &sfmedir__v1__empty__descriptor },
   { "ListImages", &sfmedir__v1__list_images_request__descriptor, &sfmedir__v1__list_images_reply__descriptor },
   { "ClusterStatus", &sfmedir__v1__empty__descriptor, &sfmedir__v1__cluster_status_reply__descriptor },
   { "ExplainImage", &sfmedir__v1__explain_image_request__descriptor, &sfmedir__v1__explain_image_reply__descriptor },
@@ -4861,26 +5257,30 @@ static const ProtobufCMethodDescriptor sfmedir__v1__master_cloud__method_descrip
   { "ListOwners", &sfmedir__v1__empty__descriptor, &sfmedir__v1__list_owners_reply__descriptor },
 };
 const unsigned sfmedir__v1__master_cloud__method_indices_by_name[] = {
-  15,        /* AcceptState */
-  12,        /* AddSlave */
-  8,        /* ClusterStatus */
-  16,        /* CopyState */
+  19,        /* AcceptState */
+  16,        /* AddSlave */
+  12,        /* ClusterStatus */
+  20,        /* CopyState */
   6,        /* DeleteImage */
-  9,        /* ExplainImage */
+  13,        /* ExplainImage */
   3,        /* FetchImage */
   5,        /* FetchRegions */
   1,        /* HasImages */
-  10,        /* ListEndangered */
-  7,        /* ListImages */
-  17,        /* ListMasters */
-  19,        /* ListOwners */
+  14,        /* ListEndangered */
+  11,        /* ListImages */
+  21,        /* ListMasters */
+  23,        /* ListOwners */
+  8,        /* ListRecords */
   0,        /* PutImage */
-  13,        /* RemoveSlave */
+  17,        /* RemoveSlave */
+  9,        /* ResealImage */
+  7,        /* RestoreImage */
   2,        /* SearchImages */
-  14,        /* SetQuota */
-  11,        /* SetSlaveCondition */
+  18,        /* SetQuota */
+  15,        /* SetSlaveCondition */
+  10,        /* SetWithheld */
   4,        /* StreamChanges */
-  18         /* UpgradeCluster */
+  22         /* UpgradeCluster */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__master_cloud__descriptor =
 {
@@ -4889,7 +5289,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__master_cloud__descriptor =
   "MasterCloud",
   "Sfmedir__V1__MasterCloud",
   "sfmedir.v1",
-  20,
+  24,
   sfmedir__v1__master_cloud__method_descriptors,
   sfmedir__v1__master_cloud__method_indices_by_name
 };
@@ -4949,13 +5349,45 @@ void sfmedir__v1__master_cloud__delete_image(ProtobufCService *service,
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
   service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
+void sfmedir__v1__master_cloud__restore_image(ProtobufCService *service,
+                                              const Sfmedir__V1__DeleteImageRequest *input,
+                                              Sfmedir__V1__DeleteImageReply_Closure closure,
+                                              void *closure_data)
+{
+  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
+  service->invoke(service, 7, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void sfmedir__v1__master_cloud__list_records(ProtobufCService *service,
+                                             const Sfmedir__V1__ListRecordsRequest *input,
+                                             Sfmedir__V1__ListImagesReply_Closure closure,
+                                             void *closure_data)
+{
+  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
+  service->invoke(service, 8, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void sfmedir__v1__master_cloud__reseal_image(ProtobufCService *service,
+                                             const Sfmedir__V1__ResealImageRequest *input,
+                                             Sfmedir__V1__Empty_Closure closure,
+                                             void *closure_data)
+{
+  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
+  service->invoke(service, 9, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void sfmedir__v1__master_cloud__set_withheld(ProtobufCService *service,
+                                             const Sfmedir__V1__SetWithheldRequest *input,
+                                             Sfmedir__V1__Empty_Closure closure,
+                                             void *closure_data)
+{
+  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
+  service->invoke(service, 10, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
 void sfmedir__v1__master_cloud__list_images(ProtobufCService *service,
                                             const Sfmedir__V1__ListImagesRequest *input,
                                             Sfmedir__V1__ListImagesReply_Closure closure,
                                             void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 7, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 11, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__cluster_status(ProtobufCService *service,
                                                const Sfmedir__V1__Empty *input,
@@ -4963,7 +5395,7 @@ void sfmedir__v1__master_cloud__cluster_status(ProtobufCService *service,
                                                void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 8, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 12, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__explain_image(ProtobufCService *service,
                                               const Sfmedir__V1__ExplainImageRequest *input,
@@ -4971,7 +5403,7 @@ void sfmedir__v1__master_cloud__explain_image(ProtobufCService *service,
                                               void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 9, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 13, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__list_endangered(ProtobufCService *service,
                                                 const Sfmedir__V1__ListEndangeredRequest *input,
@@ -4979,7 +5411,7 @@ void sfmedir__v1__master_cloud__list_endangered(ProtobufCService *service,
                                                 void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 10, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 14, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__set_slave_condition(ProtobufCService *service,
                                                     const Sfmedir__V1__SetSlaveConditionRequest *input,
@@ -4987,7 +5419,7 @@ void sfmedir__v1__master_cloud__set_slave_condition(ProtobufCService *service,
                                                     void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 11, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 15, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__add_slave(ProtobufCService *service,
                                           const Sfmedir__V1__SlaveEntry *input,
@@ -4995,7 +5427,7 @@ void sfmedir__v1__master_cloud__add_slave(ProtobufCService *service,
                                           void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 12, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 16, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__remove_slave(ProtobufCService *service,
                                              const Sfmedir__V1__RemoveSlaveRequest *input,
@@ -5003,7 +5435,7 @@ void sfmedir__v1__master_cloud__remove_slave(ProtobufCService *service,
                                              void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 13, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 17, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__set_quota(ProtobufCService *service,
                                           const Sfmedir__V1__SetQuotaRequest *input,
@@ -5011,7 +5443,7 @@ void sfmedir__v1__master_cloud__set_quota(ProtobufCService *service,
                                           void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 14, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 18, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__accept_state(ProtobufCService *service,
                                              const Sfmedir__V1__Empty *input,
@@ -5019,7 +5451,7 @@ void sfmedir__v1__master_cloud__accept_state(ProtobufCService *service,
                                              void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 15, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 19, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__copy_state(ProtobufCService *service,
                                            const Sfmedir__V1__Empty *input,
@@ -5027,7 +5459,7 @@ void sfmedir__v1__master_cloud__copy_state(ProtobufCService *service,
                                            void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 16, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 20, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__list_masters(ProtobufCService *service,
                                              const Sfmedir__V1__Empty *input,
@@ -5035,7 +5467,7 @@ void sfmedir__v1__master_cloud__list_masters(ProtobufCService *service,
                                              void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 17, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 21, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__upgrade_cluster(ProtobufCService *service,
                                                 const Sfmedir__V1__Empty *input,
@@ -5043,7 +5475,7 @@ void sfmedir__v1__master_cloud__upgrade_cluster(ProtobufCService *service,
                                                 void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 18, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 22, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__list_owners(ProtobufCService *service,
                                             const Sfmedir__V1__Empty *input,
@@ -5051,7 +5483,7 @@ void sfmedir__v1__master_cloud__list_owners(ProtobufCService *service,
                                             void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 19, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 23, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__init (Sfmedir__V1__MasterCloud_Service *service,
                                       Sfmedir__V1__MasterCloud_ServiceDestroy destroy)

@@ -367,6 +367,141 @@ void   sfmedir__v1__remove_image_reply__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__remove_image_reply__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   sfmedir__v1__move_image_request__init
+                     (Sfmedir__V1__MoveImageRequest         *message)
+{
+  static const Sfmedir__V1__MoveImageRequest init_value = SFMEDIR__V1__MOVE_IMAGE_REQUEST__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__move_image_request__get_packed_size
+                     (const Sfmedir__V1__MoveImageRequest *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__move_image_request__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__move_image_request__pack
+                     (const Sfmedir__V1__MoveImageRequest *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__move_image_request__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__move_image_request__pack_to_buffer
+                     (const Sfmedir__V1__MoveImageRequest *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__move_image_request__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__MoveImageRequest *
+       sfmedir__v1__move_image_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__MoveImageRequest *)
+     protobuf_c_message_unpack (&sfmedir__v1__move_image_request__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__move_image_request__free_unpacked
+                     (Sfmedir__V1__MoveImageRequest *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__move_image_request__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__withhold_request__init
+                     (Sfmedir__V1__WithholdRequest         *message)
+{
+  static const Sfmedir__V1__WithholdRequest init_value = SFMEDIR__V1__WITHHOLD_REQUEST__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__withhold_request__get_packed_size
+                     (const Sfmedir__V1__WithholdRequest *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__withhold_request__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__withhold_request__pack
+                     (const Sfmedir__V1__WithholdRequest *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__withhold_request__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__withhold_request__pack_to_buffer
+                     (const Sfmedir__V1__WithholdRequest *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__withhold_request__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__WithholdRequest *
+       sfmedir__v1__withhold_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__WithholdRequest *)
+     protobuf_c_message_unpack (&sfmedir__v1__withhold_request__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__withhold_request__free_unpacked
+                     (Sfmedir__V1__WithholdRequest *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__withhold_request__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__withhold_reply__init
+                     (Sfmedir__V1__WithholdReply         *message)
+{
+  static const Sfmedir__V1__WithholdReply init_value = SFMEDIR__V1__WITHHOLD_REPLY__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__withhold_reply__get_packed_size
+                     (const Sfmedir__V1__WithholdReply *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__withhold_reply__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__withhold_reply__pack
+                     (const Sfmedir__V1__WithholdReply *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__withhold_reply__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__withhold_reply__pack_to_buffer
+                     (const Sfmedir__V1__WithholdReply *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__withhold_reply__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__WithholdReply *
+       sfmedir__v1__withhold_reply__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__WithholdReply *)
+     protobuf_c_message_unpack (&sfmedir__v1__withhold_reply__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__withhold_reply__free_unpacked
+                     (Sfmedir__V1__WithholdReply *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__withhold_reply__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   sfmedir__v1__list_own_images_request__init
                      (Sfmedir__V1__ListOwnImagesRequest         *message)
 {
@@ -727,7 +862,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__image_tags__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__image_tags__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__store_image_header__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__store_image_header__field_descriptors[4] =
 {
   {
     "file_name",
@@ -765,8 +900,21 @@ static const ProtobufCFieldDescriptor sfmedir__v1__store_image_header__field_des
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "collection",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoreImageHeader, collection),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__store_image_header__field_indices_by_name[] = {
+  3,   /* field[3] = collection */
   1,   /* field[1] = file_bytes */
   0,   /* field[0] = file_name */
   2,   /* field[2] = tags */
@@ -774,7 +922,7 @@ static const unsigned sfmedir__v1__store_image_header__field_indices_by_name[] =
 static const ProtobufCIntRange sfmedir__v1__store_image_header__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__store_image_header__descriptor =
 {
@@ -784,7 +932,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__store_image_header__descriptor =
   "Sfmedir__V1__StoreImageHeader",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__StoreImageHeader),
-  3,
+  4,
   sfmedir__v1__store_image_header__field_descriptors,
   sfmedir__v1__store_image_header__field_indices_by_name,
   1,  sfmedir__v1__store_image_header__number_ranges,
@@ -1021,7 +1169,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__remove_image_request__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__remove_image_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__remove_image_reply__field_descriptors[1] =
+static const ProtobufCFieldDescriptor sfmedir__v1__remove_image_reply__field_descriptors[2] =
 {
   {
     "existed",
@@ -1035,14 +1183,27 @@ static const ProtobufCFieldDescriptor sfmedir__v1__remove_image_reply__field_des
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "undo_days",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RemoveImageReply, undo_days),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__remove_image_reply__field_indices_by_name[] = {
   0,   /* field[0] = existed */
+  1,   /* field[1] = undo_days */
 };
 static const ProtobufCIntRange sfmedir__v1__remove_image_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 1 }
+  { 0, 2 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__remove_image_reply__descriptor =
 {
@@ -1052,14 +1213,154 @@ const ProtobufCMessageDescriptor sfmedir__v1__remove_image_reply__descriptor =
   "Sfmedir__V1__RemoveImageReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__RemoveImageReply),
-  1,
+  2,
   sfmedir__v1__remove_image_reply__field_descriptors,
   sfmedir__v1__remove_image_reply__field_indices_by_name,
   1,  sfmedir__v1__remove_image_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__remove_image_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_own_images_request__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__move_image_request__field_descriptors[2] =
+{
+  {
+    "image_id",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MoveImageRequest, image_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "collection",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MoveImageRequest, collection),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__move_image_request__field_indices_by_name[] = {
+  1,   /* field[1] = collection */
+  0,   /* field[0] = image_id */
+};
+static const ProtobufCIntRange sfmedir__v1__move_image_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__move_image_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.MoveImageRequest",
+  "MoveImageRequest",
+  "Sfmedir__V1__MoveImageRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__MoveImageRequest),
+  2,
+  sfmedir__v1__move_image_request__field_descriptors,
+  sfmedir__v1__move_image_request__field_indices_by_name,
+  1,  sfmedir__v1__move_image_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__move_image_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__withhold_request__field_descriptors[2] =
+{
+  {
+    "patient",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__WithholdRequest, patient),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "withheld",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__WithholdRequest, withheld),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__withhold_request__field_indices_by_name[] = {
+  0,   /* field[0] = patient */
+  1,   /* field[1] = withheld */
+};
+static const ProtobufCIntRange sfmedir__v1__withhold_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__withhold_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.WithholdRequest",
+  "WithholdRequest",
+  "Sfmedir__V1__WithholdRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__WithholdRequest),
+  2,
+  sfmedir__v1__withhold_request__field_descriptors,
+  sfmedir__v1__withhold_request__field_indices_by_name,
+  1,  sfmedir__v1__withhold_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__withhold_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__withhold_reply__field_descriptors[1] =
+{
+  {
+    "images",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__WithholdReply, images),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__withhold_reply__field_indices_by_name[] = {
+  0,   /* field[0] = images */
+};
+static const ProtobufCIntRange sfmedir__v1__withhold_reply__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__withhold_reply__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.WithholdReply",
+  "WithholdReply",
+  "Sfmedir__V1__WithholdReply",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__WithholdReply),
+  1,
+  sfmedir__v1__withhold_reply__field_descriptors,
+  sfmedir__v1__withhold_reply__field_indices_by_name,
+  1,  sfmedir__v1__withhold_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__withhold_reply__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__list_own_images_request__field_descriptors[4] =
 {
   {
     "after",
@@ -1097,16 +1398,29 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_own_images_request__fiel
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "removed",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListOwnImagesRequest, removed),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__list_own_images_request__field_indices_by_name[] = {
   0,   /* field[0] = after */
   1,   /* field[1] = limit */
   2,   /* field[2] = maximum_age_milliseconds */
+  3,   /* field[3] = removed */
 };
 static const ProtobufCIntRange sfmedir__v1__list_own_images_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_own_images_request__descriptor =
 {
@@ -1116,14 +1430,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_own_images_request__descripto
   "Sfmedir__V1__ListOwnImagesRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListOwnImagesRequest),
-  3,
+  4,
   sfmedir__v1__list_own_images_request__field_descriptors,
   sfmedir__v1__list_own_images_request__field_indices_by_name,
   1,  sfmedir__v1__list_own_images_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__list_own_images_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__own_image__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__own_image__field_descriptors[9] =
 {
   {
     "image_id",
@@ -1197,19 +1511,58 @@ static const ProtobufCFieldDescriptor sfmedir__v1__own_image__field_descriptors[
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "collection",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__OwnImage, collection),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "withheld",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__OwnImage, withheld),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "removed_at_milliseconds",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__OwnImage, removed_at_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__own_image__field_indices_by_name[] = {
+  6,   /* field[6] = collection */
   0,   /* field[0] = image_id */
   1,   /* field[1] = owner */
   5,   /* field[5] = problem */
+  8,   /* field[8] = removed_at_milliseconds */
   3,   /* field[3] = sealed_bytes */
   4,   /* field[4] = stored_at_milliseconds */
   2,   /* field[2] = tags */
+  7,   /* field[7] = withheld */
 };
 static const ProtobufCIntRange sfmedir__v1__own_image__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 0, 9 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__own_image__descriptor =
 {
@@ -1219,7 +1572,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__own_image__descriptor =
   "Sfmedir__V1__OwnImage",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__OwnImage),
-  6,
+  9,
   sfmedir__v1__own_image__field_descriptors,
   sfmedir__v1__own_image__field_indices_by_name,
   1,  sfmedir__v1__own_image__number_ranges,
@@ -1471,20 +1824,26 @@ const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__node_status_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descriptors[5] =
+static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descriptors[8] =
 {
   { "StoreImage", &sfmedir__v1__store_image_header__descriptor, &sfmedir__v1__store_image_reply__descriptor },
   { "CheckImages", &sfmedir__v1__check_images_request__descriptor, &sfmedir__v1__check_images_reply__descriptor },
   { "RemoveImage", &sfmedir__v1__remove_image_request__descriptor, &sfmedir__v1__remove_image_reply__descriptor },
+  { "RestoreImage", &sfmedir__v1__remove_image_request__descriptor, &sfmedir__v1__remove_image_reply__descriptor },
+  { "MoveImage", &sfmedir__v1__move_image_request__descriptor, &sfmedir__v1__empty__descriptor },
+  { "WithholdPatient", &sfmedir__v1__withhold_request__descriptor, &sfmedir__v1__withhold_reply__descriptor },
   { "ListOwnImages", &sfmedir__v1__list_own_images_request__descriptor, &sfmedir__v1__list_own_images_reply__descriptor },
   { "OwnerStatus", &sfmedir__v1__empty__descriptor, &sfmedir__v1__node_status_reply__descriptor },
 };
 const unsigned sfmedir__v1__image_owner__method_indices_by_name[] = {
   1,        /* CheckImages */
-  3,        /* ListOwnImages */
-  4,        /* OwnerStatus */
+  6,        /* ListOwnImages */
+  4,        /* MoveImage */
+  7,        /* OwnerStatus */
   2,        /* RemoveImage */
-  0         /* StoreImage */
+  3,        /* RestoreImage */
+  0,        /* StoreImage */
+  5         /* WithholdPatient */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__image_owner__descriptor =
 {
@@ -1493,7 +1852,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__image_owner__descriptor =
   "ImageOwner",
   "Sfmedir__V1__ImageOwner",
   "sfmedir.v1",
-  5,
+  8,
   sfmedir__v1__image_owner__method_descriptors,
   sfmedir__v1__image_owner__method_indices_by_name
 };
@@ -1521,13 +1880,37 @@ void sfmedir__v1__image_owner__remove_image(ProtobufCService *service,
   assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
   service->invoke(service, 2, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
+void sfmedir__v1__image_owner__restore_image(ProtobufCService *service,
+                                             const Sfmedir__V1__RemoveImageRequest *input,
+                                             Sfmedir__V1__RemoveImageReply_Closure closure,
+                                             void *closure_data)
+{
+  assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
+  service->invoke(service, 3, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void sfmedir__v1__image_owner__move_image(ProtobufCService *service,
+                                          const Sfmedir__V1__MoveImageRequest *input,
+                                          Sfmedir__V1__Empty_Closure closure,
+                                          void *closure_data)
+{
+  assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
+  service->invoke(service, 4, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void sfmedir__v1__image_owner__withhold_patient(ProtobufCService *service,
+                                                const Sfmedir__V1__WithholdRequest *input,
+                                                Sfmedir__V1__WithholdReply_Closure closure,
+                                                void *closure_data)
+{
+  assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
+  service->invoke(service, 5, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
 void sfmedir__v1__image_owner__list_own_images(ProtobufCService *service,
                                                const Sfmedir__V1__ListOwnImagesRequest *input,
                                                Sfmedir__V1__ListOwnImagesReply_Closure closure,
                                                void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
-  service->invoke(service, 3, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__image_owner__owner_status(ProtobufCService *service,
                                             const Sfmedir__V1__Empty *input,
@@ -1535,7 +1918,7 @@ void sfmedir__v1__image_owner__owner_status(ProtobufCService *service,
                                             void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
-  service->invoke(service, 4, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 7, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__image_owner__init (Sfmedir__V1__ImageOwner_Service *service,
                                      Sfmedir__V1__ImageOwner_ServiceDestroy destroy)

@@ -232,6 +232,231 @@ void   sfmedir__v1__delete_image__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__delete_image__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   sfmedir__v1__restore_image__init
+                     (Sfmedir__V1__RestoreImage         *message)
+{
+  static const Sfmedir__V1__RestoreImage init_value = SFMEDIR__V1__RESTORE_IMAGE__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__restore_image__get_packed_size
+                     (const Sfmedir__V1__RestoreImage *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__restore_image__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__restore_image__pack
+                     (const Sfmedir__V1__RestoreImage *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__restore_image__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__restore_image__pack_to_buffer
+                     (const Sfmedir__V1__RestoreImage *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__restore_image__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__RestoreImage *
+       sfmedir__v1__restore_image__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__RestoreImage *)
+     protobuf_c_message_unpack (&sfmedir__v1__restore_image__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__restore_image__free_unpacked
+                     (Sfmedir__V1__RestoreImage *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__restore_image__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__erase_image__init
+                     (Sfmedir__V1__EraseImage         *message)
+{
+  static const Sfmedir__V1__EraseImage init_value = SFMEDIR__V1__ERASE_IMAGE__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__erase_image__get_packed_size
+                     (const Sfmedir__V1__EraseImage *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__erase_image__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__erase_image__pack
+                     (const Sfmedir__V1__EraseImage *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__erase_image__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__erase_image__pack_to_buffer
+                     (const Sfmedir__V1__EraseImage *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__erase_image__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__EraseImage *
+       sfmedir__v1__erase_image__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__EraseImage *)
+     protobuf_c_message_unpack (&sfmedir__v1__erase_image__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__erase_image__free_unpacked
+                     (Sfmedir__V1__EraseImage *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__erase_image__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__reseal_image__init
+                     (Sfmedir__V1__ResealImage         *message)
+{
+  static const Sfmedir__V1__ResealImage init_value = SFMEDIR__V1__RESEAL_IMAGE__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__reseal_image__get_packed_size
+                     (const Sfmedir__V1__ResealImage *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__reseal_image__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__reseal_image__pack
+                     (const Sfmedir__V1__ResealImage *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__reseal_image__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__reseal_image__pack_to_buffer
+                     (const Sfmedir__V1__ResealImage *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__reseal_image__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__ResealImage *
+       sfmedir__v1__reseal_image__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__ResealImage *)
+     protobuf_c_message_unpack (&sfmedir__v1__reseal_image__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__reseal_image__free_unpacked
+                     (Sfmedir__V1__ResealImage *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__reseal_image__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__reseal_threshold__init
+                     (Sfmedir__V1__ResealThreshold         *message)
+{
+  static const Sfmedir__V1__ResealThreshold init_value = SFMEDIR__V1__RESEAL_THRESHOLD__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__reseal_threshold__get_packed_size
+                     (const Sfmedir__V1__ResealThreshold *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__reseal_threshold__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__reseal_threshold__pack
+                     (const Sfmedir__V1__ResealThreshold *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__reseal_threshold__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__reseal_threshold__pack_to_buffer
+                     (const Sfmedir__V1__ResealThreshold *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__reseal_threshold__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__ResealThreshold *
+       sfmedir__v1__reseal_threshold__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__ResealThreshold *)
+     protobuf_c_message_unpack (&sfmedir__v1__reseal_threshold__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__reseal_threshold__free_unpacked
+                     (Sfmedir__V1__ResealThreshold *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__reseal_threshold__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__set_withheld__init
+                     (Sfmedir__V1__SetWithheld         *message)
+{
+  static const Sfmedir__V1__SetWithheld init_value = SFMEDIR__V1__SET_WITHHELD__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__set_withheld__get_packed_size
+                     (const Sfmedir__V1__SetWithheld *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__set_withheld__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__set_withheld__pack
+                     (const Sfmedir__V1__SetWithheld *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__set_withheld__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__set_withheld__pack_to_buffer
+                     (const Sfmedir__V1__SetWithheld *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__set_withheld__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__SetWithheld *
+       sfmedir__v1__set_withheld__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__SetWithheld *)
+     protobuf_c_message_unpack (&sfmedir__v1__set_withheld__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__set_withheld__free_unpacked
+                     (Sfmedir__V1__SetWithheld *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__set_withheld__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   sfmedir__v1__shadows_collected__init
                      (Sfmedir__V1__ShadowsCollected         *message)
 {
@@ -2044,6 +2269,313 @@ const ProtobufCMessageDescriptor sfmedir__v1__delete_image__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__delete_image__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
+static const ProtobufCFieldDescriptor sfmedir__v1__restore_image__field_descriptors[2] =
+{
+  {
+    "image_id",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RestoreImage, image_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "owner",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RestoreImage, owner),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__restore_image__field_indices_by_name[] = {
+  0,   /* field[0] = image_id */
+  1,   /* field[1] = owner */
+};
+static const ProtobufCIntRange sfmedir__v1__restore_image__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__restore_image__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.RestoreImage",
+  "RestoreImage",
+  "Sfmedir__V1__RestoreImage",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__RestoreImage),
+  2,
+  sfmedir__v1__restore_image__field_descriptors,
+  sfmedir__v1__restore_image__field_indices_by_name,
+  1,  sfmedir__v1__restore_image__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__restore_image__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__erase_image__field_descriptors[4] =
+{
+  {
+    "image_id",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__EraseImage, image_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "owner",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__EraseImage, owner),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "removed_until_milliseconds",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__EraseImage, removed_until_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "erasure",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__EraseImage, erasure),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__erase_image__field_indices_by_name[] = {
+  3,   /* field[3] = erasure */
+  0,   /* field[0] = image_id */
+  1,   /* field[1] = owner */
+  2,   /* field[2] = removed_until_milliseconds */
+};
+static const ProtobufCIntRange sfmedir__v1__erase_image__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__erase_image__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.EraseImage",
+  "EraseImage",
+  "Sfmedir__V1__EraseImage",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__EraseImage),
+  4,
+  sfmedir__v1__erase_image__field_descriptors,
+  sfmedir__v1__erase_image__field_indices_by_name,
+  1,  sfmedir__v1__erase_image__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__erase_image__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__reseal_image__field_descriptors[2] =
+{
+  {
+    "record",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ResealImage, record),
+    &sfmedir__v1__image_record__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "previous_digest",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ResealImage, previous_digest),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__reseal_image__field_indices_by_name[] = {
+  1,   /* field[1] = previous_digest */
+  0,   /* field[0] = record */
+};
+static const ProtobufCIntRange sfmedir__v1__reseal_image__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__reseal_image__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ResealImage",
+  "ResealImage",
+  "Sfmedir__V1__ResealImage",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ResealImage),
+  2,
+  sfmedir__v1__reseal_image__field_descriptors,
+  sfmedir__v1__reseal_image__field_indices_by_name,
+  1,  sfmedir__v1__reseal_image__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__reseal_image__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__reseal_threshold__field_descriptors[3] =
+{
+  {
+    "image_id",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ResealThreshold, image_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "epoch",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ResealThreshold, epoch),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "encrypted_threshold",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ResealThreshold, encrypted_threshold),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__reseal_threshold__field_indices_by_name[] = {
+  2,   /* field[2] = encrypted_threshold */
+  1,   /* field[1] = epoch */
+  0,   /* field[0] = image_id */
+};
+static const ProtobufCIntRange sfmedir__v1__reseal_threshold__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__reseal_threshold__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ResealThreshold",
+  "ResealThreshold",
+  "Sfmedir__V1__ResealThreshold",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ResealThreshold),
+  3,
+  sfmedir__v1__reseal_threshold__field_descriptors,
+  sfmedir__v1__reseal_threshold__field_indices_by_name,
+  1,  sfmedir__v1__reseal_threshold__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__reseal_threshold__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__set_withheld__field_descriptors[3] =
+{
+  {
+    "owner",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SetWithheld, owner),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "patient_token",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SetWithheld, patient_token),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "withheld",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SetWithheld, withheld),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__set_withheld__field_indices_by_name[] = {
+  0,   /* field[0] = owner */
+  1,   /* field[1] = patient_token */
+  2,   /* field[2] = withheld */
+};
+static const ProtobufCIntRange sfmedir__v1__set_withheld__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__set_withheld__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.SetWithheld",
+  "SetWithheld",
+  "Sfmedir__V1__SetWithheld",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__SetWithheld),
+  3,
+  sfmedir__v1__set_withheld__field_descriptors,
+  sfmedir__v1__set_withheld__field_indices_by_name,
+  1,  sfmedir__v1__set_withheld__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__set_withheld__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
 static const ProtobufCFieldDescriptor sfmedir__v1__shadows_collected__field_descriptors[2] =
 {
   {
@@ -2696,7 +3228,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__accept_state__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__accept_state__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptors[18] =
+static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptors[23] =
 {
   {
     "begin_upload",
@@ -2914,6 +3446,66 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptor
     0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "restore_image",
+    19,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__LogCommand, command_case),
+    offsetof(Sfmedir__V1__LogCommand, restore_image),
+    &sfmedir__v1__restore_image__descriptor,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "erase_image",
+    20,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__LogCommand, command_case),
+    offsetof(Sfmedir__V1__LogCommand, erase_image),
+    &sfmedir__v1__erase_image__descriptor,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "reseal_image",
+    21,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__LogCommand, command_case),
+    offsetof(Sfmedir__V1__LogCommand, reseal_image),
+    &sfmedir__v1__reseal_image__descriptor,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "reseal_threshold",
+    22,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__LogCommand, command_case),
+    offsetof(Sfmedir__V1__LogCommand, reseal_threshold),
+    &sfmedir__v1__reseal_threshold__descriptor,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "set_withheld",
+    23,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__LogCommand, command_case),
+    offsetof(Sfmedir__V1__LogCommand, set_withheld),
+    &sfmedir__v1__set_withheld__descriptor,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__log_command__field_indices_by_name[] = {
   8,   /* field[8] = abort_move */
@@ -2926,19 +3518,24 @@ static const unsigned sfmedir__v1__log_command__field_indices_by_name[] = {
   7,   /* field[7] = commit_move */
   1,   /* field[1] = commit_upload */
   3,   /* field[3] = delete_image */
+  19,   /* field[19] = erase_image */
   14,   /* field[14] = keep_inventory */
   5,   /* field[5] = proposed_at_milliseconds */
   17,   /* field[17] = raise_level */
   10,   /* field[10] = remove_slave */
+  20,   /* field[20] = reseal_image */
+  21,   /* field[21] = reseal_threshold */
+  18,   /* field[18] = restore_image */
   13,   /* field[13] = sequence */
   11,   /* field[11] = set_quota */
   9,   /* field[9] = set_slave_condition */
+  22,   /* field[22] = set_withheld */
   4,   /* field[4] = shadows_collected */
 };
 static const ProtobufCIntRange sfmedir__v1__log_command__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 18 }
+  { 0, 23 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__log_command__descriptor =
 {
@@ -2948,7 +3545,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__log_command__descriptor =
   "Sfmedir__V1__LogCommand",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__LogCommand),
-  18,
+  23,
   sfmedir__v1__log_command__field_descriptors,
   sfmedir__v1__log_command__field_indices_by_name,
   1,  sfmedir__v1__log_command__number_ranges,

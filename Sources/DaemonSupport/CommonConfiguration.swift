@@ -14,8 +14,6 @@ public struct CommonConfiguration: Sendable, Equatable {
   public var joinFile: String?
   public var logLevel: Logger.Level
   public var shutdownGraceSeconds: Int
-  /// The authority's revocation list in PEM. It is read at the start and at each reload.
-  public var revocationList: String?
   /// The address for GET /metrics; nil: none.
   public var metrics: Address?
   public var rpc: RPCSettings
@@ -24,7 +22,7 @@ public struct CommonConfiguration: Sendable, Equatable {
   public init(
     cluster: String, node: String, listen: Address, stateDirectory: String,
     keyControl: Address? = nil, joinFile: String? = nil, logLevel: Logger.Level = .info,
-    shutdownGraceSeconds: Int = 20, revocationList: String? = nil,
+    shutdownGraceSeconds: Int = 20,
     metrics: Address? = nil, rpc: RPCSettings = RPCSettings()
   ) {
     self.cluster = cluster
@@ -35,7 +33,6 @@ public struct CommonConfiguration: Sendable, Equatable {
     self.joinFile = joinFile
     self.logLevel = logLevel
     self.shutdownGraceSeconds = shutdownGraceSeconds
-    self.revocationList = revocationList
     self.metrics = metrics
     self.rpc = rpc
   }
@@ -59,7 +56,6 @@ public struct CommonConfiguration: Sendable, Equatable {
     logLevel = try file.choice("log_level", default: .info)
     // systemd kills a stopping service after 90 seconds by default.
     shutdownGraceSeconds = try file.integer("shutdown_grace_seconds", default: 20, in: 0...80)
-    revocationList = try file.table("tls").optionalAbsolutePath("revocation_list")
     metrics = try file.table("metrics").optionalAddress("listen")
     rpc = try RPCSettings(file.table("rpc"))
     audit = try AuditSettings(file)

@@ -24,7 +24,7 @@ public struct DaemonContext: Sendable {
 
 /// A daemon that has started.
 protocol RunningDaemon: Sendable {
-  /// Reads certificates and revocation lists again. After an error the old ones stay in use.
+  /// Reads certificates again. After an error the old ones stay in use.
   func reload() async throws
   func shutdown(graceMilliseconds: UInt64) async
 }

@@ -13,11 +13,12 @@ public final class Node: Sendable {
   let auditLog: AuditLog
   private let context: DaemonContext
   private let tls: TLSContext
+  /// Set once the role has fetched its keys.
+  let keySource = Locked<KeySource?>(nil)
   private let closeActions = Locked<[@Sendable () -> Void]>([])
 
-  /// After a rotation, nodes use the new keys within this time. Until then a user may miss images
-  /// whose codes an owner masked with a new key.
-  private static let keyRefreshInterval = Duration.seconds(60)
+  /// Bulletins announce new keys. This refresh only catches what they miss.
+  private static let keyRefreshInterval = Duration.seconds(600)
   private static let mastersRefreshInterval = Duration.seconds(5)
   private static let joinRetryInterval = Duration.seconds(1)
 
@@ -72,15 +73,11 @@ public final class Node: Sendable {
     as role: Role, _ settings: CommonConfiguration, _ context: DaemonContext
   ) async throws -> Node {
     let keyControl = keyControl(of: settings)
+    let enrollment = try settings.enrollment(as: role, context.group, context.logger)
     while true {
       do {
-        let identity = try await Enrollment.loadOrJoin(
-          stateDirectory: settings.stateDirectory, joinFile: settings.joinFile,
-          keyControl: keyControl, cluster: settings.cluster, role: role, node: settings.node,
-          group: context.group, logger: context.logger)
-        let certificates = try CertificateKeeper(
-          identity, stateDirectory: settings.stateDirectory, keyControl: keyControl,
-          revocationList: settings.revocationList, group: context.group, logger: context.logger)
+        let identity = try await enrollment.loadOrJoin(joinFile: settings.joinFile)
+        let certificates = CertificateKeeper(identity, from: enrollment, logger: context.logger)
         return try Node(settings, certificates, context)
       } catch let error as EnrollmentError {
         let cause = error.rpcError
@@ -93,7 +90,7 @@ public final class Node: Sendable {
     }
   }
 
-  private static func keyControl(of settings: CommonConfiguration) -> Address {
+  fileprivate static func keyControl(of settings: CommonConfiguration) -> Address {
     guard let address = settings.keyControl else {
       preconditionFailure("\(settings.node) has no key_control: it cannot join")
     }
@@ -137,6 +134,7 @@ public final class Node: Sendable {
         every: Self.keyRefreshInterval, isFresh: file == nil, logger: logger)
     }
     onClose { refreshing.cancel() }
+    keySource.withLock { $0 = keys }
     return keys
   }
 
@@ -192,5 +190,19 @@ public final class Node: Sendable {
       return actions
     }
     for action in actions { action() }
+  }
+}
+
+extension CommonConfiguration {
+  /// The enrollment of the node that these settings describe.
+  public func enrollment(as role: Role, _ group: EventLoopGroup, _ logger: Logger)
+    throws(EnrollmentError) -> Enrollment
+  {
+    guard let identity = Identity(cluster: cluster, role: role, node: node) else {
+      throw .invalidName(node)
+    }
+    return Enrollment(
+      stateDirectory: stateDirectory, keyControl: Node.keyControl(of: self), cluster: cluster,
+      node: identity, group: group, logger: logger)
   }
 }

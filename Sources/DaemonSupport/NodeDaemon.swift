@@ -1,10 +1,11 @@
 import Base
 import Enrollment
 import Logging
+import Messages
 import Monitoring
 import RPC
 
-/// The service of a role. The daemon calls these methods in this order.
+/// The service of a role. The daemon calls the first methods in this order.
 public protocol NodeService: Sendable {
   /// The service's interceptors for all calls to the server.
   var interceptors: [any ServerInterceptor] { get }
@@ -20,6 +21,17 @@ public protocol NodeService: Sendable {
   func stop() async
   /// Adds the role's figures to an answer to GET /metrics.
   func collect(into page: inout MetricsPage) async
+
+  /// Called with the stored bulletin before the start, and with each new one.
+  func follow(_ bulletin: Bulletin)
+  /// What the leading master reports to the key control entity; nil for all other nodes.
+  ///
+  /// - Parameter erasure: the order in the last reply, which the leader carries out.
+  func leaderReport(erasure: ErasureOrder?) async -> LeaderReport?
+  /// Removes deleted bytes from the node's files, and returns sentences about what is left.
+  ///
+  /// - Parameter logIndex: voters purge their log up to this entry; 0: all that is committed.
+  func purge(through logIndex: UInt64) async throws -> [String]
 }
 
 extension NodeService {
@@ -29,6 +41,9 @@ extension NodeService {
   public func reload() async {}
   public func handOver() async {}
   public func stop() async {}
+  public func follow(_ bulletin: Bulletin) {}
+  public func leaderReport(erasure: ErasureOrder?) async -> LeaderReport? { nil }
+  public func purge(through logIndex: UInt64) async throws -> [String] { [] }
   public func collect(into page: inout MetricsPage) async {}
 }
 
@@ -48,8 +63,7 @@ public struct NodeDaemon: Sendable {
     _ role: Role, _ settings: CommonConfiguration, summary: String = "", _ setUp: @escaping SetUp
   ) {
     self.init(settings) {
-      try Self.checkRevocationList(of: role, settings)
-      return summary
+      summary
     } start: { context in
       try await RunningNode.start(Node.join(as: role, settings, context), setUp)
     }
@@ -65,22 +79,13 @@ public struct NodeDaemon: Sendable {
     _ setUp: @escaping @Sendable (Node, inout Router, Loaded) async throws -> any NodeService
   ) {
     self.init(settings) {
-      try Self.checkRevocationList(of: role, settings)
-      return try load().summary
+      try load().summary
     } start: { context in
       let loaded = try await offload { try load().0 }
       return try await RunningNode.start(Node.join(as: role, settings, context)) {
         try await setUp($0, &$1, loaded)
       }
     }
-  }
-
-  private static func checkRevocationList(
-    of role: Role, _ settings: CommonConfiguration
-  ) throws {
-    try CertificateKeeper.checkRevocationList(
-      settings.revocationList, stateDirectory: settings.stateDirectory,
-      cluster: settings.cluster, role: role, node: settings.node)
   }
 
   /// Describes a node that gets its certificate in another way.
@@ -143,11 +148,13 @@ public final class RunningNode: RunningDaemon {
   private let server: Server
   private let health: HealthService
   private let metrics: MetricsServer?
+  private let watching: Task<Void, Never>
 
   private init(
     _ node: Node, _ service: any NodeService, _ server: Server, _ health: HealthService,
-    _ metrics: MetricsServer?
+    _ metrics: MetricsServer?, _ watching: Task<Void, Never>
   ) {
+    self.watching = watching
     self.metrics = metrics
     self.node = node
     self.service = service
@@ -175,6 +182,7 @@ public final class RunningNode: RunningDaemon {
       group: node.group, logger: node.logger)
     let metrics = try await listenForMetrics(node, service, server)
     await node.auditLog.start()
+    let watch = try await offload { TrustWatch(node, service) }
     await service.start()
     // The lookup of the host name may block.
     try await offload { try server.start() }
@@ -184,7 +192,8 @@ public final class RunningNode: RunningDaemon {
     let address = Address(host: settings.listen.host, port: server.port)
     node.logger.notice(
       "serving", metadata: service.facts.merging(["address": "\(address)"]) { $1 })
-    return RunningNode(node, service, server, health, metrics)
+    return RunningNode(
+      node, service, server, health, metrics, Task { await watch?.run(at: address) })
   }
 
   /// Nil if the configuration has no address for it.
@@ -221,10 +230,12 @@ public final class RunningNode: RunningDaemon {
   /// Waits for running calls to end, and cancels them after the grace period.
   public func shutdown(graceMilliseconds: UInt64) async {
     node.certificates.stop()
+    watching.cancel()
     metrics?.close()
     health.shutDown()
     await service.handOver()
     await server.shutdown(graceMilliseconds: graceMilliseconds)
+    await watching.value
     await service.stop()
     await node.auditLog.stop()
     node.close()

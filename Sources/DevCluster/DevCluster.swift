@@ -211,8 +211,8 @@ package struct DevCluster: Sendable {
       try await waitForListener(node, deadline)
     }
     let others = nodes.filter { $0.role != .keyControl }
-    for node in others { try makeToken(role: node.role, name: node.name) }
-    try makeToken(role: .operatorTool, name: DevPlan.operatorNode)
+    for node in others { try makeToken(roles: [node.role], name: node.name) }
+    try makeToken(roles: Role.people, name: DevPlan.operatorNode)
     for node in others { try initializeLog(of: node) }
     if !others.isEmpty { remark("starting \(others.map(\.name).joined(separator: " "))") }
     for node in others {
@@ -232,13 +232,17 @@ package struct DevCluster: Sendable {
   }
 
   /// A token is needed only until the node has a certificate.
-  private func makeToken(role: Role, name: String) throws {
+  private func makeToken(roles: Set<Role>, name: String) throws {
     guard !Files.exists("\(folder.state(name))/identity/certificate.pem") else { return }
     let file = folder.joinFile(name)
     // A token from an earlier start may have expired.
     try Files.removeTree(file)
     try Self.run(
-      "token", ["--role", role.rawValue, "--node", name, "--out", file],
+      "token",
+      [
+        "--role", roles.map(\.rawValue).joined(separator: ","), "--node", name, "--out", file,
+        "--replace",
+      ],
       of: plan.nodes(.keyControl)[0], processes)
   }
 

@@ -50,6 +50,7 @@ struct DevConfigurationText {
       // If the model cannot be read, the daemons report why.
       guard let model = try? HashModel(path: plan.modelPath) else { return [] }
       return ["code_spaces = [\(quoted(model.codeSpace))]"]
+    case .officers: return ["officers_needed = 1"]
     case .model: return ["model = \(quoted(plan.modelPath))"]
     case .diskReserve: return ["reserve_free_mib = \(Self.reserveMebibytes)"]
     case .sharing: return sharing
@@ -95,7 +96,6 @@ struct DevConfigurationText {
       [
         "# Settings of the command line for the cluster in \(printable(folder.path)).",
         "cluster = \(quoted(DevPlan.cluster))",
-        "node = \(quoted(DevPlan.operatorNode))",
         "state_directory = \(quoted(folder.state(DevPlan.operatorNode)))",
         "join_file = \(quoted(folder.joinFile(DevPlan.operatorNode)))",
         "key_control = \(quoted("\(keyControl.address)"))",

@@ -47,6 +47,7 @@ package struct DevRepair: Sendable, Equatable {
 /// The daemons and settings of a cluster on one machine, as stored in `DIR/cluster.json`.
 package struct DevPlan: Sendable, Equatable {
   package static let cluster = "dev"
+  /// The one person, who has all roles.
   static let operatorNode = "operator-1"
   package static let format: Int64 = 1
 

@@ -12,6 +12,7 @@ public final class Certificate: Sendable {
   /// Both dates are in milliseconds since 1970.
   public let startsAtMilliseconds: UInt64
   public let expiresAtMilliseconds: UInt64
+  public let publicKey: PublicKey
 
   /// The size of a buffer for an identity's URI and its zero byte.
   static let uriCapacity = 256
@@ -19,11 +20,14 @@ public final class Certificate: Sendable {
   private init?(owning pointer: OpaquePointer?) {
     guard let pointer else { return nil }
     var (starts, ends): (Int64, Int64) = (0, 0)
-    guard sfm_certificate_dates(pointer, &starts, &ends) == 1 else {
+    guard sfm_certificate_dates(pointer, &starts, &ends) == 1,
+      let key = sfm_certificate_key(pointer)
+    else {
       sfm_certificate_free(pointer)
       return nil
     }
     self.pointer = pointer
+    publicKey = PublicKey(owning: key)
     // X.509 also has dates before 1970. They become 0.
     startsAtMilliseconds = UInt64(max(0, starts)) * 1000
     expiresAtMilliseconds = UInt64(max(0, ends)) * 1000
@@ -47,7 +51,7 @@ public final class Certificate: Sendable {
 
   /// Makes a self-signed certificate for an authority.
   ///
-  /// The authority may sign leaf certificates and revocation lists only. Each name has at most 64
+  /// The authority may sign leaf certificates and its successor only. Each name has at most 64
   /// characters (RFC 5280).
   public static func authority(
     _ key: SigningKey, organization: String, name: String, from startMilliseconds: UInt64,
@@ -70,6 +74,38 @@ public final class Certificate: Sendable {
       Int64(startMilliseconds / 1000), Int64(endMilliseconds / 1000))
     guard let certificate = Certificate(owning: made) else { throw CertificateError(name: name) }
     return certificate
+  }
+
+  /// Signs the name and key of a new authority with this authority's `key`.
+  public func endorse(_ successor: Certificate, signedWith key: SigningKey) throws(CertificateError)
+    -> Certificate
+  {
+    let made = sfm_certificate_new_endorsement(
+      pointer, key.publicKey.key.pointer, successor.pointer)
+    guard let certificate = Certificate(owning: made) else {
+      throw CertificateError(name: "the next authority")
+    }
+    return certificate
+  }
+
+  /// At most 20 bytes (RFC 5280, 4.1.2.2).
+  public var serial: [UInt8] {
+    var count = 0
+    let start = sfm_certificate_serial(pointer, &count)
+    return Array(UnsafeBufferPointer(start: start, count: count))
+  }
+
+  public var identity: Identity? { uri.flatMap(Identity.init(uri:)) }
+
+  /// - Parameter now: milliseconds since 1970.
+  public func isValid(at now: UInt64) -> Bool {
+    startsAtMilliseconds <= now && now < expiresAtMilliseconds
+  }
+
+  /// Whether it is not valid, or less than a third of its lifetime is left.
+  public func isDue(at now: UInt64) -> Bool {
+    !isValid(at: now)
+      || expiresAtMilliseconds - now <= (expiresAtMilliseconds - startsAtMilliseconds) / 3
   }
 
   public var isAuthority: Bool { sfm_certificate_is_authority(pointer) == 1 }

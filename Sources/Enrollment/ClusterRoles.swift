@@ -18,6 +18,7 @@ public struct RoleProfile: Sendable {
   public enum Setting: Sendable {
     case sealKey
     case codeSpaces
+    case officers
     case model
     case diskReserve
     /// How masters split and repair images, and the list of slaves.
@@ -37,7 +38,7 @@ extension Role {
     case .keyControl:
       RoleProfile(
         title: "key control entity", program: "sfmedir-kce", stage: 0,
-        settings: [.sealKey, .codeSpaces])
+        settings: [.sealKey, .codeSpaces, .officers])
     case .slave:
       RoleProfile(title: "slave", program: "sfmedir-scs", stage: 1, settings: [.diskReserve])
     // Masters start after the witness, because two masters need it to elect a leader.
@@ -55,10 +56,13 @@ extension Role {
         settings: [.model, .masters])
     case .imageUser:
       RoleProfile(
-        title: "image user", program: "sfmedir-mu", stage: 4, keys: [.image, .index, .identity],
+        title: "image user", program: "sfmedir-mu", stage: 4, keys: [.image, .index],
         settings: [.model, .masters])
-    case .operatorTool:
-      RoleProfile(title: "person at the command line", program: "sfmedir")
+    case .reader: RoleProfile(title: "searches and opens images", program: "sfmedir")
+    case .uploader: RoleProfile(title: "stores, lists and removes images", program: "sfmedir")
+    case .operator: RoleProfile(title: "maintains slaves and masters", program: "sfmedir")
+    case .officer: RoleProfile(title: "decides about keys and members", program: "sfmedir")
+    case .auditor: RoleProfile(title: "reads the audit journals", program: "sfmedir")
     }
   }
 
@@ -84,64 +88,91 @@ extension PermissionTable {
     [
       HealthMethods.check.name: Set(Role.allCases),
       HealthMethods.watch.name: Set(Role.allCases),
-      ReflectionMethods.listMethods.name: [.operatorTool],
-      ReflectionMethods.describeTypes.name: [.operatorTool],
-      ReflectionMethods.methodMetrics.name: [.operatorTool],
-      ReflectionMethods.version.name: [.operatorTool],
-      AuditJournalMethods.searchAudit.name: [.operatorTool],
-      AuditJournalMethods.copyAudit.name: [.operatorTool],
-      KeyControlMethods.renew.name: Set(Role.joining),
+      ReflectionMethods.listMethods.name: [.operator],
+      ReflectionMethods.describeTypes.name: [.operator],
+      ReflectionMethods.methodMetrics.name: [.operator],
+      ReflectionMethods.version.name: [.operator],
+      AuditJournalMethods.searchAudit.name: [.auditor],
+      AuditJournalMethods.copyAudit.name: [.auditor],
+
       KeyControlMethods.fetchKeys.name: holdersOfKeys,
       KeyControlMethods.returnKeys.name: holdersOfKeys,
-      KeyControlMethods.listKeys.name: [.operatorTool],
-      KeyControlMethods.copyKeyStore.name: [.operatorTool],
-      KeyControlMethods.rotateKey.name: [.operatorTool],
-      KeyControlMethods.createToken.name: [.operatorTool],
-      ImageOwnerMethods.storeImage.name: [.operatorTool],
-      ImageOwnerMethods.checkImages.name: [.operatorTool],
-      ImageOwnerMethods.removeImage.name: [.operatorTool],
-      ImageOwnerMethods.listOwnImages.name: [.operatorTool],
-      ImageOwnerMethods.ownerStatus.name: [.operatorTool],
-      ImageUserMethods.queryImages.name: [.operatorTool],
-      ImageUserMethods.getImage.name: [.operatorTool],
-      ImageUserMethods.listImages.name: [.operatorTool],
-      ImageUserMethods.masterStatus.name: [.operatorTool],
-      ImageUserMethods.userStatus.name: [.operatorTool],
+      KeyControlMethods.listKeys.name: [.operator, .officer, .auditor],
+      KeyControlMethods.copyKeyStore.name: [.operator],
+      KeyControlMethods.rotateKeys.name: [.officer],
+      KeyControlMethods.rewrapKeys.name: [.officer],
+      KeyControlMethods.retireKeys.name: [.officer],
+      KeyControlMethods.addCollection.name: [.officer],
+      KeyControlMethods.addGrant.name: [.officer],
+      KeyControlMethods.withdrawGrant.name: [.officer],
+      KeyControlMethods.listGrants.name: [.uploader, .officer, .auditor],
+
+      TrustMethods.report.name: Set(Role.joining),
+      TrustMethods.progress.name: [.officer, .auditor],
+      TrustMethods.createToken.name: [.officer],
+      TrustMethods.listMembers.name: [.officer, .auditor],
+      TrustMethods.revokeMember.name: [.officer],
+      TrustMethods.renameMember.name: [.officer],
+      TrustMethods.listDecisions.name: [.officer, .auditor],
+      TrustMethods.signDecision.name: [.officer],
+      TrustMethods.takeEmergencyAccess.name: [.officer],
+      TrustMethods.orderErasure.name: [.officer],
+      TrustMethods.listErasures.name: [.officer, .auditor],
+
+      ImageOwnerMethods.storeImage.name: [.uploader],
+      ImageOwnerMethods.checkImages.name: [.uploader],
+      ImageOwnerMethods.removeImage.name: [.uploader],
+      ImageOwnerMethods.restoreImage.name: [.uploader],
+      ImageOwnerMethods.moveImage.name: [.uploader],
+      ImageOwnerMethods.withholdPatient.name: [.uploader, .officer],
+      ImageOwnerMethods.listOwnImages.name: [.uploader],
+      ImageOwnerMethods.ownerStatus.name: [.uploader, .operator],
+
+      ImageUserMethods.queryImages.name: [.reader],
+      ImageUserMethods.getImage.name: [.reader],
+      ImageUserMethods.listImages.name: [.reader],
+      ImageUserMethods.masterStatus.name: [.operator],
+      ImageUserMethods.userStatus.name: [.reader, .operator],
+
       MasterCloudMethods.putImage.name: [.imageOwner],
       MasterCloudMethods.hasImages.name: [.imageOwner],
       MasterCloudMethods.deleteImage.name: [.imageOwner],
+      MasterCloudMethods.restoreImage.name: [.imageOwner],
+      MasterCloudMethods.listRecords.name: [.imageOwner],
+      MasterCloudMethods.resealImage.name: [.imageOwner],
+      MasterCloudMethods.setWithheld.name: [.imageOwner],
       MasterCloudMethods.searchImages.name: [.imageUser],
       MasterCloudMethods.fetchImage.name: [.imageUser],
       MasterCloudMethods.streamChanges.name: [.imageUser],
       MasterCloudMethods.fetchRegions.name: [.imageUser],
       MasterCloudMethods.listImages.name: [.imageOwner, .imageUser],
-      MasterCloudMethods.clusterStatus.name: [.imageOwner, .imageUser, .operatorTool],
-      MasterCloudMethods.explainImage.name: [.operatorTool],
-      MasterCloudMethods.listEndangered.name: [.operatorTool],
-      MasterCloudMethods.setSlaveCondition.name: [.operatorTool],
-      MasterCloudMethods.addSlave.name: [.operatorTool],
-      MasterCloudMethods.removeSlave.name: [.operatorTool],
-      MasterCloudMethods.setQuota.name: [.operatorTool],
-      MasterCloudMethods.acceptState.name: [.operatorTool],
-      MasterCloudMethods.copyState.name: [.operatorTool],
-      MasterCloudMethods.listOwners.name: [.operatorTool],
-      MasterCloudMethods.listMasters.name: [.imageOwner, .imageUser, .operatorTool],
-      MasterCloudMethods.upgradeCluster.name: [.operatorTool],
+      MasterCloudMethods.clusterStatus.name: [.imageOwner, .imageUser, .operator, .auditor],
+      MasterCloudMethods.explainImage.name: [.operator],
+      MasterCloudMethods.listEndangered.name: [.operator],
+      MasterCloudMethods.setSlaveCondition.name: [.operator],
+      MasterCloudMethods.addSlave.name: [.operator],
+      MasterCloudMethods.removeSlave.name: [.operator],
+      MasterCloudMethods.setQuota.name: [.operator],
+      MasterCloudMethods.acceptState.name: [.operator],
+      MasterCloudMethods.copyState.name: [.operator],
+      MasterCloudMethods.listOwners.name: [.operator],
+      MasterCloudMethods.listMasters.name: [.imageOwner, .imageUser, .operator],
+      MasterCloudMethods.upgradeCluster.name: [.operator],
       ConsensusMethods.checkJoin.name: [.master],
       ConsensusMethods.exchange.name: [.master, .witness],
       ConsensusMethods.installSnapshot.name: [.master],
-      ConsensusMethods.listStateMarks.name: [.master, .operatorTool],
-      ConsensusMethods.consensusStatus.name: [.master, .witness, .operatorTool],
-      ConsensusMethods.transferLeadership.name: [.operatorTool],
-      ConsensusMethods.changeVoters.name: [.operatorTool],
+      ConsensusMethods.listStateMarks.name: [.master, .operator],
+      ConsensusMethods.consensusStatus.name: [.master, .witness, .operator, .auditor],
+      ConsensusMethods.transferLeadership.name: [.operator],
+      ConsensusMethods.changeVoters.name: [.operator],
       SlaveCloudMethods.putShadow.name: [.master],
       SlaveCloudMethods.getShadow.name: [.master],
       SlaveCloudMethods.deleteShadows.name: [.master],
       SlaveCloudMethods.listShadows.name: [.master],
-      SlaveCloudMethods.listBadShadows.name: [.master, .operatorTool],
-      SlaveCloudMethods.startScrub.name: [.master, .operatorTool],
-      SlaveCloudMethods.slaveStatus.name: [.master, .operatorTool],
+      SlaveCloudMethods.listBadShadows.name: [.master, .operator],
+      SlaveCloudMethods.startScrub.name: [.master, .operator],
+      SlaveCloudMethods.slaveStatus.name: [.master, .operator],
       SlaveCloudMethods.keepMark.name: [.master],
     ],
-    open: [KeyControlMethods.join.name])
+    open: [KeyControlMethods.join.name, KeyControlMethods.renew.name])
 }

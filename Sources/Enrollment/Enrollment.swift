@@ -3,85 +3,112 @@ import Logging
 import Messages
 import RPC
 
-/// Obtains and renews a node's identity.
-public enum Enrollment {
-  static let callTimeout = Duration.seconds(30)
+/// Obtains and renews the certificate in a member's folder `identity`.
+public struct Enrollment: CertificateSource {
+  let store: IdentityStore
+  let keyControl: KeyControlPeer
+  let clock: any Clock
 
-  /// Loads the node's identity from `stateDirectory/identity`.
-  ///
-  /// If there is none or it is not valid now, the node joins the cluster with the one-time token in
-  /// `joinFile`, stores its new identity and removes the join file. If less than a third of the
-  /// certificate's lifetime is left, the certificate is renewed. A failed renewal is logged as a
-  /// warning, and starts within the next hour do not repeat it.
-  ///
-  /// - Parameter renewalTimeout: a short time, because the start of the daemon waits for the
-  ///   renewal.
-  public static func loadOrJoin(
-    stateDirectory: String, joinFile: String?, keyControl: Address, cluster: String, role: Role,
-    node: String, group: EventLoopGroup, logger: Logger, clock: any Clock = SystemClock(),
-    renewalTimeout: Duration = .seconds(1)
-  ) async throws(EnrollmentError) -> NodeIdentity {
-    guard let identity = Identity(cluster: cluster, role: role, node: node) else {
-      throw .invalidName(Identity.isName(cluster) ? node : cluster)
-    }
-    let store = IdentityStore(directory: directory(in: stateDirectory), identity: identity)
-    var keyControl = KeyControlPeer(
+  static let callTimeout = Duration.seconds(30)
+  private static let pauseAfterFailureMilliseconds: UInt64 = 600_000
+
+  /// - Parameter node: the identity of a node; nil for a person.
+  public init(
+    stateDirectory: String, keyControl: Address, cluster: String, node: Identity?,
+    group: EventLoopGroup, logger: Logger, clock: any Clock = SystemClock()
+  ) {
+    store = IdentityStore(stateDirectory: stateDirectory, cluster: cluster, node: node)
+    self.keyControl = KeyControlPeer(
       address: keyControl, cluster: cluster, group: group, logger: logger)
+    self.clock = clock
+  }
+
+  private var logger: Logger { keyControl.logger }
+
+  public func load() throws -> NodeIdentity { try stored().nodeIdentity }
+
+  public func renew() async throws -> NodeIdentity {
+    try await renew(stored(), timeout: Self.callTimeout)
+  }
+
+  func stored() throws(EnrollmentError) -> StoredIdentity {
+    guard let stored = try store.load() else {
+      throw .notEnrolled(node: store.node, directory: store.directory)
+    }
+    return stored
+  }
+
+  /// Loads the identity. If there is none, joins with the one-time token in `joinFile` and removes
+  /// that file.
+  ///
+  /// Renews a certificate in the last third of its life. If that fails while it is still valid,
+  /// a warning is logged, and starts within the next ten minutes do not try again.
+  ///
+  /// - Parameter renewalTimeout: for a valid certificate. Short, because the start waits.
+  public func loadOrJoin(joinFile: String?, renewalTimeout: Duration = .seconds(1))
+    async throws(EnrollmentError) -> NodeIdentity
+  {
+    guard let stored = try store.load() else {
+      // Check this last: a node that has joined may have no access to the folder of its join file.
+      guard let joinFile, try Self.exists(joinFile) else {
+        throw .notEnrolled(node: store.node, directory: store.directory)
+      }
+      return try await join(joinFile)
+    }
     let now = clock.wallMilliseconds()
-    let stored = try store.load()
-    if let stored, stored.nodeIdentity.isValid(at: now) {
-      guard stored.certificate.isDue(nowMilliseconds: now), !store.hasJustFailedToRenew(at: now)
-      else { return stored.nodeIdentity }
-      keyControl.timeout = renewalTimeout
-      let source = EnrolledCertificate(store: store, keyControl: keyControl, clock: clock)
-      return await renew(stored, from: source, logger)
+    guard stored.certificate.isValid(at: now) else {
+      guard let session = store.session else {
+        return try await renew(stored, timeout: Self.callTimeout)
+      }
+      session.end()
+      throw .loginNeeded
     }
-    // Check this last: a node that has joined may have no access to the folder of its join file.
-    guard let joinFile, try exists(joinFile) else {
-      guard let stored else { throw .notEnrolled(identity: identity, directory: store.directory) }
-      throw stored.nodeIdentity.startsAtMilliseconds <= now
-        ? .expired(path: store.certificatePath, identity: identity)
-        : .notYetValid(path: store.certificatePath, identity: identity)
-    }
-    if stored != nil {
+    guard stored.certificate.isDue(at: now),
+      !store.isRecent("renewal-failed", milliseconds: Self.pauseAfterFailureMilliseconds, at: now)
+    else { return stored.nodeIdentity }
+    do {
+      return try await renew(stored, timeout: renewalTimeout)
+    } catch {
+      store.note("renewal-failed", at: now)
       logger.warning(
-        "the certificate is not valid now: joining again", metadata: ["node": "\(identity)"])
+        "certificate renewal failed; it will be retried",
+        metadata: ["identity": "\(stored.nodeIdentity.identity)", "reason": "\(error)"])
+      return stored.nodeIdentity
     }
-    return try await join(joinFile, store, keyControl, clock, logger)
   }
 
   private static func exists(_ joinFile: String) throws(EnrollmentError) -> Bool {
-    do {
-      return try PrivateFile.isThere(joinFile)
-    } catch {
-      throw .file(error)
-    }
+    do { return try PrivateFile.isThere(joinFile) } catch { throw .file(error) }
   }
 
-  private static func join(
-    _ path: String, _ store: IdentityStore, _ keyControl: KeyControlPeer, _ clock: any Clock,
-    _ logger: Logger
-  ) async throws(EnrollmentError) -> NodeIdentity {
+  /// Joins with a new key, which replaces the one in the folder, and removes the join file.
+  ///
+  /// - Parameter passphrase: encrypts the key file of a person.
+  public func join(_ path: String, passphrase: SecretBytes? = nil) async throws(EnrollmentError)
+    -> NodeIdentity
+  {
     let file = try JoinFile.load(path)
-    guard file.identity == store.identity else {
-      throw .wrongJoinFile(path: path, wanted: store.identity, found: file.identity)
+    guard store.accepts(file.identity) else {
+      throw .wrongJoinFile(path: path, wanted: store.wanted, found: file.identity)
     }
     // Make the folder first: a token must not be used up for an identity that cannot be stored.
     try store.prepare()
     let key = SigningKey()
     var request = JoinRequest(
-      certificateRequest: CertificateRequest.der(for: store.identity, key: key))
+      certificateRequest: CertificateRequest.der(for: file.identity, key: key))
     request.token = file.token.withBytes { $0 }
     defer { zero(&request.token) }
     let reply: JoinReply
     do {
-      let tls = try TLSContext.stranger(authorityPEM: file.authorityPEM)
-      reply = try await keyControl.call(KeyControlMethods.join, request, tls)
+      reply = try await keyControl.call(
+        KeyControlMethods.join, request, .stranger(authorityPEM: file.authorityPEM),
+        Self.callTimeout)
     } catch {
-      throw .refused(operation: "admit this node", RPCError(answering: error))
+      throw .refused(operation: "admit \(file.identity.node)", RPCError(answering: error))
     }
+    store.session?.end()
     let stored = try store.save(
-      reply, key: key, authority: try store.certificate(pem: file.authorityPEM, path: path),
+      reply, key: key, keyPEM: passphrase.map(key.pem(encryptedWith:)) ?? key.pem,
       at: clock.wallMilliseconds())
     do {
       // The unit removes the source of a credential.
@@ -89,29 +116,32 @@ public enum Enrollment {
     } catch {
       logger.warning("cannot remove the used join file", metadata: ["reason": "\(error)"])
     }
-    logger.notice("joined the cluster", metadata: ["identity": "\(store.identity)"])
+    if let passphrase { try store.session?.begin(passphrase: passphrase) }
+    logger.notice("joined the cluster", metadata: ["identity": "\(file.identity)"])
     return stored.nodeIdentity
   }
 
-  private static func renew(
-    _ stored: StoredIdentity, from source: EnrolledCertificate, _ logger: Logger
-  ) async -> NodeIdentity {
-    let identity = source.store.identity
+  private func renew(_ stored: StoredIdentity, timeout: Duration) async throws(EnrollmentError)
+    -> NodeIdentity
+  {
+    let (identity, credentials) = (stored.nodeIdentity.identity, stored.nodeIdentity.credentials)
+    let request = RenewRequest(
+      certificateRequest: CertificateRequest.der(for: identity, key: stored.key))
+    let reply: JoinReply
     do {
-      let tls = try TLSContext.client(stored.nodeIdentity.credentials)
-      let renewed = try await source.renew(stored, tls)
-      logger.notice("certificate renewed", metadata: ["identity": "\(identity)"])
-      return renewed
+      // Show the certificate if possible, because strangers share few connections.
+      let tls: TLSContext =
+        try stored.certificate.isValid(at: SystemClock().wallMilliseconds())
+        ? .client(credentials) : .stranger(authorityPEM: credentials.authorityPEM)
+      reply = try await keyControl.call(KeyControlMethods.renew, request, tls, timeout)
     } catch {
-      source.store.noteFailedRenewal(at: source.clock.wallMilliseconds())
-      logger.warning(
-        "certificate renewal failed; it will be retried",
-        metadata: ["identity": "\(identity)", "reason": "\(error)"])
-      return stored.nodeIdentity
+      throw .refused(operation: "renew the certificate", RPCError(answering: error))
     }
+    // If someone stored another identity during the call, use that one.
+    let now = try self.stored()
+    guard now.certificate.pem == stored.certificate.pem else { return now.nodeIdentity }
+    return try store.save(reply, key: stored.key, at: clock.wallMilliseconds()).nodeIdentity
   }
-
-  static func directory(in stateDirectory: String) -> String { "\(stateDirectory)/identity" }
 }
 
 /// Makes single calls to the key control entity.
@@ -120,10 +150,9 @@ struct KeyControlPeer: Sendable {
   let cluster: String
   let group: EventLoopGroup
   let logger: Logger
-  var timeout = Enrollment.callTimeout
 
   func call<Request, Reply>(
-    _ method: Method<Request, Reply>, _ request: Request, _ tls: TLSContext
+    _ method: Method<Request, Reply>, _ request: Request, _ tls: TLSContext, _ timeout: Duration
   ) async throws -> Reply {
     let channel = Channel(
       address: address, tls: tls,

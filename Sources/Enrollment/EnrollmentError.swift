@@ -8,17 +8,16 @@ public enum EnrollmentError: Error, Equatable, Sendable, CustomStringConvertible
   case file(PrivateFile.Failure)
   case invalidName(String)
   case malformedJoinFile(path: String, reason: String)
-  case wrongJoinFile(path: String, wanted: Identity, found: Identity)
-  /// The node has neither an identity nor a join file.
-  case notEnrolled(identity: Identity, directory: String)
+  case wrongJoinFile(path: String, wanted: String, found: Identity)
+  /// There is neither an identity nor a join file. The node is nil for a person.
+  case notEnrolled(node: Identity?, directory: String)
   case unreadableIdentity(path: String, reason: String)
-  case wrongIdentity(path: String, wanted: Identity, found: String)
-  case expired(path: String, identity: Identity)
-  /// The KCE's clock was ahead when it issued the certificate, or this node's clock is behind.
-  case notYetValid(path: String, identity: Identity)
+  case wrongIdentity(path: String, wanted: String, found: String)
+  /// The person's key file has a passphrase, and the last login has ended.
+  case loginNeeded
+  case wrongPassphrase
   /// The certificate is not valid now.
   case outOfTime(identity: Identity, from: String, to: String)
-  case revocationList(path: String, reason: String)
   /// The KCE refused, or it cannot be reached.
   case refused(operation: String, RPCError)
   case malformedReply(String)
@@ -32,24 +31,19 @@ public enum EnrollmentError: Error, Equatable, Sendable, CustomStringConvertible
       "'\(name)' is not a valid name; \(Identity.nodeNameRule)"
     case .malformedJoinFile(let path, let reason): "\(path) is not a join file: \(reason)"
     case .wrongJoinFile(let path, let wanted, let found):
-      "\(path) was made for \(found), this node is \(wanted)"
-    case .notEnrolled(let identity, let directory):
-      "\(identity) has no certificate in \(directory) and no join file; "
-        + "make one on the key control entity with: sfmedir-kce token --role \(identity.role) "
-        + "--node \(identity.node) --out FILE, and name it as join_file"
+      "\(path) was made for \(found), not for \(wanted)"
+    case .notEnrolled(let node?, let directory):
+      "\(node) has no certificate in \(directory) and no join file; an officer makes one with "
+        + "'sfmedir member add \(node.node) --role \(node.role) --out FILE'. Name it as join_file"
+    case .notEnrolled(nil, let directory): "there is no certificate in \(directory)"
     case .unreadableIdentity(let path, let reason): "\(path) cannot be used: \(reason)"
     case .wrongIdentity(let path, let wanted, let found):
       "\(path) belongs to \(found), the configuration says \(wanted)"
-    case .expired(let path, let identity):
-      "the certificate \(path) of \(identity) has expired; join again with a new token"
-    case .notYetValid(let path, let identity):
-      "the certificate \(path) of \(identity) is not valid yet: check the clocks of this node and "
-        + "of the key control entity, then join again with a new token"
+    case .loginNeeded: "you are not logged in"
+    case .wrongPassphrase: "the passphrase does not open the key file"
     case .outOfTime(let identity, let from, let to):
       "the certificate of \(identity) is valid from \(from) to \(to), not now: check the clocks of "
         + "this node and of the key control entity"
-    case .revocationList(let path, let reason):
-      "the revocation list \(path) cannot be used: \(reason)"
     case .refused(let operation, let error):
       "the key control entity did not \(operation): \(error.message)"
     case .malformedReply(let reason): "the key control entity sent an invalid reply: \(reason)"
@@ -59,9 +53,10 @@ public enum EnrollmentError: Error, Equatable, Sendable, CustomStringConvertible
 
   public var rpcError: RPCError {
     switch self {
-    case .file, .invalidName, .malformedJoinFile, .wrongJoinFile, .revocationList:
+    case .file, .invalidName, .malformedJoinFile, .wrongJoinFile:
       RPCError(.failedPrecondition, description)
-    case .notEnrolled, .unreadableIdentity, .wrongIdentity, .expired, .notYetValid, .outOfTime:
+    case .notEnrolled, .unreadableIdentity, .wrongIdentity, .loginNeeded, .wrongPassphrase,
+      .outOfTime:
       RPCError(.unauthenticated, description)
     case .refused(_, let error): RPCError(error.code, description, reason: error.reason)
     case .malformedReply, .keyDelivery: RPCError(.dataLoss, description)

@@ -2,108 +2,139 @@ import Base
 import Messages
 import RPC
 
-/// An identity, and the key and certificates that a renewal needs.
+/// An identity, and the key and certificate that a renewal needs.
 struct StoredIdentity {
   let key: SigningKey
   let certificate: Certificate
-  let authority: Certificate
   let nodeIdentity: NodeIdentity
 }
 
-/// A node's folder `identity` with authority.pem, key.pem and certificate.pem, all of mode 0600.
+/// A member's folder `identity` with authority.pem, key.pem and certificate.pem, all of mode 0600.
 ///
-/// Invariant: if the certificate exists, the other two files belong to it. It is written last and
-/// read first. The file renewal-failed holds the time when a renewal at a start failed.
-struct IdentityStore {
+/// Invariant: if the certificate exists, the key belongs to it. It is written last and read first.
+struct IdentityStore: Sendable {
   let directory: String
-  let identity: Identity
+  let cluster: String
+  /// Nil for a person, whose name and roles are those in the certificate.
+  let node: Identity?
+  let bulletins: BulletinFile
 
   var certificatePath: String { "\(directory)/certificate.pem" }
   var keyPath: String { "\(directory)/key.pem" }
   var authorityPath: String { "\(directory)/authority.pem" }
   private static let maximumBytes = 64 << 10
-  private var failurePath: String { "\(directory)/renewal-failed" }
-  private static let pauseAfterFailureMilliseconds: UInt64 = 3_600_000
 
-  func prepare() throws(EnrollmentError) {
-    do {
-      try PrivateFile.makePrivateDirectory(directory)
-    } catch {
-      throw .file(error)
-    }
+  init(stateDirectory: String, cluster: String, node: Identity?) {
+    directory = "\(stateDirectory)/identity"
+    self.cluster = cluster
+    self.node = node
+    bulletins = BulletinFile(stateDirectory: stateDirectory)
   }
 
-  /// Returns nil if the node has never joined. Does not check the validity period.
+  func prepare() throws(EnrollmentError) {
+    do { try PrivateFile.makePrivateDirectory(directory) } catch { throw .file(error) }
+  }
+
+  func accepts(_ identity: Identity) -> Bool {
+    node.map { $0 == identity } ?? (identity.cluster == cluster && identity.role.isPerson)
+  }
+
+  /// For messages.
+  var wanted: String { node?.uri ?? "a person of cluster '\(cluster)'" }
+
+  /// Nil if the key file has no passphrase.
+  var session: KeySession? { (try? read(keyPath)).flatMap(KeySession.init(keyPEM:)) }
+
+  /// Returns nil if the member has never joined. Does not check the validity period.
   func load() throws(EnrollmentError) -> StoredIdentity? {
     do {
       guard try PrivateFile.isThere(certificatePath) else { return nil }
-    } catch {
-      throw .file(error)
-    }
-    let authority = try certificate(pem: read(authorityPath), path: authorityPath)
-    guard let key = SigningKey(pem: try read(keyPath)) else {
+    } catch { throw .file(error) }
+    let (unlocked, text) = (try session?.key(), try read(keyPath))
+    guard let key = unlocked ?? SigningKey(pem: text) else {
       throw .unreadableIdentity(path: keyPath, reason: "not a P-256 private key in PEM")
     }
-    let own = try certificate(pem: read(certificatePath), path: certificatePath)
-    return try checked(own, key, authority)
+    return try checked(certificate(at: certificatePath), key)
   }
 
   /// Checks the reply of the KCE and stores the certificate.
   ///
-  /// Throws if the certificate is not valid at `now`, because the node could not start with it.
-  func save(
-    _ reply: JoinReply, key: SigningKey, authority: Certificate, at now: UInt64
-  ) throws(EnrollmentError) -> StoredIdentity {
-    guard let own = Certificate(der: reply.certificate) else {
-      throw .malformedReply("its certificate cannot be read")
-    }
-    let stored = try checked(own, key, authority)
-    try stored.nodeIdentity.checkValidity(at: now)
-    let credentials = stored.nodeIdentity.credentials
+  /// Throws if the certificate is not valid at `now`, because the member could not use it.
+  ///
+  /// - Parameter keyPEM: the content of the key file if the key is new.
+  func save(_ reply: JoinReply, key: SigningKey, keyPEM: String? = nil, at now: UInt64)
+    throws(EnrollmentError) -> StoredIdentity
+  {
+    guard let own = Certificate(der: reply.certificate), let bulletin = reply.bulletin,
+      let issuer = bulletin.authorityCertificates.first(where: own.isSigned(by:))
+    else { throw .malformedReply("it has no certificate that its authority signed") }
+    try checked(own, key, issuer).nodeIdentity.checkValidity(at: now)
     do {
       try PrivateFile.makePrivateDirectory(directory)
-      if (try? read(keyPath)) != credentials.privateKeyPEM {
+      if let keyPEM {
         if PrivateFile.exists(certificatePath) { try PrivateFile.remove(certificatePath) }
-        try PrivateFile.write(Array(credentials.authorityPEM.utf8), to: authorityPath)
-        try PrivateFile.write(Array(credentials.privateKeyPEM.utf8), to: keyPath)
+        try PrivateFile.write(Array(keyPEM.utf8), to: keyPath)
       }
-      try PrivateFile.write(Array(credentials.certificatePEM.utf8), to: certificatePath)
-    } catch {
-      throw .file(error)
-    }
-    return stored
+      var known = bulletins.load()
+      // A daemon stores an alarm only after it has recorded it.
+      let recorded = known.alarms
+      known = known.followed(by: bulletin, at: now)
+      known.alarms = recorded
+      try bulletins.store(known)
+      try PrivateFile.write(Array(issuer.pem.utf8), to: authorityPath)
+      try PrivateFile.write(Array(own.pem.utf8), to: certificatePath)
+    } catch { throw .file(error) }
+    return try checked(own, key, issuer)
   }
 
-  /// Whether a renewal at a start failed less than an hour ago.
-  func hasJustFailedToRenew(at now: UInt64) -> Bool {
-    guard let bytes = try? PrivateFile.read(failurePath, maximumBytes: 32),
-      let failed = UInt64(String(decoding: bytes, as: UTF8.self)), failed <= now
+  /// Whether ``note(_:at:)`` was called for this event less than `milliseconds` ago.
+  func isRecent(_ event: String, milliseconds: UInt64, at now: UInt64) -> Bool {
+    guard let time = (try? read("\(directory)/\(event)")).flatMap({ UInt64($0) }), time <= now
     else { return false }
-    return now - failed < Self.pauseAfterFailureMilliseconds
+    return now - time < milliseconds
   }
 
-  /// Ignores errors: without the file, the next start just tries the renewal again.
-  func noteFailedRenewal(at now: UInt64) {
-    try? PrivateFile.write(Array("\(now)".utf8), to: failurePath)
+  /// Ignores errors: without the file, the next start just calls the KCE again.
+  func note(_ event: String, at now: UInt64) {
+    try? PrivateFile.write(Array("\(now)".utf8), to: "\(directory)/\(event)")
   }
 
-  func certificate(pem: String, path: String) throws(EnrollmentError) -> Certificate {
-    guard let certificate = Certificate(pem: pem) else {
+  func certificate(at path: String) throws(EnrollmentError) -> Certificate {
+    guard let certificate = Certificate(pem: try read(path)) else {
       throw .unreadableIdentity(path: path, reason: "not a certificate in PEM")
     }
     return certificate
   }
 
-  private func checked(
-    _ own: Certificate, _ key: SigningKey, _ authority: Certificate
-  ) throws(EnrollmentError) -> StoredIdentity {
-    try own.check(key: key, authority: authority, identity: identity, path: certificatePath)
+  func checked(_ own: Certificate, _ key: SigningKey) throws(EnrollmentError) -> StoredIdentity {
+    try checked(own, key, certificate(at: authorityPath))
+  }
+
+  private func checked(_ own: Certificate, _ key: SigningKey, _ authority: Certificate)
+    throws(EnrollmentError) -> StoredIdentity
+  {
+    guard own.belongs(to: key.publicKey) else {
+      throw .unreadableIdentity(
+        path: certificatePath, reason: "it does not belong to the private key")
+    }
+    guard let identity = own.identity, accepts(identity) else {
+      throw .wrongIdentity(path: certificatePath, wanted: wanted, found: own.uri ?? "no identity")
+    }
+    let bulletin = bulletins.load()
+    // An expired certificate is only renewed. Its authority may be gone.
+    guard
+      own.isSigned(by: authority)
+        || bulletin.authorityCertificates.contains(where: own.isSigned(by:))
+        || own.expiresAtMilliseconds < SystemClock().wallMilliseconds()
+    else {
+      throw .unreadableIdentity(path: certificatePath, reason: "the authority did not sign it")
+    }
     let credentials = Credentials(
       certificatePEM: own.pem, privateKeyPEM: key.pem, authorityPEM: authority.pem)
     return StoredIdentity(
-      key: key, certificate: own, authority: authority,
+      key: key, certificate: own,
       nodeIdentity: NodeIdentity(
-        identity: identity, credentials: credentials,
+        identity: identity, credentials: credentials.following(bulletin),
         startsAtMilliseconds: own.startsAtMilliseconds,
         expiresAtMilliseconds: own.expiresAtMilliseconds))
   }
@@ -112,8 +143,6 @@ struct IdentityStore {
     do {
       return String(
         decoding: try PrivateFile.read(path, maximumBytes: Self.maximumBytes), as: UTF8.self)
-    } catch {
-      throw .file(error)
-    }
+    } catch { throw .file(error) }
   }
 }

@@ -1,24 +1,28 @@
 import Base
 import RPC
 
-/// A file with which a new node joins: its identity, a one-time token and the authority to trust.
+/// A file with which a member joins: its identity, a one-time token and the authority to trust.
 ///
 /// The file is secret until the token is used. docs/formats/join-file.md describes the format.
 public struct JoinFile: Sendable, Equatable {
   public static let tokenBytes = 32
   public static let maximumBytes = 16 << 10
   private static let header = "sfmedir-join-1"
+  private static let endOfPEM = "-----END CERTIFICATE-----\n"
 
   public let identity: Identity
   public let token: SecretBytes
   /// The authority's certificate, PEM.
   public let authorityPEM: String
+  /// For a person: the addresses for cli.toml. Otherwise empty.
+  public let settings: String
 
-  public init(identity: Identity, token: SecretBytes, authorityPEM: String) {
+  public init(identity: Identity, token: SecretBytes, authorityPEM: String, settings: String = "") {
     precondition(token.count == Self.tokenBytes, "a token has 32 bytes, not \(token.count)")
     self.identity = identity
     self.token = token
     self.authorityPEM = authorityPEM
+    self.settings = settings
   }
 
   public static func load(_ path: String) throws(EnrollmentError) -> JoinFile {
@@ -59,8 +63,8 @@ public struct JoinFile: Sendable, Equatable {
     let cluster = try value(1, "cluster")
     let roleName = try value(2, "role")
     let node = try value(3, "node")
-    guard let role = Role(rawValue: roleName) else { throw malformed("no role '\(roleName)'") }
-    guard let identity = Identity(cluster: cluster, role: role, node: node) else {
+    guard let roles = Role.parse(roleName) else { throw malformed("no role '\(roleName)'") }
+    guard let identity = Identity(cluster: cluster, roles: roles, node: node) else {
       throw malformed("'\(cluster)' or '\(node)' is not a name")
     }
     // Errors never contain the token.
@@ -68,11 +72,14 @@ public struct JoinFile: Sendable, Equatable {
       throw malformed("the token is not \(2 * tokenBytes) hexadecimal digits")
     }
     defer { zero(&token) }
+    let end = lines[5].firstRange(of: endOfPEM)?.upperBound ?? lines[5].endIndex
     guard let authority = Certificate(pem: String(lines[5])) else {
       throw malformed("no authority's certificate in PEM after the token")
     }
     guard authority.isAuthority else { throw malformed("its certificate is not an authority's") }
-    return JoinFile(identity: identity, token: SecretBytes(token), authorityPEM: authority.pem)
+    return JoinFile(
+      identity: identity, token: SecretBytes(token), authorityPEM: authority.pem,
+      settings: String(lines[5][end...]))
   }
 
   /// The content of the file; ``parse(_:path:)`` reads it.
@@ -81,12 +88,12 @@ public struct JoinFile: Sendable, Equatable {
     let text = """
       \(Self.header)
       cluster = \(identity.cluster)
-      role = \(identity.role)
+      role = \(identity.roleNames)
       node = \(identity.node)
       token = \(token)
       \(authorityPEM)
 
       """
-    return Array(text.utf8)
+    return Array((text + settings).utf8)
   }
 }

@@ -7,31 +7,27 @@ import RPC
 
 /// Delivers keys from the KCE to a node.
 ///
-/// The keys travel over mutual TLS, and each is also sealed to a key pair that the node makes for
+/// The keys travel over mutual TLS, and are also sealed to a key pair that the node makes for
 /// one delivery. The seal is HPKE (RFC 9180) with the hybrid key exchange X-Wing, so that a future
 /// quantum computer cannot decrypt recorded traffic. docs/formats/key-delivery.md describes the
 /// format.
 public enum KeyDelivery {
   public static let recipientKeyBytes = 1216
   public static let encapsulatedKeyBytes = 1120
-  /// A 32-byte key and the 16-byte tag.
-  public static let sealedBytes = KeyRing.keyBytes + 16
-  /// The versions of one kind in a delivery. The reply has to fit one message.
-  public static let maximumVersions = 256
   public static let maximumCodeSpaces = 16
   private static let suite = HPKE.Ciphersuite.XWingMLKEM768X25519_SHA256_AES_GCM_256
 
-  /// The text that binds a sealed key to its receiver, kind and version.
-  static func info(_ identity: Identity, _ kind: KeyKind, _ version: UInt32) -> Data {
-    Data("sfmedir-key-delivery-1\n\(identity.uri)\n\(kind.rawValue)\n\(version)".utf8)
+  /// The text that binds sealed keys to their node.
+  static func info(_ identity: Identity) -> Data {
+    Data("sfmedir-key-delivery-2\n\(identity.uri)".utf8)
   }
 
-  /// Seals one key. Only `identity` can open it, with the private key of `recipientKey`.
+  /// Seals keys. They open only for `identity`, with the private key of `recipientKey`.
   public static func seal(
-    kind: KeyKind, version: UInt32, key: SecretBytes, to recipientKey: [UInt8],
-    identity: Identity
-  ) throws(EnrollmentError) -> SealedKey {
-    precondition(key.count == KeyRing.keyBytes, "a key has 32 bytes, not \(key.count)")
+    _ keys: [KeyID: SecretBytes], to recipientKey: [UInt8], identity: Identity
+  ) throws(EnrollmentError) -> SealedKeys {
+    var text = KeyBundle.encode(keys)
+    defer { zero(&text) }
     guard recipientKey.count == recipientKeyBytes else {
       throw .keyDelivery(
         "a recipient key has \(recipientKeyBytes) bytes, not \(recipientKey.count)")
@@ -39,10 +35,9 @@ public enum KeyDelivery {
     do {
       let recipient = try XWingMLKEM768X25519.PublicKey(rawRepresentation: Data(recipientKey))
       var sender = try HPKE.Sender(
-        recipientKey: recipient, ciphersuite: suite, info: info(identity, kind, version))
-      return SealedKey(
-        kind: kind, version: version, encapsulatedKey: [UInt8](sender.encapsulatedKey),
-        sealed: [UInt8](try key.withBytes { try sender.seal($0) }))
+        recipientKey: recipient, ciphersuite: suite, info: info(identity))
+      return SealedKeys(
+        encapsulatedKey: [UInt8](sender.encapsulatedKey), sealed: [UInt8](try sender.seal(text)))
     } catch {
       throw .keyDelivery("the recipient key is not an X-Wing public key")
     }
@@ -67,34 +62,34 @@ public enum KeyDelivery {
 
     public var publicKey: [UInt8] { [UInt8](privateKey.publicKey.rawRepresentation) }
 
-    /// Opens a key that ``KeyDelivery/seal(kind:version:key:to:identity:)`` sealed.
-    public func open(_ sealed: SealedKey, identity: Identity) throws(EnrollmentError) -> SecretBytes
+    /// Opens keys that ``KeyDelivery/seal(_:to:identity:)`` sealed.
+    public func open(_ sealed: SealedKeys, identity: Identity) throws(EnrollmentError) -> [KeyID:
+      SecretBytes]
     {
-      let label = "kind \(sealed.kind.rawValue), version \(sealed.version)"
       guard sealed.encapsulatedKey.count == encapsulatedKeyBytes,
-        sealed.sealed.count == sealedBytes
-      else { throw .keyDelivery("\(label) has the wrong size") }
+        sealed.sealed.count > AES256GCM.tagBytes
+      else { throw .keyDelivery("the sealed keys have the wrong size") }
       var opened: Data
       do {
         var recipient = try HPKE.Recipient(
           privateKey: privateKey, ciphersuite: suite,
-          info: info(identity, sealed.kind, sealed.version),
+          info: info(identity),
           encapsulatedKey: Data(sealed.encapsulatedKey))
         opened = try recipient.open(sealed.sealed)
       } catch {
-        throw .keyDelivery("\(label) was altered or sealed for another node")
+        throw .keyDelivery("the keys were altered or sealed for another node")
       }
       defer { opened.resetBytes(in: 0..<opened.count) }
-      guard opened.count == KeyRing.keyBytes else {
-        throw .keyDelivery("\(label) has \(opened.count) bytes")
+      var text = [UInt8](opened)
+      defer { zero(&text) }
+      guard let (keys, rest) = KeyBundle.decode(text), rest.isEmpty else {
+        throw .keyDelivery("the keys are malformed")
       }
-      var key = [UInt8](opened)
-      defer { zero(&key) }
-      return SecretBytes(key)
+      return keys
     }
   }
 
-  /// Fetches all versions of the keys of `identity`'s role.
+  /// Fetches all versions of the keys of `identity`.
   ///
   /// - Parameters:
   ///   - known: the keys of earlier deliveries. If the key store has lost some, they are returned.
@@ -116,7 +111,7 @@ public enum KeyDelivery {
       throw .refused(operation: "deliver the keys", error)
     }
     if !reply.returnKey.isEmpty {
-      try await returnKeys(known?.held ?? [], to: reply.returnKey, channel, identity, options)
+      try await returnKeys(known?.held ?? [:], to: reply.returnKey, channel, identity, options)
       throw .refused(
         operation: "deliver the keys",
         RPCError(
@@ -129,15 +124,11 @@ public enum KeyDelivery {
 
   /// Returns keys to a KCE whose key store has lost them.
   private static func returnKeys(
-    _ keys: [(kind: KeyKind, version: UInt32, key: SecretBytes)], to returnKey: [UInt8],
+    _ keys: [KeyID: SecretBytes], to returnKey: [UInt8],
     _ channel: Channel, _ identity: Identity, _ options: CallOptions
   ) async throws(EnrollmentError) {
-    var request = ReturnKeysRequest()
-    for (kind, version, key) in keys {
-      request.keys.append(
-        try seal(kind: kind, version: version, key: key, to: returnKey, identity: identity))
-    }
-    guard !request.keys.isEmpty else { return }
+    guard !keys.isEmpty else { return }
+    let request = try seal(keys, to: returnKey, identity: identity)
     do {
       _ = try await channel.unary(KeyControlMethods.returnKeys, request, options)
     } catch {
@@ -171,33 +162,20 @@ public enum KeyDelivery {
     _ reply: FetchKeysReply, _ recipient: Recipient, _ identity: Identity
   ) throws(EnrollmentError) -> KeyRing {
     let kinds = identity.role.profile.keys
-    guard reply.keys.count <= kinds.count * maximumVersions else {
-      throw .keyDelivery("\(reply.keys.count) keys are too many")
+    let keys = try recipient.open(reply.keys ?? SealedKeys(), identity: identity)
+    if let id = keys.keys.first(where: { !kinds.contains($0.name.kind) }) {
+      throw .keyDelivery("\(id) is not for role \(identity.role)")
     }
-    var seen: Set<[UInt32]> = []
-    var keys: [(kind: KeyKind, version: UInt32, key: SecretBytes)] = []
-    for sealed in reply.keys {
-      guard kinds.contains(sealed.kind) else {
-        throw .keyDelivery("kind \(sealed.kind.rawValue) is not for role \(identity.role)")
-      }
-      guard sealed.version > 0, seen.insert([sealed.kind.rawValue, sealed.version]).inserted else {
-        throw .keyDelivery(
-          "kind \(sealed.kind.rawValue), version \(sealed.version) is repeated or 0")
-      }
-      keys.append((sealed.kind, sealed.version, try recipient.open(sealed, identity: identity)))
-    }
-    for kind in kinds where !keys.contains(where: { $0.kind == kind }) {
-      throw .keyDelivery("a key of kind \(kind.rawValue) is missing")
+    // A user has no image key until its site has an owner or a grant.
+    for kind in kinds where kind != .image && !keys.keys.contains(where: { $0.name.kind == kind }) {
+      throw .keyDelivery("the \(kind.name) key is missing")
     }
     guard (1...maximumCodeSpaces).contains(reply.codeSpaces.count),
       reply.codeSpaces.allSatisfy(Identity.isName)
     else { throw .malformedReply("its code spaces are not 1 to \(maximumCodeSpaces) names") }
-    guard let inventory = reply.inventory.flatMap({ try? KeyInventory(decoding: $0.inventory) })
-    else { throw .malformedReply("it has no inventory of keys") }
-    guard inventory.keys.count <= KeyKind.all.count * maximumVersions else {
-      throw .malformedReply("its inventory has \(inventory.keys.count) keys, too many")
+    guard reply.inventory?.keys.isEmpty == false else {
+      throw .malformedReply("it has no inventory of keys")
     }
-    return KeyRing(
-      keys: keys, codeSpaces: reply.codeSpaces, known: inventory.keys, inventory: reply.inventory)
+    return KeyRing(keys: keys, reply)
   }
 }

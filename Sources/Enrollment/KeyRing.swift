@@ -1,51 +1,53 @@
 import Base
 import Messages
 
-/// All versions of the keys of a node's role, and what the node knows about the cluster's other
-/// keys.
+/// All versions of a node's keys, and what the node knows about the cluster's other keys.
 ///
 /// It is written to disk only by ``SealedKeyFile``.
 public final class KeyRing: Sendable {
   public static let keyBytes = 32
+  public static let fingerprintBytes = 8
   public static let defaultCodeSpaces = ["radiology-1"]
-  /// The keys of a new cluster.
-  public static let firstKeys = KeyKind.all.map { kind in KnownKey(kind: kind, version: 1) }
 
-  private let keys: [KeyKind: [UInt32: SecretBytes]]
-  /// The fingerprints of all keys of the cluster. A fingerprint is empty if it is not known.
-  private let known: [KeyKind: [UInt32: [UInt8]]]
+  let held: [KeyID: SecretBytes]
+  /// The versions in `held`, ascending.
+  private let versions: [KeyName: [UInt32]]
+  /// All keys of the cluster.
+  private let known: [KeyID: KnownKey]
   /// The list of all keys that the key control entity signed for this delivery.
   public let inventory: SignedInventory?
-  /// The code spaces of the cluster.
   public let codeSpaces: [String]
+  /// Only masters receive them.
+  public let grants: [Grant]
 
   /// - Parameters:
-  ///   - keys: each pair of kind and version once. A key has 32 bytes.
+  ///   - keys: each has 32 bytes.
   ///   - known: all keys of the cluster. Those of `keys` may be omitted.
   public init(
-    keys: [(kind: KeyKind, version: UInt32, key: SecretBytes)],
-    codeSpaces: [String] = KeyRing.defaultCodeSpaces, known: [KnownKey] = KeyRing.firstKeys,
-    inventory: SignedInventory? = nil
+    keys: [KeyID: SecretBytes], codeSpaces: [String] = KeyRing.defaultCodeSpaces,
+    known: [KnownKey] = [],
+    grants: [Grant] = [], inventory: SignedInventory? = nil
   ) {
-    var sorted: [KeyKind: [UInt32: SecretBytes]] = [:]
-    for (kind, version, key) in keys {
+    var all = Dictionary(known.map { ($0.id, $0) }) { first, _ in first }
+    for (id, key) in keys {
       precondition(key.count == Self.keyBytes, "a key has 32 bytes, not \(key.count)")
-      let previous = sorted[kind, default: [:]].updateValue(key, forKey: version)
-      precondition(previous == nil, "two keys of kind \(kind.rawValue), version \(version)")
+      all[id, default: KnownKey(id)].fingerprint = Self.fingerprint(of: key)
     }
-    self.keys = sorted
-    var versions = sorted.mapValues { $0.mapValues { Self.fingerprint(of: $0) } }
-    for key in known where versions[key.kind]?[key.version] == nil {
-      versions[key.kind, default: [:]][key.version] = key.fingerprint
-    }
-    self.known = versions
+    held = keys
+    versions = Dictionary(grouping: keys.keys, by: \.name).mapValues { $0.map(\.version).sorted() }
+    self.known = all
     self.codeSpaces = codeSpaces
+    self.grants = grants
     self.inventory = inventory
   }
 
-  public static let fingerprintBytes = 8
+  convenience init(keys: [KeyID: SecretBytes], _ reply: FetchKeysReply) {
+    self.init(
+      keys: keys, codeSpaces: reply.codeSpaces, known: reply.inventory?.keys ?? [],
+      grants: reply.grants, inventory: reply.inventory)
+  }
 
-  /// Distinguishes keys of the same kind and version and reveals nothing else about them.
+  /// Distinguishes keys of the same name and version and reveals nothing else about them.
   public static func fingerprint(of key: SecretBytes) -> [UInt8] {
     key.withBytes {
       HKDF.derive(
@@ -54,105 +56,81 @@ public final class KeyRing: Sendable {
   }
 
   /// Returns nil if the cluster has no such key.
-  public func fingerprint(_ kind: KeyKind, version: UInt32) -> [UInt8]? { known[kind]?[version] }
-
-  /// All keys that this node holds.
-  var held: [(kind: KeyKind, version: UInt32, key: SecretBytes)] {
-    keys.flatMap { kind, versions in versions.map { (kind, $0.key, $0.value) } }
+  public func fingerprint(_ name: KeyName, version: UInt32) -> [UInt8]? {
+    known[KeyID(name, version)]?.fingerprint
   }
 
-  /// Adds the new keys of a later delivery. Never removes or replaces a key.
+  /// The key for new data: the highest version.
+  public func current(_ name: KeyName) -> (version: UInt32, key: SecretBytes)? {
+    guard let version = versions[name]?.last, let key = key(name, version: version) else {
+      return nil
+    }
+    return (version, key)
+  }
+
+  /// The key for data that was written under this version.
+  public func key(_ name: KeyName, version: UInt32) -> SecretBytes? { held[KeyID(name, version)] }
+
+  /// Returns the versions in ascending order.
+  public func versions(_ name: KeyName) -> [UInt32] { versions[name] ?? [] }
+
+  /// The highest version among this node's keys of a kind; 0 if it has none.
+  public func highestVersion(_ kind: KeyKind) -> UInt32 {
+    held.keys.filter { $0.name.kind == kind }.map(\.version).max() ?? 0
+  }
+
+  /// The cluster's keys whose data must be rewrapped.
+  public var closed: [KnownKey] { known.values.filter { $0.state == .closed } }
+
+  public func meets(_ need: KeyNeed) -> Bool {
+    switch need {
+    case .key(let name, let version): key(name, version: version) != nil
+    case .current(let name): versions[name] != nil
+    case .version(let name, let version): known[KeyID(name, version)] != nil
+    case .codeSpace(let name): codeSpaces.contains(name)
+    }
+  }
+
+  /// Takes a later delivery. Drops a key that is retired or no longer granted, but keeps one that
+  /// the key store has lost or replaced.
   ///
   /// - Returns: the merged keys, and each key that the later delivery lacks or contradicts.
   func merged(with later: KeyRing) -> (ring: KeyRing, contradictions: [String]) {
     var contradictions: [String] = []
-    var all = held
-    for (kind, version, key) in held where later.key(kind, version: version) != key {
-      let what = later.key(kind, version: version) == nil ? "lacks" : "has another key as"
-      contradictions.append("\(what) \(kind.name)/\(version)")
+    var keys = later.held
+    for (id, key) in held where later.known[id]?.fingerprint != known[id]?.fingerprint {
+      contradictions.append("\(later.known[id] == nil ? "lacks" : "has another key as") \(id)")
+      keys[id] = key
     }
-    for entry in later.held where key(entry.kind, version: entry.version) == nil {
-      all.append(entry)
-    }
-    let ring = KeyRing(
-      keys: all, codeSpaces: later.codeSpaces, known: later.knownKeys,
-      inventory: contradictions.isEmpty ? later.inventory : inventory)
-    return (ring, contradictions.sorted())
+    if contradictions.isEmpty { return (later, []) }
+    return (later.with(keys, inventory), contradictions.sorted())
   }
 
-  /// Whether both have the same keys and code spaces, and know the same inventory. Each delivery
-  /// signs the inventory again, so the signatures may differ.
+  /// Each delivery signs the inventory again, so the signatures may differ.
   func hasSameContent(as other: KeyRing) -> Bool {
-    keys == other.keys && codeSpaces == other.codeSpaces
+    held == other.held && codeSpaces == other.codeSpaces && grants == other.grants
       && inventory?.inventory == other.inventory?.inventory
   }
 
-  /// Uses another inventory if it lists more keys. Keys are only added, so the longer list is the
-  /// newer one.
-  func knowing(_ inventory: SignedInventory?) -> KeyRing {
-    func count(_ signed: SignedInventory?) -> Int {
-      signed.flatMap { try? KeyInventory(decoding: $0.inventory) }?.keys.count ?? 0
-    }
-    guard let inventory, count(inventory) > count(self.inventory) else { return self }
-    return KeyRing(keys: held, codeSpaces: codeSpaces, known: knownKeys, inventory: inventory)
+  /// Uses another inventory if it is newer.
+  func knowing(_ other: SignedInventory?) -> KeyRing {
+    (other?.revision ?? 0) > (inventory?.revision ?? 0) ? with(held, other) : self
   }
 
-  private var knownKeys: [KnownKey] {
-    known.flatMap { kind, versions in
-      versions.map { version, fingerprint in
-        KnownKey(kind: kind, version: version, fingerprint: fingerprint)
-      }
-    }
-  }
-
-  /// The key for new data: the highest version.
-  public func current(_ kind: KeyKind) -> (version: UInt32, key: SecretBytes)? {
-    guard let newest = keys[kind]?.max(by: { $0.key < $1.key }) else { return nil }
-    return (newest.key, newest.value)
-  }
-
-  /// The key for data that was written under this version.
-  public func key(_ kind: KeyKind, version: UInt32) -> SecretBytes? { keys[kind]?[version] }
-
-  /// Returns the versions in ascending order.
-  public func versions(_ kind: KeyKind) -> [UInt32] { keys[kind]?.keys.sorted() ?? [] }
-
-  /// Whether the cluster has such a key; this node need not hold it.
-  public func knows(_ kind: KeyKind, version: UInt32) -> Bool {
-    known[kind]?[version] != nil
-  }
-
-  /// Whether these keys satisfy a need.
-  public func meets(_ need: KeyNeed) -> Bool {
-    switch need {
-    case .key(let kind, let version): key(kind, version: version) != nil
-    case .version(let kind, let version): knows(kind, version: version)
-    case .codeSpace(let name): codeSpaces.contains(name)
-    }
+  private func with(_ keys: [KeyID: SecretBytes], _ inventory: SignedInventory?) -> KeyRing {
+    KeyRing(
+      keys: keys, codeSpaces: codeSpaces, known: Array(known.values), grants: grants,
+      inventory: inventory)
   }
 }
 
 /// A key or code space that a node needs for a piece of data.
 public enum KeyNeed: Hashable, Sendable {
   /// This node must hold the key.
-  case key(KeyKind, version: UInt32)
+  case key(KeyName, version: UInt32)
+  /// This node must hold any version of the key.
+  case current(KeyName)
   /// The cluster must have the key. This node need not hold it.
-  case version(KeyKind, UInt32)
+  case version(KeyName, UInt32)
   case codeSpace(String)
-}
-
-extension KeyKind {
-  /// All kinds, ordered by their numbers.
-  public static let all: [KeyKind] = [.image, .threshold, .index, .identity]
-
-  /// The name in logs and messages.
-  public var name: String {
-    switch self {
-    case .image: "image"
-    case .threshold: "threshold"
-    case .index: "index"
-    case .identity: "identity"
-    default: "kind-\(rawValue)"
-    }
-  }
 }

@@ -6,8 +6,9 @@ import RPC
 /// The keys of this node. They are refreshed when the key control entity makes a new version.
 ///
 /// Keys stay in memory, and masters also have them in a ``SealedKeyFile``. If data needs an unknown
-/// version or code space, the keys are fetched again, at most once per ``minimumRefreshInterval``:
-/// a caller that invents versions must not make this node flood the key control entity.
+/// version or code space, the keys are fetched again. If that does not help, the next attempt
+/// waits for ``minimumRefreshInterval``: a caller that invents versions must not make this node
+/// flood the key control entity.
 public final class KeySource: Sendable {
   private struct State {
     var ring: KeyRing
@@ -20,6 +21,9 @@ public final class KeySource: Sendable {
     var contradictions: [String] = []
     /// Why the key control entity delivers no keys, if its key store is an older copy.
     var storeProblem = ""
+    /// Numbers of refreshes, so that a slow one does not undo a later one.
+    var started = 0
+    var applied = 0
   }
 
   private enum Step {
@@ -87,10 +91,14 @@ public final class KeySource: Sendable {
       + " its key store is an older copy; restore the newest copy"
   }
 
-  /// Fetches the keys now. Never removes a key, whatever the key control entity delivers.
+  /// Fetches the keys now. Keeps those that the key store has lost.
   ///
   /// - Parameter inventory: the cluster's keys according to the masters' log, if known.
   public func refresh(inventory: SignedInventory? = nil) async throws {
+    let number = state.withLock { state in
+      state.started += 1
+      return state.started
+    }
     let fetched: KeyRing
     do { fetched = try await fetch(ring.knowing(inventory)) } catch {
       let refusal = RPCError(answering: error)
@@ -100,6 +108,8 @@ public final class KeySource: Sendable {
       throw error
     }
     state.withLock { state in
+      guard number > state.applied else { return }
+      state.applied = number
       state.storeProblem = ""
       (state.ring, state.contradictions) = state.ring.merged(with: fetched)
     }
@@ -127,8 +137,8 @@ public final class KeySource: Sendable {
   }
 
   /// Returns the keys. Refreshes them first if this version is missing; ignores a failed refresh.
-  public func ring(holding kind: KeyKind, version: UInt32) async -> KeyRing {
-    (try? await ring(meeting: [.key(kind, version: version)])) ?? ring
+  public func ring(holding name: KeyName, version: UInt32) async -> KeyRing {
+    (try? await ring(meeting: [.key(name, version: version)])) ?? ring
   }
 
   /// Returns the keys. Refreshes them first if they do not meet a need.
@@ -178,8 +188,8 @@ public final class KeySource: Sendable {
     let next = clock.monotonicNanoseconds() + Self.minimumRefreshInterval.wholeNanoseconds
     state.withLock { [failure] state in
       state.refresh = nil
-      state.nextRefreshNanoseconds = next
       state.unmet = failure == nil ? missing.filter { !state.ring.meets($0) } : []
+      if failure != nil || !state.unmet.isEmpty { state.nextRefreshNanoseconds = next }
     }
     return failure
   }

@@ -17,9 +17,9 @@ public final class SealedKeyFile: Sendable {
   private let isWriting = Locked(false)
 
   static let magic = Array("SFNK".utf8)
-  static let version: UInt8 = 1
+  static let version: UInt8 = 2
   private static let headerBytes = 5 + AES256GCM.nonceBytes
-  private static let maximumBytes = 256 << 10
+  private static let maximumBytes = 2 << 20
 
   /// - Parameter sealKeyPath: the file with the seal key, which is created if it does not exist.
   public init(path: String, sealKeyPath: String, identity: Identity, logger: Logger) {
@@ -46,7 +46,7 @@ public final class SealedKeyFile: Sendable {
     }
   }
 
-  /// Adds a delivery to the file. Never removes a key from it. Blocks.
+  /// Merges a delivery into the file. Blocks.
   ///
   /// After a failure the node continues, and the next delivery tries again. So it does if another
   /// one is being written.
@@ -71,7 +71,9 @@ public final class SealedKeyFile: Sendable {
   }
 
   private func write(_ ring: KeyRing) throws {
-    var text = Self.encode(ring)
+    let rest = FetchKeysReply(
+      codeSpaces: ring.codeSpaces, inventory: ring.inventory, grants: ring.grants)
+    var text = KeyBundle.encode(ring.held, rest: rest.encoded())
     defer { zero(&text) }
     let nonce = SystemEntropy().bytes(AES256GCM.nonceBytes)
     if !PrivateFile.exists(sealKeyPath) { try makeSealKey() }
@@ -102,7 +104,8 @@ public final class SealedKeyFile: Sendable {
 
   func open(_ bytes: [UInt8], sealKey: SecretBytes) throws -> KeyRing {
     guard bytes.count > Self.headerBytes, Array(bytes[..<5]) == Self.magic + [Self.version] else {
-      throw EnrollmentError.keyDelivery("\(path) is no file of sealed keys, version 1")
+      throw EnrollmentError.keyDelivery(
+        "\(path) is no file of sealed keys, version \(Self.version)")
     }
     let header = Array(bytes[..<Self.headerBytes])
     var key = sealKey.withBytes { Array($0) }
@@ -111,55 +114,9 @@ public final class SealedKeyFile: Sendable {
       Array(bytes[Self.headerBytes...]), key: key, nonce: Array(header[5...]),
       authenticating: header + identityBytes)
     defer { zero(&text) }
-    return try Self.decode(text, path: path)
-  }
-
-  // MARK: the content
-
-  private static let entryBytes = 5 + KeyRing.keyBytes
-
-  private static func encode(_ ring: KeyRing) -> [UInt8] {
-    let (held, inventory) = (ring.held, ring.inventory?.encoded() ?? [])
-    var bytes: [UInt8] = []
-    // Avoid reallocations, which would leave copies of keys in memory.
-    bytes.reserveCapacity(
-      256 * ring.codeSpaces.count + entryBytes * held.count + inventory.count + 16)
-    bytes.append(bigEndian: UInt32(held.count))
-    for (kind, version, key) in held {
-      bytes.append(UInt8(kind.rawValue))
-      bytes.append(bigEndian: version)
-      key.withBytes { bytes += $0 }
+    guard let (keys, rest) = KeyBundle.decode(text) else {
+      throw EnrollmentError.keyDelivery("\(path) is truncated")
     }
-    bytes.append(UInt8(ring.codeSpaces.count))
-    for name in ring.codeSpaces {
-      bytes.append(UInt8(name.utf8.count))
-      bytes += name.utf8
-    }
-    bytes += inventory
-    return bytes
-  }
-
-  private static func decode(_ bytes: [UInt8], path: String) throws -> KeyRing {
-    var rest = bytes[...]
-    func take(_ count: Int) throws -> ArraySlice<UInt8> {
-      guard count <= rest.count else { throw EnrollmentError.keyDelivery("\(path) is truncated") }
-      defer { rest = rest.dropFirst(count) }
-      return rest.prefix(count)
-    }
-    func number() throws -> UInt32 { try take(4).reduce(0) { $0 << 8 | UInt32($1) } }
-    var keys: [(kind: KeyKind, version: UInt32, key: SecretBytes)] = []
-    for _ in 0..<(try number()) {
-      let kind = KeyKind(rawValue: UInt32(try take(1).first!))
-      let version = try number()
-      keys.append((kind, version, SecretBytes(Array(try take(KeyRing.keyBytes)))))
-    }
-    var codeSpaces: [String] = []
-    for _ in 0..<(try take(1).first!) {
-      codeSpaces.append(String(decoding: try take(Int(try take(1).first!)), as: UTF8.self))
-    }
-    let signed = rest.isEmpty ? nil : try SignedInventory(decoding: Array(rest))
-    let known = try signed.map { try KeyInventory(decoding: $0.inventory).keys }
-    return KeyRing(
-      keys: keys, codeSpaces: codeSpaces, known: known ?? KeyRing.firstKeys, inventory: signed)
+    return KeyRing(keys: keys, try FetchKeysReply(decoding: rest))
   }
 }

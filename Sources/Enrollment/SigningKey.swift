@@ -21,8 +21,12 @@ public struct SigningKey: Sendable {
     publicKey = PublicKey(owning: pointer)
   }
 
-  /// Reads a P-256 private key; nil if the text has none or a password protects it.
-  public init?(pem: String) { self.init(owning: sfm_key_from_pem(pem)) }
+  /// Reads a P-256 private key; nil if the text has none or a passphrase protects it.
+  public init?(pem: String) { self.init(owning: sfm_key_from_pem(pem, nil, 0)) }
+
+  init?(pem: String, passphrase: SecretBytes) {
+    self.init(owning: passphrase.withBytes { sfm_key_from_pem(pem, $0, $0.count) })
+  }
 
   /// Makes the key pair of a 32-byte scalar; nil if the scalar is not valid.
   public init?(secret: SecretBytes) {
@@ -42,6 +46,13 @@ public struct SigningKey: Sendable {
   public var pem: String {
     var bytes = openSSLBytes { sfm_key_pem(pointer, $0) }
     defer { zero(&bytes) }
+    return String(decoding: bytes, as: UTF8.self)
+  }
+
+  func pem(encryptedWith passphrase: SecretBytes) -> String {
+    let bytes = passphrase.withBytes { text in
+      openSSLBytes { sfm_key_encrypted_pem(pointer, text, text.count, $0) }
+    }
     return String(decoding: bytes, as: UTF8.self)
   }
 
@@ -68,6 +79,14 @@ public struct PublicKey: Equatable, Sendable {
   let key: Key
 
   init(owning pointer: OpaquePointer) { key = Key(owning: pointer) }
+
+  /// The SHA-256 of the key. The register and revocations name a key by it.
+  public var digest: [UInt8] {
+    var bytes = [UInt8](repeating: 0, count: 32)
+    let done = sfm_key_digest(key.pointer, &bytes)
+    precondition(done == 1, "OpenSSL cannot encode a public key")
+    return bytes
+  }
 
   /// Whether `signature` was made with this key by ``SigningKey/signature(for:)`` for `bytes`.
   public func isValid(_ signature: [UInt8], for bytes: [UInt8]) -> Bool {

@@ -61,6 +61,16 @@ public struct CodeMask: Sendable {
       return masked & UInt64.max >> UInt64(64 - codeBits)
     }
   }
+
+  /// The inverse of ``mask(_:)``.
+  public func unmask(_ masked: UInt64) -> UInt64 {
+    let permuted = masked ^ mask(0)
+    return table.withBytes { table in
+      (0..<codeBits).reduce(0) { code, bit in
+        code | (permuted >> UInt64(table[bit]) & 1) << UInt64(bit)
+      }
+    }
+  }
 }
 
 /// Random numbers from HMAC-SHA256 in counter mode. Block i is HMAC(key, BE32 i) and contains eight

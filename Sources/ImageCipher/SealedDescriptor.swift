@@ -98,27 +98,31 @@ public final class DescriptorOpener {
   private struct Name: Hashable {
     var keyVersion: UInt32
     var owner: String
+    var collection: String
     var part: SealedDescriptor.Part
   }
 
-  private let key: (UInt32) -> SecretBytes?
+  public typealias Keys = (_ owner: String, _ collection: String, _ version: UInt32) -> SecretBytes?
+
+  private let key: Keys
   private var openers: [Name: AES256GCMOpener] = [:]
   private var latest: (name: Name, opener: AES256GCMOpener)?
   /// The masters provide the owners' names. So a large number of names must not take unlimited
   /// memory.
   private static let maximumOpeners = 10_000
 
-  /// - Parameter key: returns K_QIE of a version, or nil if it is unknown.
-  public init(key: @escaping (UInt32) -> SecretBytes?) { self.key = key }
+  /// - Parameter key: returns a version of a collection's K_QIE, or nil if it is unknown.
+  public init(key: @escaping Keys) { self.key = key }
 
   /// Returns the text. Throws ``SealedRecordError/unknownKey(version:)`` if this version of K_QIE
   /// is missing.
   public func open(
     _ sealed: [UInt8], _ part: SealedDescriptor.Part, of place: SealedDescriptor.Place,
-    owner: String
+    owner: String, collection: String
   ) throws(SealedRecordError) -> [UInt8] {
     let version = try SealedDescriptor.keyVersion(of: sealed, part)
-    let opener = try opener(Name(keyVersion: version, owner: owner, part: part))
+    let opener = try opener(
+      Name(keyVersion: version, owner: owner, collection: collection, part: part))
     var isOpen = false
     let text = [UInt8](unsafeUninitializedCapacity: part.textBytes) { text, count in
       sealed.withUnsafeBytes { sealed in
@@ -148,7 +152,9 @@ public final class DescriptorOpener {
 
   private func knownOpener(_ name: Name) throws(SealedRecordError) -> AES256GCMOpener {
     if let known = openers[name] { return known }
-    guard let key = key(name.keyVersion) else { throw .unknownKey(version: name.keyVersion) }
+    guard let key = key(name.owner, name.collection, name.keyVersion) else {
+      throw .unknownKey(version: name.keyVersion)
+    }
     let opener = AES256GCMOpener(
       key: SealedDescriptor.derived(key, name.part, owner: name.owner))
     if openers.count >= Self.maximumOpeners { openers = [:] }

@@ -14,6 +14,7 @@ public final class ImageOwner: Sendable {
   let keys: KeySource
   let master: ServiceClient
   let limits: ImageOwnerLimits
+  let rules: [CollectionRule]
   let entropy: any Entropy
   let logger: Logger
   /// Limits the uploads from the first byte of a file to the master's reply.
@@ -23,6 +24,7 @@ public final class ImageOwner: Sendable {
   /// Identifies this process in requests to the masters, which detect repeated requests.
   private let requests: [UInt8]
   private let nextRequest = Locked<UInt64>(1)
+  private let rewrapping = Locked<Task<Void, Never>?>(nil)
   private let status: NodeStatus
   private let listing: ImageListing
 
@@ -31,7 +33,7 @@ public final class ImageOwner: Sendable {
   public init(
     identity: Identity, certificateExpiresAtMilliseconds: @escaping @Sendable () -> UInt64,
     model: HashModel, keys: KeySource, master: ServiceClient, anyMaster: ServiceClient? = nil,
-    limits: ImageOwnerLimits = ImageOwnerLimits(),
+    limits: ImageOwnerLimits = ImageOwnerLimits(), rules: [CollectionRule] = [],
     entropy: any Entropy = SystemEntropy(), logger: Logger
   ) {
     self.identity = identity
@@ -39,6 +41,7 @@ public final class ImageOwner: Sendable {
     self.keys = keys
     self.master = master
     self.limits = limits
+    self.rules = rules
     self.entropy = entropy
     self.logger = logger
     requests = entropy.bytes(16)
@@ -58,10 +61,28 @@ public final class ImageOwner: Sendable {
   /// Metadata for the log message at the start of the daemon.
   public var facts: Logger.Metadata { status.facts }
 
+  /// The server must use them.
+  public var interceptors: [any ServerInterceptor] { [SiteGate(identity)] }
+
+  /// Rewraps records under closed keys in the background until ``stop()``.
+  public func start() {
+    let task = Task(priority: .utility) { await rewrapWhenNeeded() }
+    rewrapping.withLock { $0 = task }
+  }
+
+  public func stop() { rewrapping.withLock { $0 }?.cancel() }
+
   public func register(in router: inout Router) {
     router.streaming(ImageOwnerMethods.storeImage) { [self] in try await storeImage($0) }
     router.unary(ImageOwnerMethods.checkImages) { [self] in try await checkImages($0, $1) }
-    router.unary(ImageOwnerMethods.removeImage) { [self] in try await removeImage($0, $1) }
+    router.unary(ImageOwnerMethods.removeImage) { [self] in
+      try await change($0.imageID, by: MasterCloudMethods.deleteImage, $1)
+    }
+    router.unary(ImageOwnerMethods.restoreImage) { [self] in
+      try await change($0.imageID, by: MasterCloudMethods.restoreImage, $1)
+    }
+    router.unary(ImageOwnerMethods.moveImage) { [self] in try await moveImage($0, $1) }
+    router.unary(ImageOwnerMethods.withholdPatient) { [self] in try await withholdPatient($0, $1) }
     router.unary(ImageOwnerMethods.listOwnImages) { [self] request, context in
       try await listing.page(request, owner: identity.node, context)
     }
@@ -76,10 +97,10 @@ public final class ImageOwner: Sendable {
     for digest in request.fileDigests where digest.count != 32 {
       throw RPCError(.invalidArgument, "a file digest has 32 bytes, not \(digest.count)")
     }
-    let naming = try ImageNaming(keys: keys.ring)
+    let naming = try ImageNaming(owner: identity.node, keys: keys.ring)
     var reply = CheckImagesReply(
       imageIDs: request.fileDigests.map {
-        naming.imageID(owner: identity.node, fileDigest: $0).bytes
+        naming.imageID(fileDigest: $0).bytes
       })
     for start in stride(from: 0, to: reply.imageIDs.count, by: Self.idsPerQuestion) {
       let question = HasImagesRequest(
@@ -98,13 +119,14 @@ public final class ImageOwner: Sendable {
     return reply
   }
 
-  private func removeImage(
-    _ request: RemoveImageRequest, _ context: CallContext
+  /// Removes or restores an image.
+  func change(
+    _ id: [UInt8], by method: Method<DeleteImageRequest, DeleteImageReply>, _ context: CallContext
   ) async throws -> RemoveImageReply {
-    guard let imageID = ImageID(request.imageID) else {
-      throw RPCError(
-        .invalidArgument, "an image id has 16 bytes, but \(request.imageID.count) were given")
+    guard let imageID = ImageID(id) else {
+      throw RPCError(.invalidArgument, "an image id has 16 bytes, but \(id.count) were given")
     }
+    context.audit(images: [id])
     let sequence = nextRequest.withLock { number in
       defer { number += 1 }
       return number
@@ -113,16 +135,17 @@ public final class ImageOwner: Sendable {
     // says whether the image existed.
     let command = DeleteImageRequest(
       imageID: imageID.bytes, client: requests, sequence: sequence)
-    let answer = try await Retry.untilDeadline.run(within: context) {
-      try await master.unary(
-        MasterCloudMethods.deleteImage, command, CallOptions(within: context))
+    let answer = try await ask(method, command, context)
+    if !answer.existed { context.audit(detail: "no such image") }
+    return RemoveImageReply(existed: answer.existed, undoDays: answer.undoDays)
+  }
+
+  /// Calls the leader, and retries until the deadline.
+  func ask<Request, Reply>(
+    _ method: Method<Request, Reply>, _ request: Request, _ context: CallContext
+  ) async throws -> Reply {
+    try await Retry.untilDeadline.run(within: context) {
+      try await master.unary(method, request, CallOptions(within: context))
     }
-    // The masters know only the image and this daemon. This line also identifies the person.
-    logger.notice(
-      "audit: image removed",
-      metadata: [
-        "image": "\(imageID)", "caller": "\(context.identity)", "existed": "\(answer.existed)",
-      ])
-    return RemoveImageReply(existed: answer.existed)
   }
 }

@@ -19,12 +19,12 @@ extension ImageOwner {
     let file = try await offload {
       try PlainImage(bytes: bytes, path: header.fileName, tags: header.tags)
     }
-    let sealer = ImageSealer(
-      owner: identity.node, model: model, keys: keys.ring, entropy: entropy)
-    let imageID = try sealer.imageID(fileDigest: file.digest)
-    var reply = StoreImageReply(imageID: imageID.bytes)
-    let sealed = try await sealed(file, by: sealer)
-    let answer = try await put(sealed, call.context)
+    let collection =
+      header.collection.isEmpty ? rules.collection(for: file.tags) : header.collection
+    let sealed = try await sealed(file, into: collection)
+    call.context.audit(images: [sealed.record.imageID])
+    var reply = StoreImageReply(imageID: sealed.record.imageID)
+    let answer = try await store(sealed, call.context)
     reply.existed = answer.existed
     if !answer.existed {
       reply.sealedBytes = UInt64(sealed.bytes.count)
@@ -32,20 +32,51 @@ extension ImageOwner {
       reply.tags = sealed.tags
       reply.remarks = sealed.remarks
     }
-    logger.notice(
-      "audit: image stored",
-      metadata: [
-        "image": "\(imageID)", "caller": "\(call.context.identity)",
-        "bytes": "\(file.bytes.count)", "shadows": "\(answer.shadows)",
-        "existed": "\(answer.existed)",
-      ])
     try await call.send(reply)
   }
 
-  private func sealed(_ file: PlainImage, by sealer: ImageSealer) async throws -> SealedImage {
+  private func sealed(_ file: PlainImage, into collection: String) async throws -> SealedImage {
+    let sealer = ImageSealer(
+      owner: identity.node, model: model, keys: try await ring(with: collection), entropy: entropy)
     let pass = try await computing.enter()
     defer { pass.leave() }
-    return try await offload { try sealer.seal(file) }
+    return try await offload { try sealer.seal(file, into: collection) }
+  }
+
+  /// Sends the image, and does what the leader's refusals ask for.
+  private func store(_ sealed: SealedImage, _ context: CallContext) async throws -> PutImageReply {
+    var image = sealed
+    for _ in 0..<Self.attempts {
+      do {
+        let answer = try await put(image, context)
+        context.audit(
+          detail: answer.existed ? "was stored already" : "in \(image.record.collection)")
+        return answer
+      } catch let refusal as RPCError {
+        switch refusal.reason {
+        case "KeyClosed": try await keys.refresh()
+        case "PatientWithheld": image.record.withheld = true
+        case "ImageRemoved":
+          try await restore(as: image.record, context)
+          return PutImageReply()
+        default: throw refusal
+        }
+        image.record = try await resealed(image.record, into: image.record.collection)
+      }
+    }
+    throw Self.keepsChanging
+  }
+
+  /// Restores a removed image with the tags and the collection of its new upload.
+  private func restore(as new: ImageRecord, _ context: CallContext) async throws {
+    try await update(record(new.imageID, context), context) {
+      try await resealed(new, into: new.collection, keyOf: $0)
+    }
+    _ = try await change(new.imageID, by: MasterCloudMethods.restoreImage, context)
+    guard try await record(new.imageID, context).removedAtMilliseconds == 0 else {
+      throw Self.keepsChanging
+    }
+    context.audit(detail: "restored in \(new.collection)")
   }
 
   /// Sends the image to the leader. Retries with the same bytes until the deadline.

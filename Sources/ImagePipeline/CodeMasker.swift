@@ -15,7 +15,7 @@ public struct CodeMasker: Sendable {
 
   /// The code masked with the current version of K_IDX, for storing.
   public func current(_ code: HashCode) throws(PipelineError) -> MaskedCode {
-    guard let current = keys.current(.index) else { throw .keyMissing(kind: .index, version: 0) }
+    guard let current = keys.current(.index) else { throw .keyMissing(.index, version: 0) }
     return try masked(code, version: current.version)
   }
 
@@ -23,21 +23,39 @@ public struct CodeMasker: Sendable {
   /// before a key rotation.
   public func all(_ code: HashCode) throws(PipelineError) -> [MaskedCode] {
     let versions = keys.versions(.index)
-    guard !versions.isEmpty else { throw .keyMissing(kind: .index, version: 0) }
+    guard !versions.isEmpty else { throw .keyMissing(.index, version: 0) }
     var codes: [MaskedCode] = []
     for version in versions { codes.append(try masked(code, version: version)) }
     return codes
   }
 
+  /// The same code under the current version of K_IDX.
+  func renewed(_ code: MaskedCode) throws(PipelineError) -> MaskedCode {
+    var renewed = code
+    renewed.indexKeyVersion = keys.current(.index)?.version ?? 0
+    renewed.code = try mask(renewed.indexKeyVersion, bits: Int(code.bits)).mask(plain(code))
+    return renewed
+  }
+
+  /// The bits of a stored code of this code space.
+  func plain(_ code: MaskedCode) throws(PipelineError) -> UInt64 {
+    try mask(code.indexKeyVersion, bits: Int(code.bits)).unmask(code.code)
+  }
+
   private func masked(_ code: HashCode, version: UInt32) throws(PipelineError) -> MaskedCode {
-    guard let key = keys.key(.index, version: version) else {
-      throw .keyMissing(kind: .index, version: version)
-    }
-    let mask = CodeMask(
-      key: key, keyVersion: version, codeSpace: codeSpace, codeBits: code.length)
-    return MaskedCode(
+    MaskedCode(
       codeSpace: codeSpace, indexKeyVersion: version, bits: UInt32(code.length),
-      code: mask.mask(code.bits))
+      code: try mask(version, bits: code.length).mask(code.bits))
+  }
+
+  private func mask(_ version: UInt32, bits: Int) throws(PipelineError) -> CodeMask {
+    guard CodeMask.codeLengths.contains(bits) else {
+      throw .malformedRecord("it has a code of \(bits) bits")
+    }
+    guard let key = keys.key(.index, version: version) else {
+      throw .keyMissing(.index, version: version)
+    }
+    return CodeMask(key: key, keyVersion: version, codeSpace: codeSpace, codeBits: bits)
   }
 }
 

@@ -29,7 +29,8 @@ public struct ImageListing: Sendable {
     var reply = ListOwnImagesReply()
     var replyBytes = 0
     var question = ListImagesRequest(
-      after: request.after, maximumAgeMilliseconds: request.maximumAgeMilliseconds)
+      after: request.after, maximumAgeMilliseconds: request.maximumAgeMilliseconds,
+      removed: request.removed)
     repeat {
       question.limit = limit
       let records = try await ask(question, context)
@@ -42,6 +43,7 @@ public struct ImageListing: Sendable {
         }
         replyBytes += size
         reply.images.append(image)
+        context.audit(images: [image.imageID])
       }
       guard records.more, let last = records.records.last else { return reply }
       guard question.after.lexicographicallyPrecedes(last.imageID) else {
@@ -66,8 +68,10 @@ public struct ImageListing: Sendable {
   private func opened(_ record: ImageRecord) async -> OwnImage {
     var image = OwnImage(
       imageID: record.imageID, owner: record.owner, sealedBytes: record.sealedBytes,
-      storedAtMilliseconds: record.storedAtMilliseconds)
-    let ring = await keys.ring(holding: .image, version: record.imageKeyVersion)
+      storedAtMilliseconds: record.storedAtMilliseconds, collection: record.collection,
+      withheld: record.withheld, removedAtMilliseconds: record.removedAtMilliseconds)
+    let ring = await keys.ring(
+      holding: .image(record.collectionName), version: record.imageKeyVersion)
     do {
       image.tags = try ImageOpener(keys: ring).open(record).tags
     } catch {

@@ -4,39 +4,45 @@ import ImageCipher
 import Messages
 
 /// Derives image identifiers. The same file of the same owner always gets the same identifier, so
-/// uploads can be repeated. The masters do not have the key, so they cannot see whether two owners
-/// have the same file or patient.
+/// uploads can be repeated. Only the owner has its id secret, so nobody else can see whether it has a
+/// given file or patient.
 ///
 /// id = first 16 bytes of HMAC-SHA256(key, owner || 0 || SHA-256 of the file), where key =
-/// HKDF-SHA256(identity key, "SFMedIR/image-id/1"). The identity key is never rotated, so
-/// identifiers of stored images stay valid.
+/// HKDF-SHA256(id secret, "SFMedIR/image-id/1"). The id secret is never rotated, so identifiers of
+/// stored images stay valid.
 public struct ImageNaming: Sendable {
-  static let keyVersion: UInt32 = 1
+  private let owner: String
   private let key: SecretBytes
   private let tokenKey: SecretBytes
 
-  /// Throws ``PipelineError/keyMissing(kind:version:)`` if the ring has no identity key.
-  public init(keys: KeyRing) throws(PipelineError) {
-    guard let root = keys.key(.identity, version: Self.keyVersion) else {
-      throw .keyMissing(kind: .identity, version: Self.keyVersion)
+  /// Throws ``PipelineError/keyMissing(_:version:)`` if the ring lacks the owner's id secret.
+  public init(owner: String, keys: KeyRing) throws(PipelineError) {
+    guard let root = keys.current(.identity(of: owner))?.key else {
+      throw .keyMissing(.identity(of: owner), version: 0)
     }
+    self.owner = owner
     key = root.derived(for: "SFMedIR/image-id/1")
     tokenKey = root.derived(for: "SFMedIR/subject-token/1")
   }
 
-  /// A token of 8 bytes, equal for equal parts. The length of each part is included in the hash.
-  func token(_ parts: [[UInt8]]) -> [UInt8] {
+  /// The 16 bytes by which a patient is withheld. The issuer is ignored, so that no image is missed.
+  public func patientToken(_ patientID: [UInt8]) -> [UInt8] {
+    token([[7], patientID], byteCount: 16)
+  }
+
+  /// A token, equal for equal parts. The length of each part is included in the hash.
+  func token(_ parts: [[UInt8]], byteCount: Int = SubjectTokens.byteCount) -> [UInt8] {
     var message: [UInt8] = []
     for part in parts {
       message.append(bigEndian: UInt32(part.count))
       message += part
     }
     let code = tokenKey.withBytes { hmacSHA256(key: $0, parts: [message]) }
-    return Array(code.prefix(SubjectTokens.byteCount))
+    return Array(code.prefix(byteCount))
   }
 
   /// - Parameter fileDigest: SHA-256 of the file.
-  public func imageID(owner: String, fileDigest: [UInt8]) -> ImageID {
+  public func imageID(fileDigest: [UInt8]) -> ImageID {
     precondition(fileDigest.count == 32, "a SHA-256 has 32 bytes, not \(fileDigest.count)")
     let code = key.withBytes { hmacSHA256(key: $0, parts: [Array(owner.utf8), [0], fileDigest]) }
     guard let id = ImageID(Array(code.prefix(ImageID.byteCount))) else {

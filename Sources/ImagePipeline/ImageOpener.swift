@@ -20,19 +20,14 @@ public struct ImageOpener: Sendable {
 
   /// Decrypts the tags of an image. This is fast enough for an event loop.
   ///
-  /// The wrapped key is bound to the identifier, the tags to the key, and the identifier to owner
-  /// and file. So a master can neither exchange records nor assign an image to another owner.
+  /// The wrapped key is bound to the identifier and the owner's collection, and the tags to that key.
+  /// So a master can neither exchange records nor assign an image to another owner.
   public func open(_ record: ImageRecord) throws(PipelineError) -> OpenedRecord {
     guard let imageID = ImageID(record.imageID) else {
       throw .malformedRecord("it has an image id of \(record.imageID.count) bytes")
     }
     let dataKey = try dataKey(of: record, imageID)
     let tags = try tags(of: record, dataKey)
-    let expected = try ImageNaming(keys: keys).imageID(
-      owner: record.owner, fileDigest: tags.fileDigest)
-    guard expected == imageID else {
-      throw .foreignRecord("\(imageID) is not an image of '\(record.owner)'")
-    }
     return OpenedRecord(
       owner: record.owner, tags: tags, sealedBytes: record.sealedBytes, dataKey: dataKey)
   }
@@ -66,13 +61,14 @@ public struct ImageOpener: Sendable {
     let version = try Self.opening("the data key") { () throws(SealedRecordError) in
       try DataKeyWrap.keyVersion(of: record.wrappedDataKey)
     }
-    guard let key = keys.key(.image, version: version) else {
-      throw .keyMissing(kind: .image, version: version)
+    let name = KeyName.image(record.collectionName)
+    guard let key = keys.key(name, version: version) else {
+      throw .keyMissing(name, version: version)
     }
     guard
       record.imageKeyFingerprint.isEmpty
-        || record.imageKeyFingerprint == keys.fingerprint(.image, version: version)
-    else { throw .otherKey(kind: .image, version: version) }
+        || record.imageKeyFingerprint == keys.fingerprint(name, version: version)
+    else { throw .otherKey(name, version: version) }
     return try Self.opening("the data key") { () throws(SealedRecordError) in
       try DataKeyWrap.unwrap(record.wrappedDataKey, under: key, imageID: imageID)
     }
@@ -108,7 +104,7 @@ public struct ImageOpener: Sendable {
     return tags
   }
 
-  private static func opening<Opened>(
+  static func opening<Opened>(
     _ what: String, _ body: () throws(SealedRecordError) -> Opened
   ) throws(PipelineError) -> Opened {
     do throws(SealedRecordError) {
@@ -118,5 +114,11 @@ public struct ImageOpener: Sendable {
     } catch {
       throw .malformedRecord("\(what): \(error)")
     }
+  }
+}
+
+extension DescriptorOpener {
+  public convenience init(_ ring: KeyRing) {
+    self.init { ring.key(.image(CollectionName(owner: $0, name: $1)), version: $2) }
   }
 }

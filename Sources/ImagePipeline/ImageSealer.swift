@@ -30,7 +30,7 @@ public struct PlainImage: Sendable {
 /// The result of encryption, which leaves the owner: the record for the masters and the encrypted
 /// image.
 public struct SealedImage: Sendable {
-  public let record: ImageRecord
+  public var record: ImageRecord
   public let bytes: [UInt8]
   /// The tags in plain text, for the owner's reply to the client.
   public let tags: ImageTags
@@ -59,17 +59,15 @@ public struct ImageSealer: Sendable {
     self.model = model
   }
 
-  /// The identifier that the file will get.
-  public func imageID(fileDigest: [UInt8]) throws(PipelineError) -> ImageID {
-    try ImageNaming(keys: keys).imageID(owner: owner, fileDigest: fileDigest)
-  }
-
   /// Decodes the file, computes and masks its hash code, and encrypts everything. This is
   /// CPU-bound, so do not call it on an event loop.
-  public func seal(_ file: PlainImage) throws(PipelineError) -> SealedImage {
-    let naming = try ImageNaming(keys: keys)
-    let imageID = naming.imageID(owner: owner, fileDigest: file.digest)
-    guard let current = keys.current(.image) else { throw .keyMissing(kind: .image, version: 0) }
+  public func seal(_ file: PlainImage, into collection: String = CollectionName.defaultName)
+    throws(PipelineError) -> SealedImage
+  {
+    let naming = try ImageNaming(owner: owner, keys: keys)
+    let imageID = naming.imageID(fileDigest: file.digest)
+    let name = KeyName.image(CollectionName(owner: owner, name: collection))
+    guard let current = keys.current(name) else { throw .keyMissing(name, version: 0) }
     let picture = try ImageDecoder.picture(of: file.bytes)
     let description = model.description(of: picture.image)
     let tags = Self.tags(of: file, picture)
@@ -90,7 +88,8 @@ public struct ImageSealer: Sendable {
       imageKeyVersion: current.version,
       sealedTags: SealedTags.seal(tags.encoded(), dataKey: dataKey, entropy: entropy),
       sealedBytes: UInt64(sealed.count), sealedTag: Array(sealed.suffix(QMS1.tagBytes)),
-      imageKeyFingerprint: KeyRing.fingerprint(of: current.key))
+      imageKeyFingerprint: KeyRing.fingerprint(of: current.key), collection: collection,
+      patientToken: tokens.withholding)
     return SealedImage(record: record, bytes: sealed, tags: tags, remarks: description.remarks)
   }
 

@@ -34,7 +34,7 @@ public struct NodeStatus: Sendable {
     return [
       "masters": "\(master.addresses)", "model": "\(model.version.prefix(12))",
       "code_bits": "\(model.codeBits)", "code_space": "\(model.codeSpace)",
-      "image_key": "\(ring.current(.image)?.version ?? 0)",
+      "image_key": "\(ring.highestVersion(.image))",
       "index_key": "\(ring.current(.index)?.version ?? 0)",
     ]
   }
@@ -44,7 +44,7 @@ public struct NodeStatus: Sendable {
     let ring = keys.ring
     var reply = NodeStatusReply(
       node: identity.node, role: identity.role.rawValue, modelVersion: model.version,
-      imageKeyVersion: ring.current(.image)?.version ?? 0,
+      imageKeyVersion: ring.highestVersion(.image),
       indexKeyVersion: ring.current(.index)?.version ?? 0,
       certificateExpiresMilliseconds: certificateExpiresAtMilliseconds(),
       codeSpace: model.codeSpace)

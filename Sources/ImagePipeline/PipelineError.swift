@@ -12,11 +12,11 @@ public enum PipelineError: Error, Equatable, Sendable, CustomStringConvertible {
   case imageTooLarge(sizeBytes: UInt64, maximumBytes: Int)
   /// A file name or a tag violates ``TagLimits``.
   case unusableTags(String)
-  /// This node has no key of that kind, or not the required version.
-  case keyMissing(kind: KeyKind, version: UInt32)
+  /// This node lacks the version of a key, or every version if that is 0.
+  case keyMissing(KeyName, version: UInt32)
   /// The key with that version is not the one that wrapped the image's key, because a key store was
   /// restored from an old backup.
-  case otherKey(kind: KeyKind, version: UInt32)
+  case otherKey(KeyName, version: UInt32)
   /// Authentication failed: the bytes were changed, or this node's K_QIE did not wrap the key.
   /// AES-GCM cannot distinguish these cases. In both, this copy of the image is lost.
   case sealBroken(String)
@@ -33,11 +33,10 @@ public enum PipelineError: Error, Equatable, Sendable, CustomStringConvertible {
     case .imageTooLarge(let size, let maximum):
       "the image has \(size) bytes; the limit is \(maximum)"
     case .unusableTags(let why): why
-    case .keyMissing(let kind, 0): "this node has no \(kind.name)"
-    case .keyMissing(let kind, let version):
-      "this node does not have version \(version) of \(kind.name)"
-    case .otherKey(let kind, let version):
-      "the image was sealed with another key \(kind.name)/\(version) than this node has: "
+    case .keyMissing(let name, 0): "this node has no key \(name)"
+    case .keyMissing(let name, let version): "this node has no key \(KeyID(name, version))"
+    case .otherKey(let name, let version):
+      "the image was sealed with another key \(KeyID(name, version)) than this node has: "
         + "an old key store was restored"
     case .sealBroken(let what):
       "authentication of \(what) failed: the data were changed, or this node's K_QIE is not "

@@ -13,6 +13,8 @@ struct SubjectTokens: Sendable, Equatable {
 
   let patient: [UInt8]
   let study: [UInt8]
+  /// For the record; empty if the patient is unknown.
+  let withholding: [UInt8]
 
   /// The patient is identified by patient ID and issuer, or else by the tag `patient`, or else by
   /// the study. The study is identified by its UID, or else by the tag `study`. Without any of
@@ -44,6 +46,8 @@ struct SubjectTokens: Sendable, Equatable {
       } else {
         studyName
       }
+    let patientID = subject.patientID.isEmpty ? tag(Self.patientTag) : subject.patientID
+    withholding = patientID.isEmpty ? [] : naming.patientToken(patientID)
     study = naming.token(studyName)
     patient = naming.token(patientName)
   }

@@ -51,6 +51,8 @@ final class ChangeFile: @unchecked Sendable {
   func append(_ changes: ImageChanges) throws {
     if changes.startsAgain {
       try file.truncate(toSizeBytes: 0)
+      // A receipt may say that the old content is gone.
+      try file.synchronize()
       (end, hasGap) = (0, false)
     }
     if hasGap || end >= Self.maximumBytes {

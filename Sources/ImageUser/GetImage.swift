@@ -11,6 +11,8 @@ extension ImageUser {
     var file: [UInt8] = []
     /// Released after the file has been sent.
     var memory: AdmissionPass?
+    /// Nil if nobody has fetched the image since the start.
+    var match: RecordMatch?
   }
 
   func getImage(_ call: ServerCall<GetImageRequest, GetImageHeader>) async throws {
@@ -19,6 +21,7 @@ extension ImageUser {
       throw RPCError(
         .invalidArgument, "an image id has 16 bytes, but \(request.imageID.count) were given")
     }
+    call.context.audit(images: [imageID.bytes])
     let opened = try await fetch(
       imageID, request.maximumAgeMilliseconds, withFile: true, call.context)
     defer { opened.memory?.leave() }
@@ -42,10 +45,11 @@ extension ImageUser {
       for: imageID, maximumAgeMilliseconds, withFile: withFile, context)
     // Fetches newer keys if necessary.
     let opener = ImageOpener(
-      keys: await keys.ring(holding: .image, version: sealed.imageKeyVersion))
+      keys: await keys.ring(holding: .image(sealed.collectionName), version: sealed.imageKeyVersion)
+    )
     let record = try opener.open(sealed)
     opened(record)
-    guard withFile else { return Opened(record: record) }
+    guard withFile else { return Opened(record: record, match: checks.result(for: sealed)) }
     guard record.sealedBytes <= UInt64(maximumSealedBytes) else {
       throw PipelineError.imageTooLarge(
         sizeBytes: record.sealedBytes, maximumBytes: maximumSealedBytes)
@@ -58,12 +62,9 @@ extension ImageUser {
     let bytes = try await call.receiveBulk(
       count: record.sealedBytes, maximum: maximumSealedBytes)
     let file = try await offload { try opener.file(from: bytes, of: record) }
-    logger.notice(
-      "audit: original opened",
-      metadata: [
-        "image": "\(imageID)", "owner": "\(record.owner)", "caller": "\(context.identity)",
-      ])
-    return Opened(record: record, file: file, memory: memory)
+    return Opened(
+      record: record, file: file, memory: memory,
+      match: try await checks.check(sealed, file: file, keys: keys))
   }
 
   private func ask(

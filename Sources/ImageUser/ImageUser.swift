@@ -21,6 +21,9 @@ public final class ImageUser: Sendable {
   /// Limits the images of all calls in memory.
   let imagesInMemory: AdmissionGate
   let index: PictureIndex
+  let checks: RecordChecks
+  /// The server must use them.
+  public let interceptors: [any ServerInterceptor]
   private let following = Locked<Task<Void, Never>?>(nil)
   private let status: NodeStatus
   private let listing: ImageListing
@@ -33,7 +36,8 @@ public final class ImageUser: Sendable {
   public init(
     identity: Identity, certificateExpiresAtMilliseconds: @escaping @Sendable () -> UInt64,
     model: HashModel, keys: KeySource, master: ServiceClient, anyMaster: ServiceClient? = nil,
-    limits: ImageUserLimits = ImageUserLimits(), indexPath: String? = nil, logger: Logger
+    limits: ImageUserLimits = ImageUserLimits(), indexPath: String? = nil,
+    audit: (any AuditTrail)? = nil, logger: Logger
   ) {
     self.model = model
     self.keys = keys
@@ -47,6 +51,8 @@ public final class ImageUser: Sendable {
     imagesInMemory = AdmissionGate(
       name: "images in memory", places: limits.queueLimit, bytes: limits.memoryBytes,
       queueLimit: limits.queueLimit)
+    checks = RecordChecks(model: model, computing: computing, audit: audit, logger: logger)
+    interceptors = [SiteGate(identity)]
     status = NodeStatus(
       identity: identity, certificateExpiresAtMilliseconds: certificateExpiresAtMilliseconds,
       model: model, keys: keys, master: master)
@@ -63,6 +69,12 @@ public final class ImageUser: Sendable {
   }
 
   public func stop() { following.withLock { $0 }?.cancel() }
+
+  /// Writes the index file anew, without the descriptors of erased images and retired keys.
+  public func purge(through logIndex: UInt64) async throws -> [String] {
+    try await index.listAgain()
+    return []
+  }
 
   /// Age limit for reads from any master while there is no leader.
   private static let maximumAgeMilliseconds: UInt64 = 24 * 3_600_000

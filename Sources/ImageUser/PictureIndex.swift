@@ -53,6 +53,12 @@ actor PictureIndex {
   private var waiting: [AsyncStream<Void>.Continuation] = []
   private var isCatchingUp = false
   private var hasReplayed = false
+  /// The next update from the leader starts a new listing, which replaces the file.
+  private var mustListAgain = false
+  /// How often the file was replaced for ``mustListAgain``.
+  private var replacements = 0
+  /// Keys that descriptors needed and this node lacked. When one arrives, the index is listed again.
+  private var missingKeys: Set<KeyID> = []
   private var nextListingNanoseconds: UInt64 = 0
   private static let listingInterval = Duration.seconds(600)
 
@@ -120,6 +126,18 @@ actor PictureIndex {
     }
   }
 
+  /// Returns when the file has nothing from before this call.
+  func listAgain() async throws(RPCError) {
+    // A listing in progress may have begun before the call.
+    _ = await current(timeout: Self.roundTimeout)
+    let before = replacements
+    mustListAgain = true
+    let snapshot = await current(timeout: Self.roundTimeout)
+    guard replacements > before else {
+      throw RPCError(.unavailable, "the index is not written anew yet: \(snapshot.problem)")
+    }
+  }
+
   private func startCatchingUp() {
     isCatchingUp = true
     Task {
@@ -145,11 +163,16 @@ actor PictureIndex {
   /// Time limit for the leader while it is unreachable. Other masters have answered before.
   private static let probeTimeout = Duration.seconds(2)
 
-  private func follow(_ source: Source, within timeout: Duration) async throws {
-    try await source(StreamChangesRequest(position: position), timeout) { changes in
+  private func follow(_ source: Source, within timeout: Duration, isLeader: Bool = true)
+    async throws
+  {
+    let listsAgain = isLeader && mustListAgain
+    try await source(
+      StreamChangesRequest(position: listsAgain ? ChangePosition() : position), timeout
+    ) { changes in
       let hasNews = await self.hasNews(changes)
       await self.take(changes)
-      if hasNews { await self.keep(changes) }
+      if hasNews { await self.keep(changes, replacing: listsAgain && changes.startsAgain) }
     }
   }
 
@@ -160,6 +183,9 @@ actor PictureIndex {
 
   private func catchUp() async {
     guard let leader = sources.first else { return }
+    if missingKeys.contains(where: { keys.ring.key($0.name, version: $0.version) != nil }) {
+      mustListAgain = true
+    }
     // If the leader was unreachable, first read from the other masters. They have most of the
     // changes.
     let wasAway = !problem.isEmpty && problem != Self.catchingUp
@@ -200,7 +226,9 @@ actor PictureIndex {
   private static let catchingUp = "the index is catching up with the masters"
 
   private func followOthers() async {
-    for source in sources.dropFirst() { try? await follow(source, within: Self.roundTimeout) }
+    for source in sources.dropFirst() {
+      try? await follow(source, within: Self.roundTimeout, isLeader: false)
+    }
   }
 
   /// Fetches a complete listing if the number of images is wrong, because a master has omitted
@@ -231,9 +259,12 @@ actor PictureIndex {
     if isComplete { previous = nil }
   }
 
-  private func keep(_ changes: ImageChanges) async {
-    guard let file else { return }
-    do { try await offload { try file.append(changes) } } catch {
+  private func keep(_ changes: ImageChanges, replacing: Bool) async {
+    if replacing { mustListAgain = false }
+    do {
+      if let file { try await offload { try file.append(changes) } }
+      if replacing { replacements += 1 }
+    } catch {
       logger.warning("the index cannot be written to disk", metadata: ["reason": "\(error)"])
     }
   }
@@ -266,7 +297,7 @@ actor PictureIndex {
   private func take(_ message: ImageChanges) async {
     if message.startsAgain {
       if isComplete { previous = table }
-      (table, unreadable) = (DescriptorTable(), [:])
+      (table, unreadable, missingKeys) = (DescriptorTable(), [:], [])
       (isComplete, completedAtMilliseconds) = (false, 0)
     }
     let opener = DescriptorOpener(await keysOpening(message))
@@ -280,7 +311,7 @@ actor PictureIndex {
             throw .wrongLength(bytes: 0)
           }
           table.insert(
-            try opener.entry(picture, of: id, owner: change.owner, comparingWith: codeSpace))
+            try opener.entry(picture, of: id, in: change.collectionName, comparingWith: codeSpace))
         } catch {
           noteUnreadable(id, pictures: 1)
         }
@@ -301,16 +332,20 @@ actor PictureIndex {
 
   /// The keys for a message. Fetches newer keys if a descriptor needs them.
   private func keysOpening(_ message: ImageChanges) async -> KeyRing {
-    var versions: Set<UInt32> = []
+    var versions: [CollectionName: Set<UInt32>] = [:]
     for change in message.changes {
       for picture in change.pictures {
         if let version = try? SealedDescriptor.keyVersion(of: picture.sealedDescriptor, .whole) {
-          versions.insert(version)
+          versions[change.collectionName, default: []].insert(version)
         }
       }
     }
-    for version in versions.sorted() where keys.ring.key(.image, version: version) == nil {
-      _ = await keys.ring(holding: .image, version: version)
+    for key in versions.flatMap({ name, numbers in numbers.map { KeyID(.image(name), $0) } })
+    where await keys.ring(holding: key.name, version: key.version).key(
+      key.name, version: key.version) == nil && missingKeys.count < 1000
+      && key.name.collection != nil
+    {
+      missingKeys.insert(key)
     }
     return keys.ring
   }
@@ -321,23 +356,29 @@ enum RecordLimits {
   static let pictures = 64
 }
 
-extension DescriptorOpener {
-  convenience init(_ ring: KeyRing) { self.init { ring.key(.image, version: $0) } }
+extension ImageChange {
+  fileprivate var collectionName: CollectionName { CollectionName(owner: owner, name: collection) }
+}
 
+extension DescriptorOpener {
   /// Decrypts a picture for the index. Content from another code space cannot be compared and is
   /// replaced by zeros.
   func entry(
-    _ picture: DescribedPicture, of image: ImageID, owner: String, comparingWith codeSpace: String
+    _ picture: DescribedPicture, of image: ImageID, in collection: CollectionName,
+    comparingWith codeSpace: String
   ) throws(SealedRecordError) -> DescriptorTable.Entry {
     let text = try open(
       picture.sealedDescriptor, .whole,
-      of: .init(imageID: image, frame: picture.frame, codeSpace: picture.codeSpace), owner: owner)
+      of: .init(imageID: image, frame: picture.frame, codeSpace: picture.codeSpace),
+      owner: collection.owner, collection: collection.name)
     guard let descriptor = Descriptor(bytes: text),
       let patient = UInt64(bigEndian: text, at: Descriptor.byteCount)
     else { throw .sealBroken }
+    // The hash has a secret seed, so no owner can hide another one's pictures under its tokens.
+    let scope = UInt64(truncatingIfNeeded: collection.owner.hashValue)
     return DescriptorTable.Entry(
       image: image, frame: picture.frame,
       descriptor: picture.codeSpace == codeSpace ? descriptor : descriptor.withoutContent,
-      patient: patient)
+      patient: patient ^ scope)
   }
 }

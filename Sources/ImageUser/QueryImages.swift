@@ -30,12 +30,12 @@ extension ImageUser {
     }
     let query = try await query(of: call, header)
     let ranking = try await ranking(for: query, header, call.context)
+    call.context.audit(
+      images: ranking.candidates.prefix(Int(header.count)).map(\.image.bytes),
+      detail: header.withImages ? "with originals" : "tags only")
     try await call.send(QueryReply(content: .summary(ranking.summary)))
     let relay = ResultRelay(user: self, ranking: ranking, header: header, context: call.context)
-    let sent = try await relay.run(to: call)
-    logger.info(
-      "query answered",
-      metadata: ["results": "\(sent)", "by": header.byCode ? "codes" : "appearance"])
+    try await relay.run(to: call)
   }
 
   private func query(

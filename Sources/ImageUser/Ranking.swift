@@ -36,7 +36,9 @@ extension ImageUser {
     ranking.summary.kind = query.kind?.name ?? ""
     ranking.summary.diagnosisByChance = query.kind?.isDiagnosisByChance ?? false
     if header.byCode {
-      let records = try await nearestByCode(query, Int(header.count), header, context)
+      let spares = checks.hasSuspects ? Self.spares : 0
+      let records = try await nearestByCode(
+        query, min(Self.preselected, Int(header.count) + spares), header, context)
       ranking.summary.byCode = true
       ranking.candidates = records.compactMap { result in
         ImageID(result.record?.imageID ?? []).map {
@@ -115,7 +117,7 @@ extension ImageUser {
           frame: picture.frame, codeSpace: picture.codes.first?.codeSpace ?? "",
           sealedDescriptor: picture.sealedDescriptor)
         if let entry = try? opener.entry(
-          described, of: id, owner: record.owner, comparingWith: model.codeSpace)
+          described, of: id, in: record.collectionName, comparingWith: model.codeSpace)
         {
           table.insert(entry)
         }
@@ -156,7 +158,7 @@ extension ImageUser {
         let text = try? opener.open(
           described.sealedRegions, .regions,
           of: .init(imageID: id, frame: described.frame, codeSpace: described.codeSpace),
-          owner: described.owner),
+          owner: described.owner, collection: described.collection),
         let regions = PictureRegions(bytes: text)
       else { continue }
       match.frame = described.frame
@@ -186,7 +188,7 @@ extension SearchResult {
           descriptor.sealedDescriptor = picture.sealedDescriptor
         }
         return descriptor
-      })
+      }, collection: record.collection)
     var result = self
     result.record = kept
     return result

@@ -39,8 +39,7 @@ struct ResultRelay: Sendable {
     var memory: AdmissionPass?
   }
 
-  /// - Returns: the number of results sent.
-  func run(to call: ImageUser.QueryCall) async throws -> Int {
+  func run(to call: ImageUser.QueryCall) async throws {
     try await withThrowingTaskGroup(of: (Int, Fetched?).self) { group in
       var (next, sent, gone) = (0, 0, 0)
       var ready: [Int: Fetched?] = [:]
@@ -69,17 +68,18 @@ struct ResultRelay: Sendable {
         guard var fetched else { continue }
         sent += 1
         fetched.result.rank = UInt32(sent)
+        // The entry of the search names the first candidates already.
+        if number >= Int(header.count) { context.audit(images: [fetched.result.imageID]) }
         try await call.send(QueryReply(content: .result(fetched.result)))
         try await call.send(bulk: fetched.file)
         fetched.memory?.leave()
       }
       group.cancelAll()
-      return sent
     }
   }
 
-  /// Nil if the image was deleted. If it cannot be fetched or decrypted, the result contains the
-  /// problem.
+  /// Nil if the image was removed, or ranked by a false record. If it cannot be fetched or decrypted,
+  /// the result contains the problem.
   private func fetch(
     _ candidate: Ranking.Candidate, _ turn: Turn
   ) async throws -> Fetched? {
@@ -98,6 +98,17 @@ struct ResultRelay: Sendable {
         turn: turn
       ) { record in
         (fetched.result.owner, fetched.result.tags) = (record.owner, record.tags)
+      }
+      var match = opened.match
+      if match == nil, user.checks.isSuspect(opened.record.owner) {
+        let whole = try await user.fetch(
+          candidate.image, header.maximumAgeMilliseconds, withFile: true, context)
+        whole.memory?.leave()
+        match = whole.match
+      }
+      if match == .otherPicture || (match == .otherCode && header.byCode) {
+        opened.memory?.leave()
+        return nil
       }
       (fetched.file, fetched.memory) = (opened.file, opened.memory)
       fetched.result.fileBytes = UInt64(opened.file.count)

@@ -8,7 +8,7 @@ import RPC
 
 /// The daemon of the key control entity.
 public enum KeyControlDaemon {
-  /// Opens the key store and serves.
+  /// Opens the key store, waiting for officers' shares if necessary, and serves.
   ///
   /// The server's certificate is issued again at each start, at each reload and before it expires.
   public static func start(
@@ -16,32 +16,38 @@ public enum KeyControlDaemon {
     clock: any Clock = SystemClock()
   ) async throws -> RunningNode {
     let common = configuration.common
-    let lock = try lockState(common.stateDirectory)
-    let store = try configuration.openStore()
+    let lock = try configuration.lockState()
+    let store = try await configuration.openStore(sealKey(configuration, context.logger))
     let tokens = configuration.tokens
     do {
       try tokens.sweep(clock: clock)
     } catch {
       throw JoinTokenError.file(error)
     }
-    let source = try OwnCertificate(
-      authority: store.authority(), node: common.node, days: configuration.certificateDays,
-      clock: clock)
-    let certificates = try CertificateKeeper(
-      source.load(), from: source, revocationList: common.revocationList, logger: context.logger,
-      clock: clock)
+    let source = OwnCertificate(store: store, configuration: configuration, clock: clock)
+    let certificates = CertificateKeeper(
+      try source.load(), from: source, logger: context.logger, clock: clock)
     // Admit callers without a certificate: a node that joins has none yet.
     return try await RunningNode.start(
       Node(common, certificates, context), allowsAnonymousClients: true
     ) { node, router in
       let service = try KeyControlService(
-        store: store, tokens: tokens, certificateDays: configuration.certificateDays,
-        codeSpaces: configuration.codeSpaces,
-        givenUp: GivenUpKeys(stateDirectory: common.stateDirectory),
-        backupMarkPath: configuration.backupMarkPath, clock: clock, logger: node.logger)
-      router = service.router
-      return LockedStore(configuration: configuration, store: store, lock: lock)
+        configuration, store: store, certificates: certificates, audit: node.audit, clock: clock,
+        logger: node.logger)
+      service.register(on: &router)
+      return LockedStore(
+        configuration: configuration, store: store, lock: lock,
+        maintenance: Task { await service.maintain() })
     }
+  }
+
+  private static func sealKey(_ configuration: KeyControlConfiguration, _ logger: Logger)
+    async throws -> SealKey
+  {
+    if let key = try configuration.storedSealKey() { return key }
+    let (identifier, needed) = try configuration.header()
+    return try await Unsealing(stateDirectory: configuration.common.stateDirectory).wait(
+      for: identifier, needed: needed, logger: logger)
   }
 }
 
@@ -50,18 +56,27 @@ private struct LockedStore: NodeService {
   let configuration: KeyControlConfiguration
   let store: KeyStore
   let lock: any DiskLock
+  let maintenance: Task<Void, Never>
 
   var facts: Logger.Metadata {
-    let current = store.summary.filter(\.isCurrent).map { "\($0.kind.name)/\($0.version)" }
-    return ["cluster": "\(store.cluster)", "current_keys": "\(current.joined(separator: ","))"]
+    let contents = store.contents
+    return [
+      "cluster": "\(contents.state.cluster)", "keys": "\(contents.liveKeys.count)",
+      "members": "\(contents.state.members.count(where: \.isActive))",
+      "officers_needed": "\(configuration.policy.officersNeeded)",
+    ]
   }
 
-  func stop() async { lock.release() }
+  func stop() async {
+    maintenance.cancel()
+    await maintenance.value
+    lock.release()
+  }
 
   func collect(into page: inout MetricsPage) async {
     page.time(
-      "sfmedir_key_store_changed_timestamp_seconds", "When the key store last changed.",
-      milliseconds: Self.changeMilliseconds(configuration.storePath))
+      "sfmedir_key_store_changed_timestamp_seconds", "When a key or a grant last changed.",
+      milliseconds: store.contents.state.changedAtMilliseconds)
     page.time(
       "sfmedir_key_store_backup_timestamp_seconds", "When the key store was last copied.",
       milliseconds: Self.changeMilliseconds(configuration.backupMarkPath))
@@ -76,30 +91,15 @@ private struct LockedStore: NodeService {
 }
 
 /// The KCE's own certificate, issued by its own authority.
-struct OwnCertificate: CertificateSource {
-  let authority: CertificateAuthority
-  let node: String
-  let days: Int
+private struct OwnCertificate: CertificateSource {
+  let store: KeyStore
+  let configuration: KeyControlConfiguration
   let clock: any Clock
 
   func load() throws -> NodeIdentity {
-    guard let identity = Identity(cluster: authority.cluster, role: .keyControl, node: node) else {
-      throw EnrollmentError.invalidName(node)
-    }
-    return try NodeIdentity(
-      identity: identity,
-      credentials: try authority.ownCredentials(node: node, days: days, clock: clock))
+    try store.contents.ownIdentity(
+      node: configuration.common.node, configuration.policy, at: clock.wallMilliseconds())
   }
 
-  func renew(_ tls: TLSContext) async throws -> NodeIdentity { try load() }
-}
-
-/// Keeps a second daemon from using the same state: two writers would lose each other's rotations.
-private func lockState(_ directory: String) throws(KeyStoreError) -> any DiskLock {
-  let lock: (any DiskLock)?
-  do throws(DiskError) { lock = try SystemDisk().lock("\(directory)/lock") } catch {
-    throw .file(.disk(error))
-  }
-  guard let lock else { throw .inUse(path: directory) }
-  return lock
+  func renew() async throws -> NodeIdentity { try load() }
 }

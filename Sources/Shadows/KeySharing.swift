@@ -6,9 +6,9 @@ import Base
 /// values reveal nothing about it.
 ///
 /// Source: A. Shamir, How to share a secret, Communications of the ACM 22 (1979).
-enum KeySharing {
+public enum KeySharing {
   /// Returns the shares with indices 1 to `shadowCount`, each as long as the key.
-  static func split(
+  public static func split(
     _ key: [UInt8], threshold: Int, shadowCount: Int, entropy: some Entropy
   ) -> [[UInt8]] {
     var coefficients = entropy.bytes((threshold - 1) * key.count)
@@ -29,7 +29,7 @@ enum KeySharing {
   /// Returns f(x) from r values: the key for x = 0, a lost share for its index.
   ///
   /// `indices` are different and 1 to 255. All `shares` have the same length.
-  static func value(at x: UInt8, indices: [Int], shares: [[UInt8]]) -> [UInt8] {
+  public static func value(at x: UInt8, indices: [Int], shares: [[UInt8]]) -> [UInt8] {
     let nodes = indices.map { UInt8($0) }
     var sum = [UInt8](repeating: 0, count: shares[0].count)
     for (node, share) in zip(nodes, shares) {

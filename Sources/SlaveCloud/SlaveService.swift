@@ -17,6 +17,8 @@ public final class SlaveService: Sendable {
   private let running = Locked<Task<Void, Never>?>(nil)
   /// Refuses replaced masters. It must be one of the server's interceptors.
   public let masters: KnownMasters
+  /// It must be one of the server's interceptors too.
+  public let deletions: DeletionGate
   private let maximumShadowBytes: Int
   private let shadowsInMemory: AdmissionGate
   private let reserveBytes: UInt64
@@ -32,6 +34,7 @@ public final class SlaveService: Sendable {
     node: String, directory: String, disk: any Disk = SystemDisk(),
     configuration: SegmentStoreConfiguration,
     maintenance settings: MaintenanceConfiguration = MaintenanceConfiguration(),
+    deletionsPerSecond: Int = DeletionGate.defaultPerSecond,
     logger: Logger
   ) throws {
     self.node = node
@@ -45,6 +48,7 @@ public final class SlaveService: Sendable {
     segments = try ReopenableStore(
       directory: directory, disk: disk, configuration: configuration, logger: logger)
     masters = KnownMasters(node: node, store: segments.store)
+    deletions = DeletionGate(node: node, perSecond: deletionsPerSecond)
     reserveBytes = settings.reserveBytes
     maintenance = SegmentMaintenance(segments: segments, configuration: settings, logger: logger)
   }
@@ -73,8 +77,9 @@ public final class SlaveService: Sendable {
   public func register(on router: inout Router) {
     router.streaming(SlaveCloudMethods.putShadow) { try await self.putShadow($0) }
     router.streaming(SlaveCloudMethods.getShadow) { try await self.getShadow($0) }
-    router.unary(SlaveCloudMethods.deleteShadows) { request, _ in
-      try await self.deleteShadows(request)
+    router.unary(SlaveCloudMethods.deleteShadows) { request, context in
+      context.audit(detail: "\(request.names.count) shadows")
+      return try await self.deleteShadows(request)
     }
     router.unary(SlaveCloudMethods.listShadows) { request, _ in try self.listShadows(request) }
     router.unary(SlaveCloudMethods.listBadShadows) { request, _ in self.listBadShadows(request) }
@@ -152,10 +157,12 @@ public final class SlaveService: Sendable {
   }
 
   private func deleteShadows(_ request: DeleteShadowsRequest) async throws -> DeleteShadowsReply {
-    guard request.names.count <= 1000 else {
-      throw RPCError(.invalidArgument, "\(request.names.count) names in one call, at most 1000")
+    guard request.names.count <= DeletionGate.burst else {
+      throw RPCError(
+        .invalidArgument, "\(request.names.count) names in one call, at most \(DeletionGate.burst)")
     }
     for name in request.names { try check(name) }
+    try deletions.admit(request.names.count)
     defer { segments.scrub.withLock { $0.badNames.subtract(request.names) } }
     // Delete concurrently, so that all deletions share one fsync.
     let deleted = try await withThrowingTaskGroup(of: Bool.self) { group in

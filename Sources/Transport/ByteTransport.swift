@@ -48,7 +48,9 @@ open class ByteTransport {
   /// unread data is closed, the connection is reset and the last output is lost.
   open func closeAfterFlush() { close() }
 
-  /// Why the peer must be disconnected after the credentials were exchanged; nil if it may stay.
+  /// The end of the peer's certificate; nil if it has none.
+  package var peerExpiresAtMilliseconds: UInt64? { nil }
+  /// Why the peer must be disconnected; nil if it may stay.
   package func peerRefusal() -> TransportError? { nil }
   /// Whether the handshake resumed an earlier session.
   package var isResumed: Bool { false }

@@ -290,8 +290,10 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
     loop.modify(descriptor, events: EPOLLIN.rawValue | (wanted ? EPOLLOUT.rawValue : 0))
   }
 
+  override var peerExpiresAtMilliseconds: UInt64? { tls.peerExpiresAtMilliseconds }
+
   override func peerRefusal() -> TransportError? {
     guard isEstablished, tls.peerWasRevoked() else { return nil }
-    return TransportError(.certificateRevoked, "the peer's certificate was revoked")
+    return TransportError(.certificateRevoked, "the key of this connection was revoked")
   }
 }

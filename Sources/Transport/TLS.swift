@@ -11,24 +11,24 @@ public struct Credentials: Sendable {
   public var certificatePEM: String
   public var privateKeyPEM: String
   public var authorityPEM: String
-  /// The authority's list of revoked certificates; nil if there is none. An expired list refuses
-  /// every peer, so it must be renewed in time.
-  public var revocationPEM: String?
+  /// Peers with these keys are refused: the SHA-256 of each public key.
+  public var revokedKeys: Set<[UInt8]>
 
   public init(
     certificatePEM: String, privateKeyPEM: String, authorityPEM: String,
-    revocationPEM: String? = nil
+    revokedKeys: Set<[UInt8]> = []
   ) {
     self.certificatePEM = certificatePEM
     self.privateKeyPEM = privateKeyPEM
     self.authorityPEM = authorityPEM
-    self.revocationPEM = revocationPEM
+    self.revokedKeys = revokedKeys
   }
 }
 
 /// OpenSSL's context for one set of credentials. Immutable.
 final class TLSSettings: @unchecked Sendable {
   let pointer: OpaquePointer
+  let revokedKeys: Set<[UInt8]>
 
   init(
     server: Bool, credentials: Credentials?, authorityPEM: String, verify: Int
@@ -36,24 +36,19 @@ final class TLSSettings: @unchecked Sendable {
     var reason = [CChar](repeating: 0, count: 256)
     let made = sfm_tls_context_new(
       server ? 1 : 0, credentials?.certificatePEM, credentials?.privateKeyPEM, authorityPEM,
-      credentials?.revocationPEM, Int32(verify), &reason, reason.count)
+      Int32(verify), &reason, reason.count)
     guard let made else { throw TLSError(description: text(reason)) }
     pointer = made
+    revokedKeys = credentials?.revokedKeys ?? []
   }
 
   deinit { sfm_tls_context_free(pointer) }
 }
 
 /// TLS 1.3 for many connections. Credentials can be exchanged at any time: open connections
-/// continue, new ones use the new credentials, and peers that a new revocation list names are
-/// disconnected.
+/// continue, new ones use the new credentials, and peers with revoked keys are disconnected.
 public final class TLSContext: Sendable {
-  private struct State {
-    var settings: TLSSettings
-    var generation = 0
-  }
-
-  private let state: Locked<State>
+  private let state: Locked<TLSSettings>
   private let isServer: Bool
   private let verify: Int
 
@@ -63,24 +58,18 @@ public final class TLSContext: Sendable {
     isServer = server
     self.verify = verify
     state = Locked(
-      State(
-        settings: try TLSSettings(
-          server: server, credentials: credentials, authorityPEM: authorityPEM, verify: verify)))
+      try TLSSettings(
+        server: server, credentials: credentials, authorityPEM: authorityPEM, verify: verify))
   }
 
-  var settings: TLSSettings { state.withLock { $0.settings } }
-  /// How often the credentials were exchanged.
-  var generation: Int { state.withLock { $0.generation } }
+  var settings: TLSSettings { state.withLock { $0 } }
 
   /// Replaces the credentials. If the new ones cannot be used, the old ones stay.
   public func reload(_ credentials: Credentials) throws(TLSError) {
     let settings = try TLSSettings(
       server: isServer, credentials: credentials, authorityPEM: credentials.authorityPEM,
       verify: verify)
-    state.withLock { state in
-      state.settings = settings
-      state.generation += 1
-    }
+    state.withLock { $0 = settings }
   }
 
   /// - Parameter allowsAnonymousClients: whether clients without a certificate may connect. The
@@ -138,11 +127,11 @@ final class TLSStream {
   private let settings: TLSSettings
   private let context: TLSContext
   private let session: TLSSession?
-  /// The ``TLSContext/generation`` whose revocation list the peer was last checked against.
-  private var checkedGeneration: Int
+  /// Both are set by ``peer()`` if the peer has a certificate.
+  private var peerKey: [UInt8] = []
+  private(set) var peerExpiresAtMilliseconds: UInt64?
 
   init?(context: TLSContext, descriptor: Int32, session: TLSSession? = nil) {
-    checkedGeneration = context.generation
     settings = context.settings
     guard let pointer = sfm_tls_new(settings.pointer, descriptor, session?.pointer) else {
       return nil
@@ -192,16 +181,17 @@ final class TLSStream {
     if length == 0 { return .anonymous }
     if length == -2 { return .unreadable("certificate refused: no longer valid") }
     guard length > 0 else { return .unreadable("the certificate does not have exactly one URI") }
+    var ends: Int64 = 0
+    peerKey = [UInt8](repeating: 0, count: 32)
+    guard sfm_tls_peer_key(pointer, &peerKey, &ends) == 1 else {
+      return .unreadable("the certificate's key cannot be read")
+    }
+    peerExpiresAtMilliseconds = UInt64(clamping: ends) * 1000
     return .uri(text(buffer))
   }
 
-  /// True if a revocation list that was loaded after the handshake contains the peer.
-  func peerWasRevoked() -> Bool {
-    let generation = context.generation
-    guard generation != checkedGeneration else { return false }
-    checkedGeneration = generation
-    return sfm_tls_peer_is_revoked(pointer, context.settings.pointer) != 0
-  }
+  /// Uses the context's present credentials, not those of the handshake.
+  func peerWasRevoked() -> Bool { context.settings.revokedKeys.contains(peerKey) }
 
   private func outcome(_ value: Int) -> Outcome {
     if value > 0 { return .done(value) }

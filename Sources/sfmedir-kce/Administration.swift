@@ -4,6 +4,7 @@ import DaemonSupport
 import Enrollment
 import Glibc
 import KeyControl
+import Messages
 import RPC
 
 /// The option that all subcommands have.
@@ -16,54 +17,35 @@ struct ConfigurationOption: ParsableArguments {
   }
 }
 
-struct Initialize: ParsableCommand {
-  static let configuration = CommandConfiguration(
-    commandName: "init",
-    abstract: "Make the seal key, the certificate authority and the first keys.",
-    discussion: """
-      Never overwrites a key store. Keep copies of the seal key and of the key store in different
-      places: together they reveal all keys, and without the seal key the store is lost.
-
-      Example: sfmedir-kce init --config /etc/sfmedir/kce.toml
-      """)
-
-  @OptionGroup var options: ConfigurationOption
-
-  func run() throws {
-    let settings = try options.load()
-    try reporting { try settings.initialize() }
-    print("created the key store \(settings.storePath), sealed with \(settings.sealKeyFile)")
-  }
-}
-
 struct Token: ParsableCommand {
   static let configuration = CommandConfiguration(
-    abstract: "Make a one-time join file for a new node. The daemon may run.",
+    abstract: "Make a one-time join file with the seal key. The daemon may run.",
     discussion: """
-      Roles: \(Role.joining.map { "\($0) (\($0.profile.title))" }.joined(separator: ", ")).
+      Use it for the first nodes and officers. Later, officers add members with 'sfmedir member add'.
+
+      Roles; a person may have several:
+      \(Role.joining.map { "  \($0): \($0.profile.title)" }.joined(separator: "\n"))
 
       Example:
         sfmedir-kce token --config /etc/sfmedir/kce.toml --role mu --node mu-1 --out mu-1.join
+        sfmedir-kce token --config kce.toml --role officer,auditor --node north/eva --out eva.join
       """)
 
   @OptionGroup var options: ConfigurationOption
-
-  @Option(name: .long, help: "The role of the new node.")
+  @OptionGroup var seal: ShareOptions
+  @Option(name: .long, help: "The role of a node, or a person's roles with commas between them.")
   var role: String
-
-  @Option(name: .long, help: "The name of the new node.")
+  @Option(name: .long, help: "The name of the node or person: NAME or SITE/NAME.")
   var node: String
-
   @Option(name: .long, help: "The join file to write; it must not exist.")
   var out: String
-
   @Option(name: .long, help: "Hours until the token expires.")
   var hours = 24
+  @Flag(name: .long, help: "Revoke the name's present key when the token is used.")
+  var replace = false
 
   func validate() throws {
-    guard Role(rawValue: role) != nil else {
-      throw ValidationError("There is no role '\(role)'.")
-    }
+    guard Role.parse(role) != nil else { throw ValidationError("There is no role '\(role)'.") }
     guard (1...720).contains(hours) else {
       throw ValidationError("A token is valid for 1 to 720 hours.")
     }
@@ -71,13 +53,11 @@ struct Token: ParsableCommand {
 
   func run() throws {
     let settings = try options.load()
-    try reporting {
-      guard let role = Role(rawValue: role) else {
-        throw RPCError(.invalidArgument, "there is no role '\(role)'")
-      }
-      let created = try settings.makeJoinFile(role: role, node: node, hours: hours, path: out)
-      print("\(out): \(created.identity) may join once within \(hours) hours")
+    let request = CreateTokenRequest(roles: role, name: node, lifetimeSeconds: UInt64(hours) * 3600)
+    let identity = try reporting {
+      try settings.makeJoinFile(request, replaces: replace, shares: seal.share, path: out)
     }
+    print("\(out): \(identity) may join once within \(hours) hours")
   }
 }
 
@@ -106,7 +86,7 @@ struct GiveUp: ParsableCommand {
     let names = try reporting {
       let owner = FolderOwner.act(in: settings.common.stateDirectory)
       defer { owner.stop() }
-      return try GivenUpKeys(stateDirectory: settings.common.stateDirectory).giveUp()
+      return try settings.givenUp.giveUp()
     }
     print(
       names.isEmpty ? "no key is missing" : "given up: \(names); restart the key control entity")
@@ -120,32 +100,25 @@ struct Keys: ParsableCommand {
 
   @OptionGroup var options: ConfigurationOption
 
+  @OptionGroup var seal: ShareOptions
   @Flag(name: .long, help: "Print one JSON object per line.")
   var json = false
 
   func run() throws {
     let settings = try options.load()
-    let store = try reporting { try settings.openStore() }
-    for key in store.summary {
-      let created = date(key.createdAtMilliseconds)
-      if json {
-        print(
-          "{\"kind\":\"\(key.kind.name)\",\"version\":\(key.version),"
-            + "\"created\":\"\(created)\",\"current\":\(key.isCurrent)}")
-      } else {
-        let kind = key.kind.name + String(repeating: " ", count: 10 - key.kind.name.count)
-        print("\(kind) \(key.version)  \(created)\(key.isCurrent ? "  current" : "")")
-      }
+    for entry in try reporting({ try settings.keys(shares: seal.share) }) {
+      guard let key = entry.key, key.state != .retired else { continue }
+      let created = timeText(milliseconds: key.createdAtMilliseconds)
+      let line: JSONObject = [
+        "kind": .string(key.kind.name), "scope": .string(key.scope),
+        "version": JSONValue(key.version), "created": .string(created),
+        "current": .bool(entry.current),
+      ]
+      print(
+        json
+          ? JSONValue.object(line).text : "\(created)  \(key.id)\(entry.current ? "  current" : "")"
+      )
     }
-  }
-
-  private func date(_ milliseconds: UInt64) -> String {
-    var seconds = time_t(milliseconds / 1000)
-    var parts = tm()
-    gmtime_r(&seconds, &parts)
-    var text = [CChar](repeating: 0, count: 32)
-    strftime(&text, text.count, "%Y-%m-%dT%H:%M:%SZ", &parts)
-    return String(decoding: text.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
   }
 }
 

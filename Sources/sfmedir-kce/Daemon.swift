@@ -23,7 +23,9 @@ struct KeyControlCommand: AsyncParsableCommand {
       \(ExitStatus.help)
       """,
     version: Build.version,
-    subcommands: [Run.self, Initialize.self, Token.self, Keys.self, GiveUp.self],
+    subcommands: [
+      Run.self, Initialize.self, Unseal.self, Reseal.self, Token.self, Keys.self, GiveUp.self,
+    ],
     defaultSubcommand: Run.self)
 }
 
@@ -36,7 +38,7 @@ struct Run: AsyncParsableCommand {
 
   @Flag(
     name: .long,
-    help: "Check the configuration, the seal key, the key store and the revocation list, and exit.")
+    help: "Check the configuration, the seal key and the key store, and exit.")
   var check = false
 
   func run() async throws {
@@ -44,10 +46,7 @@ struct Run: AsyncParsableCommand {
     let status = await NodeDaemon.main(path, check: check) {
       let settings = try KeyControlConfiguration(path: path)
       return NodeDaemon(settings.common) {
-        let authority = try settings.openStore().authority()
-        try CertificateKeeper.checkRevocationList(
-          settings.common.revocationList, authorityPEM: authority.certificatePEM)
-        return ""
+        try settings.check()
       } start: { context in
         try await KeyControlDaemon.start(settings, context)
       }

@@ -33,7 +33,7 @@ struct MasterCommand: AsyncParsableCommand {
   @Option(name: .long, help: "The configuration file, TOML.")
   var config: String
 
-  @Flag(name: .long, help: "Check the configuration and the revocation list, and exit.")
+  @Flag(name: .long, help: "Check the configuration, and exit.")
   var check = false
 
   @Flag(name: .long, help: "Run as the witness in the configuration.")

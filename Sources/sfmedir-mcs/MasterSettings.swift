@@ -35,6 +35,7 @@ struct MasterSettings: Sendable {
     master.repair = try Self.repair(file)
     master.hedgeAfter = .milliseconds(
       try file.integer("hedge_after_milliseconds", default: 100, in: 1...60_000))
+    master.undoDays = try file.integer("undo_days", default: master.undoDays, in: 0...365)
     master.maximumImageBytes = try file.integer(
       // At r = 2 a shadow has 9/16 of its image's size and must fit a slave's default limit.
       "maximum_image_bytes", default: 256 << 20, in: 1 << 16...448 << 20)

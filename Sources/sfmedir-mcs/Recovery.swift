@@ -64,12 +64,8 @@ extension MasterSettings {
   private func dialer() async throws -> Dialer {
     let group = EventLoopGroup(count: 1)
     let logger = Logger(label: "sfmedir-mcs") { _ in LineLogHandler(logLevel: .error) }
-    guard let keyControl = common.keyControl else {
-      preconditionFailure("the configuration of \(common.node) has no key_control")
-    }
-    let identity = try await Enrollment.loadOrJoin(
-      stateDirectory: common.stateDirectory, joinFile: common.joinFile, keyControl: keyControl,
-      cluster: common.cluster, role: .master, node: common.node, group: group, logger: logger)
+    let identity = try await common.enrollment(as: .master, group, logger).loadOrJoin(
+      joinFile: common.joinFile)
     return Dialer(
       tls: try TLSContext.client(identity.credentials), group: group, logger: logger,
       limits: common.rpc.limits)

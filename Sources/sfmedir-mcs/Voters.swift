@@ -17,6 +17,7 @@ extension MasterSettings {
     }
     let master = try await makeMaster(node)
     master.register(on: &router)
+    master.recordErasures(in: node.audit)
     return master
   }
 

@@ -30,7 +30,7 @@ struct ImageOwnerCommand: AsyncParsableCommand {
   @Option(name: .long, help: "The configuration file, TOML.")
   var config: String
 
-  @Flag(name: .long, help: "Check the configuration, the revocation list and the model, and exit.")
+  @Flag(name: .long, help: "Check the configuration and the model, and exit.")
   var check = false
 
   func run() async throws {
@@ -40,6 +40,11 @@ struct ImageOwnerCommand: AsyncParsableCommand {
       let masters = try file.masters(isRequired: true)
       let modelPath = try file.absolutePath("model")
       let limits = try ImageOwnerLimits(file)
+      let rules = try file.tables("rules").map {
+        CollectionRule(
+          tag: try $0.string("tag"), value: try $0.string("value"),
+          collection: try $0.name("collection"))
+      }
       try file.finish()
       return NodeDaemon(
         .imageOwner, settings,
@@ -54,7 +59,7 @@ struct ImageOwnerCommand: AsyncParsableCommand {
           certificateExpiresAtMilliseconds: {
             node.certificates.identity.expiresAtMilliseconds
           }, model: model, keys: try await node.keys(), master: leader,
-          anyMaster: anyMaster, limits: limits, logger: node.logger)
+          anyMaster: anyMaster, limits: limits, rules: rules, logger: node.logger)
         owner.register(in: &router)
         return owner
       }

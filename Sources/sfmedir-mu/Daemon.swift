@@ -30,7 +30,7 @@ struct ImageUserCommand: AsyncParsableCommand {
   @Option(name: .long, help: "The configuration file, TOML.")
   var config: String
 
-  @Flag(name: .long, help: "Check the configuration, the revocation list and the model, and exit.")
+  @Flag(name: .long, help: "Check the configuration and the model, and exit.")
   var check = false
 
   func run() async throws {
@@ -55,7 +55,8 @@ struct ImageUserCommand: AsyncParsableCommand {
             node.certificates.identity.expiresAtMilliseconds
           }, model: model, keys: try await node.keys(), master: leader,
           anyMaster: anyMaster, limits: limits,
-          indexPath: settings.stateDirectory + "/pictures.index", logger: node.logger)
+          indexPath: settings.stateDirectory + "/pictures.index", audit: node.audit,
+          logger: node.logger)
         user.register(in: &router)
         return user
       }

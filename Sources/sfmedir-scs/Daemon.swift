@@ -2,6 +2,7 @@ import ArgumentParser
 import Base
 import DaemonSupport
 import Logging
+import Messages
 import RPC
 import SegmentStore
 import SlaveCloud
@@ -27,7 +28,7 @@ struct SlaveCommand: AsyncParsableCommand {
   @Option(name: .long, help: "The configuration file, TOML.")
   var config: String
 
-  @Flag(name: .long, help: "Check the configuration and the revocation list, and exit.")
+  @Flag(name: .long, help: "Check the configuration, and exit.")
   var check = false
 
   func run() async throws {
@@ -38,7 +39,8 @@ struct SlaveCommand: AsyncParsableCommand {
         let service = try await offload {
           try SlaveService(
             node: settings.common.node, directory: settings.dataDirectory,
-            configuration: settings.segments, maintenance: settings.maintenance, logger: node.logger
+            configuration: settings.segments, maintenance: settings.maintenance,
+            deletionsPerSecond: settings.deletionsPerSecond, logger: node.logger
           )
         }
         service.register(on: &router)
@@ -50,8 +52,10 @@ struct SlaveCommand: AsyncParsableCommand {
 }
 
 extension SlaveService: NodeService {
-  public var interceptors: [any ServerInterceptor] { [masters] }
+  public var interceptors: [any ServerInterceptor] { [masters, deletions] }
   public var facts: Logger.Metadata { ["data": "\(directory)"] }
+  public func follow(_ bulletin: Bulletin) { deletions.follow(voters: bulletin.voters) }
+
   public func start() async { startMaintenance() }
   /// Reopens a store that became read-only, after the operator repaired the disk.
   public func reload() async { await reopen() }
@@ -61,6 +65,7 @@ extension SlaveService: NodeService {
 struct SlaveSettings: Sendable {
   var common: CommonConfiguration
   var dataDirectory: String
+  var deletionsPerSecond = DeletionGate.defaultPerSecond
   var segments = SegmentStoreConfiguration()
   var maintenance = MaintenanceConfiguration()
 
@@ -86,6 +91,8 @@ struct SlaveSettings: Sendable {
       Double(try file.integer("compact_garbage_percent", default: 50, in: 5...100)) / 100
     maintenance.compactionBytesPerSecond =
       try file.integer("compact_mib_per_second", default: 32, in: 0...10_000) << 20
+    deletionsPerSecond = try file.integer(
+      "deletions_per_second", default: deletionsPerSecond, in: 1...100_000)
     try file.finish()
   }
 }

@@ -7,8 +7,8 @@ import Testing
 @testable import Audit
 
 @Suite(.teardown, .timeLimit(.minutes(5))) struct AuditedCallTests {
-  private let alice = identity(.operatorTool, "north/alice")
-  private let bob = identity(.operatorTool, "south/bob")
+  private let alice = identity(.operator, "north/alice")
+  private let bob = identity(.operator, "south/bob")
   private let read = MasterCloudMethods.hasImages
   private let change = MasterCloudMethods.deleteImage
 
@@ -82,7 +82,7 @@ import Testing
     let server = try await AuditedServer()
     for caller in [
       identity(.imageUser, "north/mu"), identity(.imageUser, "south/mu"),
-      identity(.master, "north/mcs"), identity(.operatorTool, "north/eve"),
+      identity(.master, "north/mcs"), identity(.operator, "north/eve"),
     ] {
       await server.channel(caller).ask(read, options(serving: ImageUserMethods.getImage.name))
     }

@@ -64,7 +64,7 @@ import Testing
       clock: SystemClock(), segmentBytes: 300)
     func append(_ action: String, images: Int = 1) async {
       let entry = AuditEntry(
-        caller: identity(.operatorTool, "alice").uri, purpose: "care", action: action,
+        caller: identity(.operator, "alice").uri, purpose: "care", action: action,
         images: Array(repeating: someImage, count: images), outcome: "OK")
       await journal.append(entry, .flushed)
     }

@@ -71,7 +71,7 @@ import Testing
     let lines = help.split(separator: "\n").filter { $0.contains("--role <role>") }
     // The usage line may contain it too. The options come last.
     let line = try #require(lines.last)
-    for role in Role.allCases where role != .operatorTool {
+    for role in Role.allCases where role != .operator {
       #expect(line.contains(role.rawValue), "\(role)")
       let list = try parse("rpc list --address h:1 --role \(role)", RPCListCommand.self)
       #expect(list.daemon.role == role.rawValue)

@@ -28,7 +28,7 @@ import Testing
     let configuration = ServerConfiguration(
       address: Address(host: "127.0.0.1", port: 0), cluster: "test",
       permissions: PermissionTable(
-        Dictionary(uniqueKeysWithValues: router.methods.map { ($0, [.operatorTool]) })))
+        Dictionary(uniqueKeysWithValues: router.methods.map { ($0, [.operator]) })))
     server = Server(
       configuration: configuration, tls: try .server(authority.credentials(.slave, "scs-1")),
       router: router, group: group, logger: logger)
@@ -38,7 +38,7 @@ import Testing
     target = DaemonTarget(
       role: .slave, address: address, node: "scs-1",
       channel: Channel(
-        address: address, tls: try .client(authority.credentials(.operatorTool, "op-1")),
+        address: address, tls: try .client(authority.credentials(.operator, "op-1")),
         expecting: PeerExpectation(cluster: "test", role: .slave), group: group, logger: logger))
   }
 

@@ -21,7 +21,7 @@ import Testing
       ReflectionMethods.listMethods.name, ReflectionMethods.describeTypes.name,
       ReflectionMethods.methodMetrics.name,
     ] {
-      #expect(try mayCall(method) == [.operatorTool])
+      #expect(try mayCall(method) == [.operator])
     }
   }
 
@@ -33,14 +33,14 @@ import Testing
     }
     #expect(places == places.sorted() && Set(places).count == order.count)
     #expect(Role.startOrder.joined().count == Role.allCases.count - 1)
-    #expect(!Role.daemons.contains(.operatorTool))
+    #expect(!Role.daemons.contains(.operator))
   }
 
   @Test func onlyRolesWithKeysFetchKeys() throws {
     for method in [KeyControlMethods.fetchKeys.name, KeyControlMethods.returnKeys.name] {
       let callers = try mayCall(method)
       #expect(callers.isSuperset(of: [.imageOwner, .master, .imageUser]))
-      #expect(callers.isDisjoint(with: [.keyControl, .witness, .slave, .operatorTool]))
+      #expect(callers.isDisjoint(with: [.keyControl, .witness, .slave, .operator]))
     }
     #expect(
       try mayCall(KeyControlMethods.renew.name) == Set(Role.allCases).subtracting([.keyControl]))

@@ -131,7 +131,7 @@ import Testing
     #expect(Role.imageOwner.profile.keys == [.image, .index, .identity])
     #expect(Role.imageUser.profile.keys == [.image, .index, .identity])
     #expect(Role.master.profile.keys == [.threshold])
-    for role in [Role.slave, .witness, .keyControl, .operatorTool] {
+    for role in [Role.slave, .witness, .keyControl, .operator] {
       #expect(role.profile.keys.isEmpty)
     }
   }

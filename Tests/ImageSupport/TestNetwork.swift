@@ -72,7 +72,7 @@ public final class TestNetwork: Sendable {
     register(&router)
     let server = Self.makeServer(router, Address(host: node, port: 1), group)
     try network.listen(server, as: identity(role, node), at: server.address)
-    let channel = try channel(to: server.address, of: role, as: .operatorTool, "person")
+    let channel = try channel(to: server.address, of: role, as: .operator, "person")
     return (server, channel)
   }
 

@@ -25,7 +25,7 @@ final class InteropServers: Sendable {
       SlaveCloudMethods.listShadows.name: [.master],
       SlaveCloudMethods.putShadow.name: [.master],
       SlaveCloudMethods.getShadow.name: [.master],
-      SlaveCloudMethods.deleteShadows.name: [.operatorTool],
+      SlaveCloudMethods.deleteShadows.name: [.operator],
       ImageUserMethods.queryImages.name: [.master],
       ImageUserMethods.getImage.name: [.master],
       ImageUserMethods.userStatus.name: [.master],

@@ -64,7 +64,7 @@ import Testing
     _ = Teardown { await server.shutdown(graceMilliseconds: 0) }
     return Channel(
       address: Address(host: "127.0.0.1", port: server.port),
-      tls: try .client(fixture.credentials(.operatorTool, "person")),
+      tls: try .client(fixture.credentials(.operator, "person")),
       expecting: PeerExpectation(cluster: Fixture.cluster, role: .master), group: fixture.group,
       logger: fixture.log.logger)
   }
@@ -184,8 +184,8 @@ import Testing
   }
 
   @Test func aRevocationListIsReadAtTheStartAndAtEachReload() async throws {
-    let person = try fixture.credentials(.operatorTool, "person")
-    let thief = try fixture.credentials(.operatorTool, "thief")
+    let person = try fixture.credentials(.operator, "person")
+    let thief = try fixture.credentials(.operator, "thief")
     let path = try folder.write("revoked.pem", text: list())
     let keeper = try keeper(revocationList: path)
     let channel = try serve(keeper)
@@ -235,7 +235,7 @@ import Testing
   }
 
   @Test func theKeyControlEntityIssuesItsOwnCertificateAgain() async throws {
-    let channel = try fixture.channel(.operatorTool, "person")
+    let channel = try fixture.channel(.operator, "person")
     let options = CallOptions(timeout: .seconds(20))
     _ = try await channel.unary(KeyControlMethods.listKeys, Empty(), options)
     try await fixture.daemon.reload()
@@ -244,13 +244,13 @@ import Testing
     #expect(line.contains("subject=sfmedir://hospital/main/kce/kce-1"))
     #expect(line.contains("certificate=new"))
     _ = try await channel.unary(KeyControlMethods.listKeys, Empty(), options)
-    let other = try fixture.channel(.operatorTool, "person")
+    let other = try fixture.channel(.operator, "person")
     _ = try await other.unary(KeyControlMethods.listKeys, Empty(), options)
   }
 
   /// Watchers of the health service get "not serving" over a connection that still works.
   @Test func aShutdownReportsNotServingFirst() async throws {
-    let watching = try await fixture.channel(.operatorTool, "person").open(
+    let watching = try await fixture.channel(.operator, "person").open(
       HealthMethods.watch, CallOptions(timeout: .seconds(50)))
     try await watching.sendLast(HealthCheckRequest())
     #expect(try await watching.receiveMessage()?.status == .serving)

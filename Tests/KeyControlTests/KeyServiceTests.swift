@@ -18,7 +18,7 @@ import Testing
     _ = try await KeyDelivery.fetch(
       channel: master, identity: Fixture.identity(.master, "mcs-1"),
       known: try await fixture.fetch(.master, "mcs-1"), timeout: .seconds(20))
-    let channel = try fixture.channel(.operatorTool, "alice")
+    let channel = try fixture.channel(.operator, "alice")
     defer { channel.close() }
     let request = RotateKeyRequest(kind: kind)
     return try await channel.unary(KeyControlMethods.rotateKey, request, options).version
@@ -49,7 +49,7 @@ import Testing
 
   @Test func otherRolesGetNoKeys() async throws {
     let fixture = try await Fixture()
-    for (role, node) in [(Role.slave, "scs-1"), (.operatorTool, "alice"), (.keyControl, "kce-2")] {
+    for (role, node) in [(Role.slave, "scs-1"), (.operator, "alice"), (.keyControl, "kce-2")] {
       let error = await failure { try await fixture.fetch(role, node) }
       #expect(error?.code == .permissionDenied, "\(role)")
     }
@@ -112,7 +112,7 @@ import Testing
   @Test func anOperatorListsAndRotatesKeys() async throws {
     let fixture = try await Fixture()
     _ = try await rotate(fixture, .threshold)
-    let channel = try fixture.channel(.operatorTool, "alice")
+    let channel = try fixture.channel(.operator, "alice")
     let list = try await channel.unary(KeyControlMethods.listKeys, Empty(), options)
     #expect(
       list.keys.map { [$0.kind.rawValue, $0.version] } == [
@@ -129,7 +129,7 @@ import Testing
   /// The copy reveals nothing without the seal key.
   @Test func anOperatorCopiesTheSealedKeyStore() async throws {
     let fixture = try await Fixture()
-    let copy = try await fixture.channel(.operatorTool, "alice").unary(
+    let copy = try await fixture.channel(.operator, "alice").unary(
       KeyControlMethods.copyKeyStore, Empty(), options)
     let path = fixture.configuration.storePath + ".copy"
     try PrivateFile.write(copy.sealed, to: path)
@@ -195,7 +195,7 @@ import Testing
 
   @Test func anOperatorMakesTokensOverTheNetwork() async throws {
     let fixture = try await Fixture()
-    let channel = try fixture.channel(.operatorTool, "alice")
+    let channel = try fixture.channel(.operator, "alice")
     let request = CreateTokenRequest(role: "mu", node: "mu-7", lifetimeSeconds: 600)
     let reply = try await channel.unary(KeyControlMethods.createToken, request, options)
     #expect(reply.expiresAtMilliseconds == fixture.clock.wallMilliseconds() + 600_000)
@@ -242,7 +242,7 @@ import Testing
     let fixture = try await Fixture()
     let channel = try fixture.channel(.slave, "scs-1")
     var request = RenewRequest(
-      certificateRequest: Requests.certificate(try Fixture.identity(.operatorTool, "scs-1")))
+      certificateRequest: Requests.certificate(try Fixture.identity(.operator, "scs-1")))
     let error = await failure { [request] in
       try await channel.unary(KeyControlMethods.renew, request, options)
     }

@@ -20,7 +20,7 @@ import Testing
 
   private func rotate(_ kind: KeyKind) async throws {
     let request = RotateKeyRequest(kind: kind)
-    _ = try await fixture.channel(.operatorTool, "alice").unary(
+    _ = try await fixture.channel(.operator, "alice").unary(
       KeyControlMethods.rotateKey, request, CallOptions(timeout: .seconds(20)))
   }
 

@@ -18,7 +18,7 @@ import Testing
     let harness = try await MasterHarness()
     let owner = try harness.channel(.imageOwner, "mo-1")
     let user = try harness.channel(.imageUser, "mu-1")
-    let person = try harness.channel(.operatorTool, "alice")
+    let person = try harness.channel(.operator, "alice")
     let master = try harness.channel(.master, "mcs-9")
     let image = TestImage(seed: 1, bytes: 5000, code: 3)
     _ = try await image.put(on: owner)
@@ -113,7 +113,7 @@ import Testing
         mark: MasterMark(changeHistory: [UInt8](repeating: 1, count: 8)))
       await channel.storm(SlaveCloudMethods.keepMark, like: request, limit: Self.limit)
     }
-    let person = try harness.channel(.operatorTool, "alice")
+    let person = try harness.channel(.operator, "alice")
     await harness.master.pollSlaves()
     _ = await rpcError {
       try await person.unary(

@@ -16,7 +16,7 @@ import Testing
     #expect(try await harness.returns(image))
 
     harness = try await harness.restart(change: { $0.highestLevel = 2 })
-    let person = try harness.channel(.operatorTool, "operator-1")
+    let person = try harness.channel(.operator, "operator-1")
     for previous: UInt32 in [1, 2] {
       let reply = try await person.unary(
         MasterCloudMethods.upgradeCluster, Empty(), CallOptions(timeout: .seconds(60)))

@@ -214,7 +214,7 @@ private let moves = [
   @Test func theStateIsCopiedWhileTheMasterServes() async throws {
     let harness = try await MasterHarness(background: false)
     _ = try await TestImage(seed: 1, bytes: 3000).put(on: harness.channel(.imageOwner, "mo-1"))
-    let call = try await harness.channel(.operatorTool, "alice").open(
+    let call = try await harness.channel(.operator, "alice").open(
       MasterCloudMethods.copyState, CallOptions(timeout: .seconds(30)))
     try await call.sendLast(Empty())
     let header = try #require(try await call.receiveMessage())

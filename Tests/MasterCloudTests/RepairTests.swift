@@ -73,7 +73,7 @@ import Testing
     _ image: TestImage, on harness: MasterHarness, verify: Bool = false
   ) async throws -> ExplainImageReply {
     let request = ExplainImageRequest(imageID: image.record.imageID, verify: verify)
-    return try await harness.channel(.operatorTool, "operator-1").unary(
+    return try await harness.channel(.operator, "operator-1").unary(
       MasterCloudMethods.explainImage, request, CallOptions(timeout: .seconds(120)))
   }
 
@@ -84,7 +84,7 @@ import Testing
     let request = SetSlaveConditionRequest(
       slave: slave, condition: condition, replacement: replacement)
     let channel: Channel
-    do { channel = try harness.channel(.operatorTool, "operator-1") } catch {
+    do { channel = try harness.channel(.operator, "operator-1") } catch {
       throw RPCError(.internalError, "\(error)")
     }
     _ = try await channel.unary(
@@ -97,7 +97,7 @@ import Testing
     var request = ListEndangeredRequest(limit: 3, lostOnly: lostOnly)
     var images: [EndangeredImage] = []
     while true {
-      let reply = try await harness.channel(.operatorTool, "operator-1").unary(
+      let reply = try await harness.channel(.operator, "operator-1").unary(
         MasterCloudMethods.listEndangered, request, CallOptions(timeout: .seconds(120)))
       images += reply.images
       guard reply.more else { return images }

@@ -39,7 +39,7 @@ import Testing
   }
 
   private static func alarm(_ harness: MasterHarness) async throws -> String {
-    try await harness.channel(.operatorTool, "alice").unary(
+    try await harness.channel(.operator, "alice").unary(
       ConsensusMethods.consensusStatus, Empty(), options
     ).alarm
   }
@@ -47,7 +47,7 @@ import Testing
   @Test func aRestoredMasterRefusesCallsUntilAnOperatorAccepts() async throws {
     let restored = try await Restored()
     let old = try await restored.restartWithTheCopy()
-    let person = try old.channel(.operatorTool, "alice")
+    let person = try old.channel(.operator, "alice")
     let id = restored.first.record.imageID
     #expect(await rpcError { try await fetch(id, on: old.user) }?.reason == "StateOutdated")
     let refused = await rpcError { try await restored.second.put(on: old.owner) }
@@ -72,7 +72,7 @@ import Testing
     let harness = try await MasterHarness(background: false)
     _ = try await TestImage(seed: 1, bytes: 100).put(on: harness.owner)
     await harness.master.pollSlaves()
-    let person = try harness.channel(.operatorTool, "alice")
+    let person = try harness.channel(.operator, "alice")
     let error = await rpcError {
       try await person.unary(MasterCloudMethods.acceptState, Empty(), Self.options)
     }

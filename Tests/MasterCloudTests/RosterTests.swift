@@ -8,7 +8,7 @@ import Testing
 @Suite(.teardown, .timeLimit(.minutes(5))) struct RosterTests {
   private func add(_ entry: SlaveEntry, to harness: MasterHarness) async -> RPCError? {
     await rpcError {
-      try await harness.channel(.operatorTool, "operator-1").unary(
+      try await harness.channel(.operator, "operator-1").unary(
         MasterCloudMethods.addSlave, entry, CallOptions(timeout: .seconds(8)))
     }
   }

@@ -83,7 +83,7 @@ extension RepairTests {
   @Test func aSlaveCanBeRemovedOnlyAfterItsShadowsMoved() async throws {
     let harness = try await Self.harness(slaves: 4, sharing: Sharing(threshold: 2, shadowCount: 3))
     _ = try await Self.put(4, on: harness)
-    let channel = try harness.channel(.operatorTool, "operator-1")
+    let channel = try harness.channel(.operator, "operator-1")
     let request = RemoveSlaveRequest(slave: "scs-1")
     let options = CallOptions(timeout: .seconds(60))
     func remove() async -> RPCError? {

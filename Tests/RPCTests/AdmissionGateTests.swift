@@ -113,8 +113,8 @@ import Testing
 
   @Test func oneCallerCannotUseAllPlaces() async throws {
     let gate = AdmissionGate(name: "things", places: 8, bytes: 800, queueLimit: 8)
-    let greedy = try #require(Identity(cluster: "test", role: .operatorTool, node: "greedy"))
-    let other = try #require(Identity(cluster: "test", role: .operatorTool, node: "other"))
+    let greedy = try #require(Identity(cluster: "test", role: .operator, node: "greedy"))
+    let other = try #require(Identity(cluster: "test", role: .operator, node: "other"))
     var passes: [AdmissionPass] = []
     for _ in 0..<6 { passes.append(try await gate.enter(sizeBytes: 100, for: greedy)) }
     let waiting = (0..<7).map { _ in Task { try await gate.enter(sizeBytes: 100, for: greedy) } }

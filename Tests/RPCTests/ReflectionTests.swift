@@ -9,13 +9,13 @@ import Testing
 @Suite(.timeLimit(.minutes(5))) struct ReflectionTests {
   private static let permissions = PermissionTable(
     [
-      ReflectionMethods.listMethods.name: [.operatorTool],
-      ReflectionMethods.describeTypes.name: [.operatorTool],
-      ReflectionMethods.methodMetrics.name: [.operatorTool],
-      ReflectionMethods.version.name: [.operatorTool],
-      KeyControlMethods.listKeys.name: [.operatorTool],
+      ReflectionMethods.listMethods.name: [.operator],
+      ReflectionMethods.describeTypes.name: [.operator],
+      ReflectionMethods.methodMetrics.name: [.operator],
+      ReflectionMethods.version.name: [.operator],
+      KeyControlMethods.listKeys.name: [.operator],
       SlaveCloudMethods.putShadow.name: [.master],
-      ImageUserMethods.queryImages.name: [.operatorTool],
+      ImageUserMethods.queryImages.name: [.operator],
     ],
     open: [KeyControlMethods.join.name])
   private let harness: Harness
@@ -29,7 +29,7 @@ import Testing
       router.streaming(ImageUserMethods.queryImages) { _ in }
       router.unary(KeyControlMethods.join) { _, _ in JoinReply() }
     }
-    channel = try harness.channel(role: .operatorTool)
+    channel = try harness.channel(role: .operator)
   }
 
   private let options = CallOptions(timeout: .seconds(20))
@@ -151,7 +151,7 @@ import Testing
     await harness.stop()
   }
 
-  @Test(arguments: Role.allCases.filter { $0 != .operatorTool })
+  @Test(arguments: Role.allCases.filter { $0 != .operator })
   func onlyOperatorsMayUseReflection(_ role: Role) async throws {
     let channel = try harness.channel(role: role)
     for method in [ReflectionMethods.listMethods.name, ReflectionMethods.methodMetrics.name] {

@@ -18,13 +18,19 @@ void sfm_bytes_free(uint8_t *_Nullable bytes, size_t count);
 sfm_key *_Nullable sfm_key_new(void);
 /// Returns the key pair with this private scalar; NULL if P-256 has no such key.
 sfm_key *_Nullable sfm_key_from_scalar(const uint8_t *_Nonnull scalar32);
-/// Returns NULL if the text has no P-256 private key, or if a password protects it.
-sfm_key *_Nullable sfm_key_from_pem(const char *_Nonnull pem);
+/// Returns NULL if the text has no P-256 private key, or if the passphrase does not open it.
+sfm_key *_Nullable sfm_key_from_pem(const char *_Nonnull pem, const uint8_t *_Nullable passphrase,
+                                    size_t passphrase_count);
 void sfm_key_free(sfm_key *_Nullable key);
 /// Returns 0 if the key has no private part.
 int sfm_key_scalar(sfm_key *_Nonnull key, uint8_t *_Nonnull scalar32);
 /// Returns the private key as PKCS #8 in PEM, without a final line feed or zero byte.
 uint8_t *_Nullable sfm_key_pem(sfm_key *_Nonnull key, size_t *_Nonnull count);
+/// The same, encrypted with AES-256 under a key from PBKDF2-HMAC-SHA256 (RFC 8018).
+uint8_t *_Nullable sfm_key_encrypted_pem(sfm_key *_Nonnull key, const uint8_t *_Nonnull passphrase,
+                                         size_t passphrase_count, size_t *_Nonnull count);
+/// Writes the SHA-256 of the public key, an uncompressed point. Returns 0 on failure.
+int sfm_key_digest(sfm_key *_Nonnull key, uint8_t *_Nonnull digest32);
 /// Returns 1 if the public keys are equal.
 int sfm_key_equal(sfm_key *_Nonnull left, sfm_key *_Nonnull right);
 /// Signs with ECDSA and SHA-256. Returns the size of the DER signature, at most 72 bytes; 0 on
@@ -41,12 +47,17 @@ int sfm_key_verify(sfm_key *_Nonnull key, const void *_Nullable bytes, size_t co
 sfm_certificate *_Nullable sfm_certificate_from_der(const uint8_t *_Nullable der, size_t count);
 /// Returns NULL if the text is not exactly one PEM block with a certificate.
 sfm_certificate *_Nullable sfm_certificate_from_pem(const char *_Nonnull pem);
-/// Creates the self-signed certificate of an authority that signs leaves and revocation lists.
+/// Creates the self-signed certificate of an authority that signs leaves and its successor.
 /// Returns NULL on failure.
 sfm_certificate *_Nullable sfm_certificate_new_authority(sfm_key *_Nonnull key,
                                                          const char *_Nonnull organization,
                                                          const char *_Nonnull name, int64_t starts,
                                                          int64_t ends);
+/// Creates a certificate with the successor's name and key, signed with the authority's key.
+/// Returns NULL on failure.
+sfm_certificate *_Nullable sfm_certificate_new_endorsement(sfm_certificate *_Nonnull authority,
+                                                           sfm_key *_Nonnull authority_key,
+                                                           sfm_certificate *_Nonnull successor);
 /// Creates a leaf certificate for TLS clients and servers, signed with the authority's key. Returns
 /// NULL on failure.
 sfm_certificate *_Nullable sfm_certificate_new_leaf(sfm_certificate *_Nonnull authority,
@@ -61,6 +72,11 @@ uint8_t *_Nullable sfm_certificate_der(sfm_certificate *_Nonnull certificate,
 /// Returns PEM without a final line feed or zero byte.
 uint8_t *_Nullable sfm_certificate_pem(sfm_certificate *_Nonnull certificate,
                                        size_t *_Nonnull count);
+/// Returns the public key, which the caller frees; NULL if it cannot be read.
+sfm_key *_Nullable sfm_certificate_key(sfm_certificate *_Nonnull certificate);
+/// Returns the serial number, big-endian. The certificate owns the bytes.
+const uint8_t *_Nullable sfm_certificate_serial(sfm_certificate *_Nonnull certificate,
+                                                size_t *_Nonnull count);
 /// Returns 0 if the dates cannot be read.
 int sfm_certificate_dates(sfm_certificate *_Nonnull certificate, int64_t *_Nonnull starts,
                           int64_t *_Nonnull ends);

@@ -5,8 +5,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "sfm_revocation.h"
-
 typedef struct sfm_tls_context sfm_tls_context;
 typedef struct sfm_tls sfm_tls;
 
@@ -30,13 +28,11 @@ typedef struct sfm_tls_session sfm_tls_session;
 sfm_tls_session *_Nullable sfm_tls_session_new(void);
 void sfm_tls_session_free(sfm_tls_session *_Nullable session);
 
-/// Certificate and key may be NULL for a client that has none yet. If `revocation_pem` is not NULL,
-/// every peer's certificate is checked against the list. Returns NULL on failure and writes the
-/// reason to `error`.
+/// Certificate and key may be NULL for a client that has none yet. Returns NULL on failure and
+/// writes the reason to `error`.
 sfm_tls_context *_Nullable sfm_tls_context_new(int server, const char *_Nullable certificate_pem,
                                                const char *_Nullable key_pem,
-                                               const char *_Nonnull authority_pem,
-                                               const char *_Nullable revocation_pem, int verify,
+                                               const char *_Nonnull authority_pem, int verify,
                                                char *_Nonnull error, size_t error_capacity);
 void sfm_tls_context_free(sfm_tls_context *_Nullable context);
 
@@ -71,8 +67,9 @@ void sfm_tls_shutdown(sfm_tls *_Nonnull tls);
 /// length. Returns 0 if the peer has no certificate, -1 if `sfm_certificate_uri` finds no URI, and
 /// -2 if the session was resumed and the certificate is no longer valid.
 int sfm_tls_peer_uri(sfm_tls *_Nonnull tls, char *_Nonnull uri, size_t capacity);
-/// Returns 1 if a revocation list of `context` contains the peer's certificate.
-int sfm_tls_peer_is_revoked(sfm_tls *_Nonnull tls, sfm_tls_context *_Nonnull context);
+/// Writes the digest of the peer's key and the end of its certificate in seconds since 1970.
+/// Returns 0 if it has no certificate.
+int sfm_tls_peer_key(sfm_tls *_Nonnull tls, uint8_t *_Nonnull digest32, int64_t *_Nonnull ends);
 /// Writes the reason of the last failure on this thread and clears it.
 void sfm_tls_error(sfm_tls *_Nullable tls, char *_Nonnull text, size_t capacity);
 

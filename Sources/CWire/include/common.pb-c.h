@@ -170,10 +170,26 @@ struct  Sfmedir__V1__ImageRecord
    * number.
    */
   ProtobufCBinaryData image_key_fingerprint;
+  /*
+   * The owner's collection whose key wrapped the data key.
+   */
+  char *collection;
+  /*
+   * A keyed hash of the patient's id, 16 bytes; empty if the patient is unknown.
+   */
+  ProtobufCBinaryData patient_token;
+  /*
+   * The patient's images are not given to other sites and not used for training.
+   */
+  protobuf_c_boolean withheld;
+  /*
+   * When the image was removed, in milliseconds since 1970; 0: it is not removed.
+   */
+  uint64_t removed_at_milliseconds;
 };
 #define SFMEDIR__V1__IMAGE_RECORD__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__image_record__descriptor) \
-    , {0,NULL}, (char *)protobuf_c_empty_string, 0,NULL, {0,NULL}, 0, {0,NULL}, 0, {0,NULL}, 0, {0,NULL} }
+    , {0,NULL}, (char *)protobuf_c_empty_string, 0,NULL, {0,NULL}, 0, {0,NULL}, 0, {0,NULL}, 0, {0,NULL}, (char *)protobuf_c_empty_string, {0,NULL}, 0, 0 }
 
 
 /*

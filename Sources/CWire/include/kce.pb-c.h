@@ -15,48 +15,28 @@ PROTOBUF_C__BEGIN_DECLS
 #endif
 
 #include "common.pb-c.h"
+#include "keys.pb-c.h"
+#include "trust.pb-c.h"
 
 typedef struct Sfmedir__V1__JoinRequest Sfmedir__V1__JoinRequest;
 typedef struct Sfmedir__V1__JoinReply Sfmedir__V1__JoinReply;
 typedef struct Sfmedir__V1__RenewRequest Sfmedir__V1__RenewRequest;
-typedef struct Sfmedir__V1__KnownKey Sfmedir__V1__KnownKey;
-typedef struct Sfmedir__V1__KeyInventory Sfmedir__V1__KeyInventory;
-typedef struct Sfmedir__V1__SignedInventory Sfmedir__V1__SignedInventory;
 typedef struct Sfmedir__V1__FetchKeysRequest Sfmedir__V1__FetchKeysRequest;
-typedef struct Sfmedir__V1__SealedKey Sfmedir__V1__SealedKey;
+typedef struct Sfmedir__V1__SealedKeys Sfmedir__V1__SealedKeys;
 typedef struct Sfmedir__V1__FetchKeysReply Sfmedir__V1__FetchKeysReply;
-typedef struct Sfmedir__V1__ReturnKeysRequest Sfmedir__V1__ReturnKeysRequest;
 typedef struct Sfmedir__V1__KeySummary Sfmedir__V1__KeySummary;
 typedef struct Sfmedir__V1__ListKeysReply Sfmedir__V1__ListKeysReply;
-typedef struct Sfmedir__V1__RotateKeyRequest Sfmedir__V1__RotateKeyRequest;
-typedef struct Sfmedir__V1__RotateKeyReply Sfmedir__V1__RotateKeyReply;
-typedef struct Sfmedir__V1__CreateTokenRequest Sfmedir__V1__CreateTokenRequest;
-typedef struct Sfmedir__V1__CreateTokenReply Sfmedir__V1__CreateTokenReply;
-typedef struct Sfmedir__V1__KeyStoreCopy Sfmedir__V1__KeyStoreCopy;
+typedef struct Sfmedir__V1__KeysRequest Sfmedir__V1__KeysRequest;
+typedef struct Sfmedir__V1__ChangedKeys Sfmedir__V1__ChangedKeys;
+typedef struct Sfmedir__V1__GrantRequest Sfmedir__V1__GrantRequest;
+typedef struct Sfmedir__V1__ListGrantsReply Sfmedir__V1__ListGrantsReply;
+typedef struct Sfmedir__V1__KeyStoreHeader Sfmedir__V1__KeyStoreHeader;
+typedef struct Sfmedir__V1__StoredAuthority Sfmedir__V1__StoredAuthority;
+typedef struct Sfmedir__V1__KeyStoreState Sfmedir__V1__KeyStoreState;
 
 
 /* --- enums --- */
 
-typedef enum _Sfmedir__V1__KeyKind {
-  SFMEDIR__V1__KEY_KIND__KEY_KIND_UNSPECIFIED = 0,
-  /*
-   * Wraps the data keys of images. For owners and users.
-   */
-  SFMEDIR__V1__KEY_KIND__KEY_KIND_IMAGE = 1,
-  /*
-   * Encrypts thresholds. For masters.
-   */
-  SFMEDIR__V1__KEY_KIND__KEY_KIND_THRESHOLD = 2,
-  /*
-   * Masks hash codes. For owners and users.
-   */
-  SFMEDIR__V1__KEY_KIND__KEY_KIND_INDEX = 3,
-  /*
-   * Names images, patients and studies. For owners and users. It only ever has one version.
-   */
-  SFMEDIR__V1__KEY_KIND__KEY_KIND_IDENTITY = 4
-    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__KEY_KIND)
-} Sfmedir__V1__KeyKind;
 
 /* --- messages --- */
 
@@ -81,74 +61,27 @@ struct  Sfmedir__V1__JoinReply
 {
   ProtobufCMessage base;
   /*
-   * DER. The chain is the leaf and the authority.
+   * DER. One of the bulletin's authorities has signed it.
    */
   ProtobufCBinaryData certificate;
-  ProtobufCBinaryData authority;
+  Sfmedir__V1__Bulletin *bulletin;
 };
 #define SFMEDIR__V1__JOIN_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__join_reply__descriptor) \
-    , {0,NULL}, {0,NULL} }
+    , {0,NULL}, NULL }
 
 
 struct  Sfmedir__V1__RenewRequest
 {
   ProtobufCMessage base;
+  /*
+   * Signed with the registered key.
+   */
   ProtobufCBinaryData certificate_request;
 };
 #define SFMEDIR__V1__RENEW_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__renew_request__descriptor) \
     , {0,NULL} }
-
-
-/*
- * An existing key, without its value.
- */
-struct  Sfmedir__V1__KnownKey
-{
-  ProtobufCMessage base;
-  Sfmedir__V1__KeyKind kind;
-  uint32_t version;
-  /*
-   * 8 bytes that identify the key's value (docs/formats/key-delivery.md).
-   */
-  ProtobufCBinaryData fingerprint;
-};
-#define SFMEDIR__V1__KNOWN_KEY__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__known_key__descriptor) \
-    , SFMEDIR__V1__KEY_KIND__KEY_KIND_UNSPECIFIED, 0, {0,NULL} }
-
-
-/*
- * All keys of a cluster at some time. Keys are only added, never removed.
- */
-struct  Sfmedir__V1__KeyInventory
-{
-  ProtobufCMessage base;
-  char *cluster;
-  size_t n_keys;
-  Sfmedir__V1__KnownKey **keys;
-};
-#define SFMEDIR__V1__KEY_INVENTORY__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__key_inventory__descriptor) \
-    , (char *)protobuf_c_empty_string, 0,NULL }
-
-
-struct  Sfmedir__V1__SignedInventory
-{
-  ProtobufCMessage base;
-  /*
-   * An encoded KeyInventory.
-   */
-  ProtobufCBinaryData inventory;
-  /*
-   * The signature of the cluster's authority over the inventory (docs/formats/key-delivery.md).
-   */
-  ProtobufCBinaryData signature;
-};
-#define SFMEDIR__V1__SIGNED_INVENTORY__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__signed_inventory__descriptor) \
-    , {0,NULL}, {0,NULL} }
 
 
 struct  Sfmedir__V1__FetchKeysRequest
@@ -169,28 +102,27 @@ struct  Sfmedir__V1__FetchKeysRequest
     , {0,NULL}, NULL }
 
 
-struct  Sfmedir__V1__SealedKey
+/*
+ * Keys for one receiver (docs/formats/key-delivery.md).
+ */
+struct  Sfmedir__V1__SealedKeys
 {
   ProtobufCMessage base;
-  Sfmedir__V1__KeyKind kind;
-  uint32_t version;
   /*
-   * HPKE encapsulation (1120 bytes) and cipher text. docs/formats/key-delivery.md defines info and
-   * AAD.
+   * The HPKE encapsulation, 1120 bytes.
    */
   ProtobufCBinaryData encapsulated_key;
   ProtobufCBinaryData sealed;
 };
-#define SFMEDIR__V1__SEALED_KEY__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__sealed_key__descriptor) \
-    , SFMEDIR__V1__KEY_KIND__KEY_KIND_UNSPECIFIED, 0, {0,NULL}, {0,NULL} }
+#define SFMEDIR__V1__SEALED_KEYS__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__sealed_keys__descriptor) \
+    , {0,NULL}, {0,NULL} }
 
 
 struct  Sfmedir__V1__FetchKeysReply
 {
   ProtobufCMessage base;
-  size_t n_keys;
-  Sfmedir__V1__SealedKey **keys;
+  Sfmedir__V1__SealedKeys *keys;
   /*
    * The code spaces of the cluster. Masters refuse others.
    */
@@ -205,35 +137,29 @@ struct  Sfmedir__V1__FetchKeysReply
    * caller seals the keys that it has to this X-Wing public key and returns them.
    */
   ProtobufCBinaryData return_key;
+  /*
+   * Only for masters, which refuse users without a grant.
+   */
+  size_t n_grants;
+  Sfmedir__V1__Grant **grants;
 };
 #define SFMEDIR__V1__FETCH_KEYS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__fetch_keys_reply__descriptor) \
-    , 0,NULL, 0,NULL, NULL, {0,NULL} }
-
-
-struct  Sfmedir__V1__ReturnKeysRequest
-{
-  ProtobufCMessage base;
-  size_t n_keys;
-  Sfmedir__V1__SealedKey **keys;
-};
-#define SFMEDIR__V1__RETURN_KEYS_REQUEST__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__return_keys_request__descriptor) \
-    , 0,NULL }
+    , NULL, 0,NULL, NULL, {0,NULL}, 0,NULL }
 
 
 struct  Sfmedir__V1__KeySummary
 {
   ProtobufCMessage base;
-  Sfmedir__V1__KeyKind kind;
-  uint32_t version;
-  uint64_t created_at_milliseconds;
+  Sfmedir__V1__KnownKey *key;
+  /*
+   * New data are written under this version.
+   */
   protobuf_c_boolean current;
-  ProtobufCBinaryData fingerprint;
 };
 #define SFMEDIR__V1__KEY_SUMMARY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__key_summary__descriptor) \
-    , SFMEDIR__V1__KEY_KIND__KEY_KIND_UNSPECIFIED, 0, 0, 0, {0,NULL} }
+    , NULL, 0 }
 
 
 struct  Sfmedir__V1__ListKeysReply
@@ -247,60 +173,142 @@ struct  Sfmedir__V1__ListKeysReply
     , 0,NULL }
 
 
-struct  Sfmedir__V1__RotateKeyRequest
+/*
+ * Selects keys.
+ */
+struct  Sfmedir__V1__KeysRequest
 {
   ProtobufCMessage base;
+  /*
+   * Unspecified in RewrapKeys: all kinds.
+   */
   Sfmedir__V1__KeyKind kind;
-};
-#define SFMEDIR__V1__ROTATE_KEY_REQUEST__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__rotate_key_request__descriptor) \
-    , SFMEDIR__V1__KEY_KIND__KEY_KIND_UNSPECIFIED }
-
-
-struct  Sfmedir__V1__RotateKeyReply
-{
-  ProtobufCMessage base;
+  /*
+   * For image keys. Empty: all collections.
+   */
+  char *collection;
+  /*
+   * Only for RetireKeys.
+   */
   uint32_t version;
 };
-#define SFMEDIR__V1__ROTATE_KEY_REPLY__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__rotate_key_reply__descriptor) \
-    , 0 }
+#define SFMEDIR__V1__KEYS_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__keys_request__descriptor) \
+    , SFMEDIR__V1__KEY_KIND__KEY_KIND_UNSPECIFIED, (char *)protobuf_c_empty_string, 0 }
 
 
-struct  Sfmedir__V1__CreateTokenRequest
+struct  Sfmedir__V1__ChangedKeys
 {
   ProtobufCMessage base;
-  char *role;
-  char *node;
-  uint64_t lifetime_seconds;
+  size_t n_keys;
+  Sfmedir__V1__KnownKey **keys;
 };
-#define SFMEDIR__V1__CREATE_TOKEN_REQUEST__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__create_token_request__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0 }
+#define SFMEDIR__V1__CHANGED_KEYS__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__changed_keys__descriptor) \
+    , 0,NULL }
 
 
-struct  Sfmedir__V1__CreateTokenReply
+struct  Sfmedir__V1__GrantRequest
 {
   ProtobufCMessage base;
-  ProtobufCBinaryData token;
-  uint64_t expires_at_milliseconds;
+  /*
+   * OWNER:COLLECTION, or COLLECTION if the caller's site has one owner.
+   */
+  char *collection;
+  /*
+   * A site, or a user's daemon. Empty in AddCollection.
+   */
+  char *receiver;
 };
-#define SFMEDIR__V1__CREATE_TOKEN_REPLY__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__create_token_reply__descriptor) \
-    , {0,NULL}, 0 }
+#define SFMEDIR__V1__GRANT_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__grant_request__descriptor) \
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
+
+
+struct  Sfmedir__V1__ListGrantsReply
+{
+  ProtobufCMessage base;
+  /*
+   * The collections of the caller's site, and those that are granted to it.
+   */
+  size_t n_collections;
+  char **collections;
+  size_t n_grants;
+  Sfmedir__V1__Grant **grants;
+};
+#define SFMEDIR__V1__LIST_GRANTS_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_grants_reply__descriptor) \
+    , 0,NULL, 0,NULL }
 
 
 /*
- * The key store as on disk, sealed with the key control entity's seal key.
+ * Sent before the key store as on disk, sealed with the key control entity's seal key.
  */
-struct  Sfmedir__V1__KeyStoreCopy
+struct  Sfmedir__V1__KeyStoreHeader
 {
   ProtobufCMessage base;
-  ProtobufCBinaryData sealed;
+  uint64_t size_bytes;
 };
-#define SFMEDIR__V1__KEY_STORE_COPY__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__key_store_copy__descriptor) \
-    , {0,NULL} }
+#define SFMEDIR__V1__KEY_STORE_HEADER__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__key_store_header__descriptor) \
+    , 0 }
+
+
+struct  Sfmedir__V1__StoredAuthority
+{
+  ProtobufCMessage base;
+  /*
+   * Self-signed, DER.
+   */
+  ProtobufCBinaryData certificate;
+  /*
+   * The same name and key, signed by the predecessor. Empty for the first authority.
+   */
+  ProtobufCBinaryData endorsement;
+  uint64_t used_from_milliseconds;
+};
+#define SFMEDIR__V1__STORED_AUTHORITY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__stored_authority__descriptor) \
+    , {0,NULL}, {0,NULL}, 0 }
+
+
+/*
+ * The key store without the values of its keys (docs/formats/key-store.md).
+ */
+struct  Sfmedir__V1__KeyStoreState
+{
+  ProtobufCMessage base;
+  char *cluster;
+  /*
+   * The last change that a backup must have.
+   */
+  uint64_t changed_at_milliseconds;
+  /*
+   * Oldest first. The n-th one has version n.
+   */
+  size_t n_authorities;
+  Sfmedir__V1__StoredAuthority **authorities;
+  size_t n_keys;
+  Sfmedir__V1__KnownKey **keys;
+  size_t n_grants;
+  Sfmedir__V1__Grant **grants;
+  size_t n_members;
+  Sfmedir__V1__MemberRecord **members;
+  size_t n_revocations;
+  Sfmedir__V1__Revocation **revocations;
+  size_t n_decisions;
+  Sfmedir__V1__Decision **decisions;
+  size_t n_alarms;
+  Sfmedir__V1__Alarm **alarms;
+  size_t n_voters;
+  char **voters;
+  size_t n_erasures;
+  Sfmedir__V1__Erasure **erasures;
+  Sfmedir__V1__PurgeRound *purge;
+};
+#define SFMEDIR__V1__KEY_STORE_STATE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__key_store_state__descriptor) \
+    , (char *)protobuf_c_empty_string, 0, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL }
 
 
 /* Sfmedir__V1__JoinRequest methods */
@@ -360,63 +368,6 @@ Sfmedir__V1__RenewRequest *
 void   sfmedir__v1__renew_request__free_unpacked
                      (Sfmedir__V1__RenewRequest *message,
                       ProtobufCAllocator *allocator);
-/* Sfmedir__V1__KnownKey methods */
-void   sfmedir__v1__known_key__init
-                     (Sfmedir__V1__KnownKey         *message);
-size_t sfmedir__v1__known_key__get_packed_size
-                     (const Sfmedir__V1__KnownKey   *message);
-size_t sfmedir__v1__known_key__pack
-                     (const Sfmedir__V1__KnownKey   *message,
-                      uint8_t             *out);
-size_t sfmedir__v1__known_key__pack_to_buffer
-                     (const Sfmedir__V1__KnownKey   *message,
-                      ProtobufCBuffer     *buffer);
-Sfmedir__V1__KnownKey *
-       sfmedir__v1__known_key__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data);
-void   sfmedir__v1__known_key__free_unpacked
-                     (Sfmedir__V1__KnownKey *message,
-                      ProtobufCAllocator *allocator);
-/* Sfmedir__V1__KeyInventory methods */
-void   sfmedir__v1__key_inventory__init
-                     (Sfmedir__V1__KeyInventory         *message);
-size_t sfmedir__v1__key_inventory__get_packed_size
-                     (const Sfmedir__V1__KeyInventory   *message);
-size_t sfmedir__v1__key_inventory__pack
-                     (const Sfmedir__V1__KeyInventory   *message,
-                      uint8_t             *out);
-size_t sfmedir__v1__key_inventory__pack_to_buffer
-                     (const Sfmedir__V1__KeyInventory   *message,
-                      ProtobufCBuffer     *buffer);
-Sfmedir__V1__KeyInventory *
-       sfmedir__v1__key_inventory__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data);
-void   sfmedir__v1__key_inventory__free_unpacked
-                     (Sfmedir__V1__KeyInventory *message,
-                      ProtobufCAllocator *allocator);
-/* Sfmedir__V1__SignedInventory methods */
-void   sfmedir__v1__signed_inventory__init
-                     (Sfmedir__V1__SignedInventory         *message);
-size_t sfmedir__v1__signed_inventory__get_packed_size
-                     (const Sfmedir__V1__SignedInventory   *message);
-size_t sfmedir__v1__signed_inventory__pack
-                     (const Sfmedir__V1__SignedInventory   *message,
-                      uint8_t             *out);
-size_t sfmedir__v1__signed_inventory__pack_to_buffer
-                     (const Sfmedir__V1__SignedInventory   *message,
-                      ProtobufCBuffer     *buffer);
-Sfmedir__V1__SignedInventory *
-       sfmedir__v1__signed_inventory__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data);
-void   sfmedir__v1__signed_inventory__free_unpacked
-                     (Sfmedir__V1__SignedInventory *message,
-                      ProtobufCAllocator *allocator);
 /* Sfmedir__V1__FetchKeysRequest methods */
 void   sfmedir__v1__fetch_keys_request__init
                      (Sfmedir__V1__FetchKeysRequest         *message);
@@ -436,24 +387,24 @@ Sfmedir__V1__FetchKeysRequest *
 void   sfmedir__v1__fetch_keys_request__free_unpacked
                      (Sfmedir__V1__FetchKeysRequest *message,
                       ProtobufCAllocator *allocator);
-/* Sfmedir__V1__SealedKey methods */
-void   sfmedir__v1__sealed_key__init
-                     (Sfmedir__V1__SealedKey         *message);
-size_t sfmedir__v1__sealed_key__get_packed_size
-                     (const Sfmedir__V1__SealedKey   *message);
-size_t sfmedir__v1__sealed_key__pack
-                     (const Sfmedir__V1__SealedKey   *message,
+/* Sfmedir__V1__SealedKeys methods */
+void   sfmedir__v1__sealed_keys__init
+                     (Sfmedir__V1__SealedKeys         *message);
+size_t sfmedir__v1__sealed_keys__get_packed_size
+                     (const Sfmedir__V1__SealedKeys   *message);
+size_t sfmedir__v1__sealed_keys__pack
+                     (const Sfmedir__V1__SealedKeys   *message,
                       uint8_t             *out);
-size_t sfmedir__v1__sealed_key__pack_to_buffer
-                     (const Sfmedir__V1__SealedKey   *message,
+size_t sfmedir__v1__sealed_keys__pack_to_buffer
+                     (const Sfmedir__V1__SealedKeys   *message,
                       ProtobufCBuffer     *buffer);
-Sfmedir__V1__SealedKey *
-       sfmedir__v1__sealed_key__unpack
+Sfmedir__V1__SealedKeys *
+       sfmedir__v1__sealed_keys__unpack
                      (ProtobufCAllocator  *allocator,
                       size_t               len,
                       const uint8_t       *data);
-void   sfmedir__v1__sealed_key__free_unpacked
-                     (Sfmedir__V1__SealedKey *message,
+void   sfmedir__v1__sealed_keys__free_unpacked
+                     (Sfmedir__V1__SealedKeys *message,
                       ProtobufCAllocator *allocator);
 /* Sfmedir__V1__FetchKeysReply methods */
 void   sfmedir__v1__fetch_keys_reply__init
@@ -473,25 +424,6 @@ Sfmedir__V1__FetchKeysReply *
                       const uint8_t       *data);
 void   sfmedir__v1__fetch_keys_reply__free_unpacked
                      (Sfmedir__V1__FetchKeysReply *message,
-                      ProtobufCAllocator *allocator);
-/* Sfmedir__V1__ReturnKeysRequest methods */
-void   sfmedir__v1__return_keys_request__init
-                     (Sfmedir__V1__ReturnKeysRequest         *message);
-size_t sfmedir__v1__return_keys_request__get_packed_size
-                     (const Sfmedir__V1__ReturnKeysRequest   *message);
-size_t sfmedir__v1__return_keys_request__pack
-                     (const Sfmedir__V1__ReturnKeysRequest   *message,
-                      uint8_t             *out);
-size_t sfmedir__v1__return_keys_request__pack_to_buffer
-                     (const Sfmedir__V1__ReturnKeysRequest   *message,
-                      ProtobufCBuffer     *buffer);
-Sfmedir__V1__ReturnKeysRequest *
-       sfmedir__v1__return_keys_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data);
-void   sfmedir__v1__return_keys_request__free_unpacked
-                     (Sfmedir__V1__ReturnKeysRequest *message,
                       ProtobufCAllocator *allocator);
 /* Sfmedir__V1__KeySummary methods */
 void   sfmedir__v1__key_summary__init
@@ -531,100 +463,138 @@ Sfmedir__V1__ListKeysReply *
 void   sfmedir__v1__list_keys_reply__free_unpacked
                      (Sfmedir__V1__ListKeysReply *message,
                       ProtobufCAllocator *allocator);
-/* Sfmedir__V1__RotateKeyRequest methods */
-void   sfmedir__v1__rotate_key_request__init
-                     (Sfmedir__V1__RotateKeyRequest         *message);
-size_t sfmedir__v1__rotate_key_request__get_packed_size
-                     (const Sfmedir__V1__RotateKeyRequest   *message);
-size_t sfmedir__v1__rotate_key_request__pack
-                     (const Sfmedir__V1__RotateKeyRequest   *message,
+/* Sfmedir__V1__KeysRequest methods */
+void   sfmedir__v1__keys_request__init
+                     (Sfmedir__V1__KeysRequest         *message);
+size_t sfmedir__v1__keys_request__get_packed_size
+                     (const Sfmedir__V1__KeysRequest   *message);
+size_t sfmedir__v1__keys_request__pack
+                     (const Sfmedir__V1__KeysRequest   *message,
                       uint8_t             *out);
-size_t sfmedir__v1__rotate_key_request__pack_to_buffer
-                     (const Sfmedir__V1__RotateKeyRequest   *message,
+size_t sfmedir__v1__keys_request__pack_to_buffer
+                     (const Sfmedir__V1__KeysRequest   *message,
                       ProtobufCBuffer     *buffer);
-Sfmedir__V1__RotateKeyRequest *
-       sfmedir__v1__rotate_key_request__unpack
+Sfmedir__V1__KeysRequest *
+       sfmedir__v1__keys_request__unpack
                      (ProtobufCAllocator  *allocator,
                       size_t               len,
                       const uint8_t       *data);
-void   sfmedir__v1__rotate_key_request__free_unpacked
-                     (Sfmedir__V1__RotateKeyRequest *message,
+void   sfmedir__v1__keys_request__free_unpacked
+                     (Sfmedir__V1__KeysRequest *message,
                       ProtobufCAllocator *allocator);
-/* Sfmedir__V1__RotateKeyReply methods */
-void   sfmedir__v1__rotate_key_reply__init
-                     (Sfmedir__V1__RotateKeyReply         *message);
-size_t sfmedir__v1__rotate_key_reply__get_packed_size
-                     (const Sfmedir__V1__RotateKeyReply   *message);
-size_t sfmedir__v1__rotate_key_reply__pack
-                     (const Sfmedir__V1__RotateKeyReply   *message,
+/* Sfmedir__V1__ChangedKeys methods */
+void   sfmedir__v1__changed_keys__init
+                     (Sfmedir__V1__ChangedKeys         *message);
+size_t sfmedir__v1__changed_keys__get_packed_size
+                     (const Sfmedir__V1__ChangedKeys   *message);
+size_t sfmedir__v1__changed_keys__pack
+                     (const Sfmedir__V1__ChangedKeys   *message,
                       uint8_t             *out);
-size_t sfmedir__v1__rotate_key_reply__pack_to_buffer
-                     (const Sfmedir__V1__RotateKeyReply   *message,
+size_t sfmedir__v1__changed_keys__pack_to_buffer
+                     (const Sfmedir__V1__ChangedKeys   *message,
                       ProtobufCBuffer     *buffer);
-Sfmedir__V1__RotateKeyReply *
-       sfmedir__v1__rotate_key_reply__unpack
+Sfmedir__V1__ChangedKeys *
+       sfmedir__v1__changed_keys__unpack
                      (ProtobufCAllocator  *allocator,
                       size_t               len,
                       const uint8_t       *data);
-void   sfmedir__v1__rotate_key_reply__free_unpacked
-                     (Sfmedir__V1__RotateKeyReply *message,
+void   sfmedir__v1__changed_keys__free_unpacked
+                     (Sfmedir__V1__ChangedKeys *message,
                       ProtobufCAllocator *allocator);
-/* Sfmedir__V1__CreateTokenRequest methods */
-void   sfmedir__v1__create_token_request__init
-                     (Sfmedir__V1__CreateTokenRequest         *message);
-size_t sfmedir__v1__create_token_request__get_packed_size
-                     (const Sfmedir__V1__CreateTokenRequest   *message);
-size_t sfmedir__v1__create_token_request__pack
-                     (const Sfmedir__V1__CreateTokenRequest   *message,
+/* Sfmedir__V1__GrantRequest methods */
+void   sfmedir__v1__grant_request__init
+                     (Sfmedir__V1__GrantRequest         *message);
+size_t sfmedir__v1__grant_request__get_packed_size
+                     (const Sfmedir__V1__GrantRequest   *message);
+size_t sfmedir__v1__grant_request__pack
+                     (const Sfmedir__V1__GrantRequest   *message,
                       uint8_t             *out);
-size_t sfmedir__v1__create_token_request__pack_to_buffer
-                     (const Sfmedir__V1__CreateTokenRequest   *message,
+size_t sfmedir__v1__grant_request__pack_to_buffer
+                     (const Sfmedir__V1__GrantRequest   *message,
                       ProtobufCBuffer     *buffer);
-Sfmedir__V1__CreateTokenRequest *
-       sfmedir__v1__create_token_request__unpack
+Sfmedir__V1__GrantRequest *
+       sfmedir__v1__grant_request__unpack
                      (ProtobufCAllocator  *allocator,
                       size_t               len,
                       const uint8_t       *data);
-void   sfmedir__v1__create_token_request__free_unpacked
-                     (Sfmedir__V1__CreateTokenRequest *message,
+void   sfmedir__v1__grant_request__free_unpacked
+                     (Sfmedir__V1__GrantRequest *message,
                       ProtobufCAllocator *allocator);
-/* Sfmedir__V1__CreateTokenReply methods */
-void   sfmedir__v1__create_token_reply__init
-                     (Sfmedir__V1__CreateTokenReply         *message);
-size_t sfmedir__v1__create_token_reply__get_packed_size
-                     (const Sfmedir__V1__CreateTokenReply   *message);
-size_t sfmedir__v1__create_token_reply__pack
-                     (const Sfmedir__V1__CreateTokenReply   *message,
+/* Sfmedir__V1__ListGrantsReply methods */
+void   sfmedir__v1__list_grants_reply__init
+                     (Sfmedir__V1__ListGrantsReply         *message);
+size_t sfmedir__v1__list_grants_reply__get_packed_size
+                     (const Sfmedir__V1__ListGrantsReply   *message);
+size_t sfmedir__v1__list_grants_reply__pack
+                     (const Sfmedir__V1__ListGrantsReply   *message,
                       uint8_t             *out);
-size_t sfmedir__v1__create_token_reply__pack_to_buffer
-                     (const Sfmedir__V1__CreateTokenReply   *message,
+size_t sfmedir__v1__list_grants_reply__pack_to_buffer
+                     (const Sfmedir__V1__ListGrantsReply   *message,
                       ProtobufCBuffer     *buffer);
-Sfmedir__V1__CreateTokenReply *
-       sfmedir__v1__create_token_reply__unpack
+Sfmedir__V1__ListGrantsReply *
+       sfmedir__v1__list_grants_reply__unpack
                      (ProtobufCAllocator  *allocator,
                       size_t               len,
                       const uint8_t       *data);
-void   sfmedir__v1__create_token_reply__free_unpacked
-                     (Sfmedir__V1__CreateTokenReply *message,
+void   sfmedir__v1__list_grants_reply__free_unpacked
+                     (Sfmedir__V1__ListGrantsReply *message,
                       ProtobufCAllocator *allocator);
-/* Sfmedir__V1__KeyStoreCopy methods */
-void   sfmedir__v1__key_store_copy__init
-                     (Sfmedir__V1__KeyStoreCopy         *message);
-size_t sfmedir__v1__key_store_copy__get_packed_size
-                     (const Sfmedir__V1__KeyStoreCopy   *message);
-size_t sfmedir__v1__key_store_copy__pack
-                     (const Sfmedir__V1__KeyStoreCopy   *message,
+/* Sfmedir__V1__KeyStoreHeader methods */
+void   sfmedir__v1__key_store_header__init
+                     (Sfmedir__V1__KeyStoreHeader         *message);
+size_t sfmedir__v1__key_store_header__get_packed_size
+                     (const Sfmedir__V1__KeyStoreHeader   *message);
+size_t sfmedir__v1__key_store_header__pack
+                     (const Sfmedir__V1__KeyStoreHeader   *message,
                       uint8_t             *out);
-size_t sfmedir__v1__key_store_copy__pack_to_buffer
-                     (const Sfmedir__V1__KeyStoreCopy   *message,
+size_t sfmedir__v1__key_store_header__pack_to_buffer
+                     (const Sfmedir__V1__KeyStoreHeader   *message,
                       ProtobufCBuffer     *buffer);
-Sfmedir__V1__KeyStoreCopy *
-       sfmedir__v1__key_store_copy__unpack
+Sfmedir__V1__KeyStoreHeader *
+       sfmedir__v1__key_store_header__unpack
                      (ProtobufCAllocator  *allocator,
                       size_t               len,
                       const uint8_t       *data);
-void   sfmedir__v1__key_store_copy__free_unpacked
-                     (Sfmedir__V1__KeyStoreCopy *message,
+void   sfmedir__v1__key_store_header__free_unpacked
+                     (Sfmedir__V1__KeyStoreHeader *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__StoredAuthority methods */
+void   sfmedir__v1__stored_authority__init
+                     (Sfmedir__V1__StoredAuthority         *message);
+size_t sfmedir__v1__stored_authority__get_packed_size
+                     (const Sfmedir__V1__StoredAuthority   *message);
+size_t sfmedir__v1__stored_authority__pack
+                     (const Sfmedir__V1__StoredAuthority   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__stored_authority__pack_to_buffer
+                     (const Sfmedir__V1__StoredAuthority   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__StoredAuthority *
+       sfmedir__v1__stored_authority__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__stored_authority__free_unpacked
+                     (Sfmedir__V1__StoredAuthority *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__KeyStoreState methods */
+void   sfmedir__v1__key_store_state__init
+                     (Sfmedir__V1__KeyStoreState         *message);
+size_t sfmedir__v1__key_store_state__get_packed_size
+                     (const Sfmedir__V1__KeyStoreState   *message);
+size_t sfmedir__v1__key_store_state__pack
+                     (const Sfmedir__V1__KeyStoreState   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__key_store_state__pack_to_buffer
+                     (const Sfmedir__V1__KeyStoreState   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__KeyStoreState *
+       sfmedir__v1__key_store_state__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__key_store_state__free_unpacked
+                     (Sfmedir__V1__KeyStoreState *message,
                       ProtobufCAllocator *allocator);
 /* --- per-message closures --- */
 
@@ -637,26 +607,14 @@ typedef void (*Sfmedir__V1__JoinReply_Closure)
 typedef void (*Sfmedir__V1__RenewRequest_Closure)
                  (const Sfmedir__V1__RenewRequest *message,
                   void *closure_data);
-typedef void (*Sfmedir__V1__KnownKey_Closure)
-                 (const Sfmedir__V1__KnownKey *message,
-                  void *closure_data);
-typedef void (*Sfmedir__V1__KeyInventory_Closure)
-                 (const Sfmedir__V1__KeyInventory *message,
-                  void *closure_data);
-typedef void (*Sfmedir__V1__SignedInventory_Closure)
-                 (const Sfmedir__V1__SignedInventory *message,
-                  void *closure_data);
 typedef void (*Sfmedir__V1__FetchKeysRequest_Closure)
                  (const Sfmedir__V1__FetchKeysRequest *message,
                   void *closure_data);
-typedef void (*Sfmedir__V1__SealedKey_Closure)
-                 (const Sfmedir__V1__SealedKey *message,
+typedef void (*Sfmedir__V1__SealedKeys_Closure)
+                 (const Sfmedir__V1__SealedKeys *message,
                   void *closure_data);
 typedef void (*Sfmedir__V1__FetchKeysReply_Closure)
                  (const Sfmedir__V1__FetchKeysReply *message,
-                  void *closure_data);
-typedef void (*Sfmedir__V1__ReturnKeysRequest_Closure)
-                 (const Sfmedir__V1__ReturnKeysRequest *message,
                   void *closure_data);
 typedef void (*Sfmedir__V1__KeySummary_Closure)
                  (const Sfmedir__V1__KeySummary *message,
@@ -664,20 +622,26 @@ typedef void (*Sfmedir__V1__KeySummary_Closure)
 typedef void (*Sfmedir__V1__ListKeysReply_Closure)
                  (const Sfmedir__V1__ListKeysReply *message,
                   void *closure_data);
-typedef void (*Sfmedir__V1__RotateKeyRequest_Closure)
-                 (const Sfmedir__V1__RotateKeyRequest *message,
+typedef void (*Sfmedir__V1__KeysRequest_Closure)
+                 (const Sfmedir__V1__KeysRequest *message,
                   void *closure_data);
-typedef void (*Sfmedir__V1__RotateKeyReply_Closure)
-                 (const Sfmedir__V1__RotateKeyReply *message,
+typedef void (*Sfmedir__V1__ChangedKeys_Closure)
+                 (const Sfmedir__V1__ChangedKeys *message,
                   void *closure_data);
-typedef void (*Sfmedir__V1__CreateTokenRequest_Closure)
-                 (const Sfmedir__V1__CreateTokenRequest *message,
+typedef void (*Sfmedir__V1__GrantRequest_Closure)
+                 (const Sfmedir__V1__GrantRequest *message,
                   void *closure_data);
-typedef void (*Sfmedir__V1__CreateTokenReply_Closure)
-                 (const Sfmedir__V1__CreateTokenReply *message,
+typedef void (*Sfmedir__V1__ListGrantsReply_Closure)
+                 (const Sfmedir__V1__ListGrantsReply *message,
                   void *closure_data);
-typedef void (*Sfmedir__V1__KeyStoreCopy_Closure)
-                 (const Sfmedir__V1__KeyStoreCopy *message,
+typedef void (*Sfmedir__V1__KeyStoreHeader_Closure)
+                 (const Sfmedir__V1__KeyStoreHeader *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__StoredAuthority_Closure)
+                 (const Sfmedir__V1__StoredAuthority *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__KeyStoreState_Closure)
+                 (const Sfmedir__V1__KeyStoreState *message,
                   void *closure_data);
 
 /* --- services --- */
@@ -699,7 +663,7 @@ struct Sfmedir__V1__KeyControl_Service
                      Sfmedir__V1__FetchKeysReply_Closure closure,
                      void *closure_data);
   void (*return_keys)(Sfmedir__V1__KeyControl_Service *service,
-                      const Sfmedir__V1__ReturnKeysRequest *input,
+                      const Sfmedir__V1__SealedKeys *input,
                       Sfmedir__V1__Empty_Closure closure,
                       void *closure_data);
   void (*list_keys)(Sfmedir__V1__KeyControl_Service *service,
@@ -708,16 +672,36 @@ struct Sfmedir__V1__KeyControl_Service
                     void *closure_data);
   void (*copy_key_store)(Sfmedir__V1__KeyControl_Service *service,
                          const Sfmedir__V1__Empty *input,
-                         Sfmedir__V1__KeyStoreCopy_Closure closure,
+                         Sfmedir__V1__KeyStoreHeader_Closure closure,
                          void *closure_data);
-  void (*rotate_key)(Sfmedir__V1__KeyControl_Service *service,
-                     const Sfmedir__V1__RotateKeyRequest *input,
-                     Sfmedir__V1__RotateKeyReply_Closure closure,
-                     void *closure_data);
-  void (*create_token)(Sfmedir__V1__KeyControl_Service *service,
-                       const Sfmedir__V1__CreateTokenRequest *input,
-                       Sfmedir__V1__CreateTokenReply_Closure closure,
-                       void *closure_data);
+  void (*rotate_keys)(Sfmedir__V1__KeyControl_Service *service,
+                      const Sfmedir__V1__KeysRequest *input,
+                      Sfmedir__V1__ChangedKeys_Closure closure,
+                      void *closure_data);
+  void (*rewrap_keys)(Sfmedir__V1__KeyControl_Service *service,
+                      const Sfmedir__V1__KeysRequest *input,
+                      Sfmedir__V1__ChangedKeys_Closure closure,
+                      void *closure_data);
+  void (*retire_keys)(Sfmedir__V1__KeyControl_Service *service,
+                      const Sfmedir__V1__KeysRequest *input,
+                      Sfmedir__V1__ChangedKeys_Closure closure,
+                      void *closure_data);
+  void (*add_collection)(Sfmedir__V1__KeyControl_Service *service,
+                         const Sfmedir__V1__GrantRequest *input,
+                         Sfmedir__V1__KnownKey_Closure closure,
+                         void *closure_data);
+  void (*add_grant)(Sfmedir__V1__KeyControl_Service *service,
+                    const Sfmedir__V1__GrantRequest *input,
+                    Sfmedir__V1__Grant_Closure closure,
+                    void *closure_data);
+  void (*withdraw_grant)(Sfmedir__V1__KeyControl_Service *service,
+                         const Sfmedir__V1__GrantRequest *input,
+                         Sfmedir__V1__Grant_Closure closure,
+                         void *closure_data);
+  void (*list_grants)(Sfmedir__V1__KeyControl_Service *service,
+                      const Sfmedir__V1__Empty *input,
+                      Sfmedir__V1__ListGrantsReply_Closure closure,
+                      void *closure_data);
 };
 typedef void (*Sfmedir__V1__KeyControl_ServiceDestroy)(Sfmedir__V1__KeyControl_Service *);
 void sfmedir__v1__key_control__init (Sfmedir__V1__KeyControl_Service *service,
@@ -732,8 +716,13 @@ void sfmedir__v1__key_control__init (Sfmedir__V1__KeyControl_Service *service,
       function_prefix__ ## return_keys,\
       function_prefix__ ## list_keys,\
       function_prefix__ ## copy_key_store,\
-      function_prefix__ ## rotate_key,\
-      function_prefix__ ## create_token  }
+      function_prefix__ ## rotate_keys,\
+      function_prefix__ ## rewrap_keys,\
+      function_prefix__ ## retire_keys,\
+      function_prefix__ ## add_collection,\
+      function_prefix__ ## add_grant,\
+      function_prefix__ ## withdraw_grant,\
+      function_prefix__ ## list_grants  }
 void sfmedir__v1__key_control__join(ProtobufCService *service,
                                     const Sfmedir__V1__JoinRequest *input,
                                     Sfmedir__V1__JoinReply_Closure closure,
@@ -747,7 +736,7 @@ void sfmedir__v1__key_control__fetch_keys(ProtobufCService *service,
                                           Sfmedir__V1__FetchKeysReply_Closure closure,
                                           void *closure_data);
 void sfmedir__v1__key_control__return_keys(ProtobufCService *service,
-                                           const Sfmedir__V1__ReturnKeysRequest *input,
+                                           const Sfmedir__V1__SealedKeys *input,
                                            Sfmedir__V1__Empty_Closure closure,
                                            void *closure_data);
 void sfmedir__v1__key_control__list_keys(ProtobufCService *service,
@@ -756,37 +745,54 @@ void sfmedir__v1__key_control__list_keys(ProtobufCService *service,
                                          void *closure_data);
 void sfmedir__v1__key_control__copy_key_store(ProtobufCService *service,
                                               const Sfmedir__V1__Empty *input,
-                                              Sfmedir__V1__KeyStoreCopy_Closure closure,
+                                              Sfmedir__V1__KeyStoreHeader_Closure closure,
                                               void *closure_data);
-void sfmedir__v1__key_control__rotate_key(ProtobufCService *service,
-                                          const Sfmedir__V1__RotateKeyRequest *input,
-                                          Sfmedir__V1__RotateKeyReply_Closure closure,
-                                          void *closure_data);
-void sfmedir__v1__key_control__create_token(ProtobufCService *service,
-                                            const Sfmedir__V1__CreateTokenRequest *input,
-                                            Sfmedir__V1__CreateTokenReply_Closure closure,
-                                            void *closure_data);
+void sfmedir__v1__key_control__rotate_keys(ProtobufCService *service,
+                                           const Sfmedir__V1__KeysRequest *input,
+                                           Sfmedir__V1__ChangedKeys_Closure closure,
+                                           void *closure_data);
+void sfmedir__v1__key_control__rewrap_keys(ProtobufCService *service,
+                                           const Sfmedir__V1__KeysRequest *input,
+                                           Sfmedir__V1__ChangedKeys_Closure closure,
+                                           void *closure_data);
+void sfmedir__v1__key_control__retire_keys(ProtobufCService *service,
+                                           const Sfmedir__V1__KeysRequest *input,
+                                           Sfmedir__V1__ChangedKeys_Closure closure,
+                                           void *closure_data);
+void sfmedir__v1__key_control__add_collection(ProtobufCService *service,
+                                              const Sfmedir__V1__GrantRequest *input,
+                                              Sfmedir__V1__KnownKey_Closure closure,
+                                              void *closure_data);
+void sfmedir__v1__key_control__add_grant(ProtobufCService *service,
+                                         const Sfmedir__V1__GrantRequest *input,
+                                         Sfmedir__V1__Grant_Closure closure,
+                                         void *closure_data);
+void sfmedir__v1__key_control__withdraw_grant(ProtobufCService *service,
+                                              const Sfmedir__V1__GrantRequest *input,
+                                              Sfmedir__V1__Grant_Closure closure,
+                                              void *closure_data);
+void sfmedir__v1__key_control__list_grants(ProtobufCService *service,
+                                           const Sfmedir__V1__Empty *input,
+                                           Sfmedir__V1__ListGrantsReply_Closure closure,
+                                           void *closure_data);
 
 /* --- descriptors --- */
 
-extern const ProtobufCEnumDescriptor    sfmedir__v1__key_kind__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__join_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__join_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__renew_request__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__known_key__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__key_inventory__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__signed_inventory__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__fetch_keys_request__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__sealed_key__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__sealed_keys__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__fetch_keys_reply__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__return_keys_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__key_summary__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_keys_reply__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__rotate_key_request__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__rotate_key_reply__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__create_token_request__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__create_token_reply__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__key_store_copy__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__keys_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__changed_keys__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__grant_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__list_grants_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__key_store_header__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__stored_authority__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__key_store_state__descriptor;
 extern const ProtobufCServiceDescriptor sfmedir__v1__key_control__descriptor;
 
 PROTOBUF_C__END_DECLS

@@ -34,6 +34,9 @@ typedef struct Sfmedir__V1__DescribedRegions Sfmedir__V1__DescribedRegions;
 typedef struct Sfmedir__V1__ImageRegions Sfmedir__V1__ImageRegions;
 typedef struct Sfmedir__V1__DeleteImageRequest Sfmedir__V1__DeleteImageRequest;
 typedef struct Sfmedir__V1__DeleteImageReply Sfmedir__V1__DeleteImageReply;
+typedef struct Sfmedir__V1__ListRecordsRequest Sfmedir__V1__ListRecordsRequest;
+typedef struct Sfmedir__V1__ResealImageRequest Sfmedir__V1__ResealImageRequest;
+typedef struct Sfmedir__V1__SetWithheldRequest Sfmedir__V1__SetWithheldRequest;
 typedef struct Sfmedir__V1__ListImagesRequest Sfmedir__V1__ListImagesRequest;
 typedef struct Sfmedir__V1__ListImagesReply Sfmedir__V1__ListImagesReply;
 typedef struct Sfmedir__V1__SlaveHealth Sfmedir__V1__SlaveHealth;
@@ -219,10 +222,14 @@ struct  Sfmedir__V1__ChangePosition
    * one.
    */
   ProtobufCBinaryData listed_through;
+  /*
+   * Identifies the reader's grants. If they change, it starts again.
+   */
+  ProtobufCBinaryData grants;
 };
 #define SFMEDIR__V1__CHANGE_POSITION__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__change_position__descriptor) \
-    , 0, {0,NULL}, {0,NULL} }
+    , 0, {0,NULL}, {0,NULL}, {0,NULL} }
 
 
 struct  Sfmedir__V1__StreamChangesRequest
@@ -253,10 +260,11 @@ struct  Sfmedir__V1__ImageChange
    */
   size_t n_pictures;
   Sfmedir__V1__DescribedPicture **pictures;
+  char *collection;
 };
 #define SFMEDIR__V1__IMAGE_CHANGE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__image_change__descriptor) \
-    , {0,NULL}, 0, (char *)protobuf_c_empty_string, 0,NULL }
+    , {0,NULL}, 0, (char *)protobuf_c_empty_string, 0,NULL, (char *)protobuf_c_empty_string }
 
 
 struct  Sfmedir__V1__DescribedPicture
@@ -289,7 +297,7 @@ struct  Sfmedir__V1__ImageChanges
    */
   Sfmedir__V1__ChangePosition *position;
   /*
-   * The number of images stored now, to show the progress.
+   * The number of stored images that the reader may open, to show the progress.
    */
   uint64_t images;
 };
@@ -324,10 +332,11 @@ struct  Sfmedir__V1__DescribedRegions
   char *code_space;
   ProtobufCBinaryData sealed_regions;
   char *owner;
+  char *collection;
 };
 #define SFMEDIR__V1__DESCRIBED_REGIONS__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__described_regions__descriptor) \
-    , {0,NULL}, 0, (char *)protobuf_c_empty_string, {0,NULL}, (char *)protobuf_c_empty_string }
+    , {0,NULL}, 0, (char *)protobuf_c_empty_string, {0,NULL}, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
 
 
 struct  Sfmedir__V1__ImageRegions
@@ -365,10 +374,72 @@ struct  Sfmedir__V1__DeleteImageReply
 {
   ProtobufCMessage base;
   protobuf_c_boolean existed;
+  /*
+   * For how long a removed image can be restored.
+   */
+  uint32_t undo_days;
 };
 #define SFMEDIR__V1__DELETE_IMAGE_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__delete_image_reply__descriptor) \
-    , 0 }
+    , 0, 0 }
+
+
+typedef enum {
+  SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION__NOT_SET = 0,
+  SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION_IMAGE_ID = 2,
+  SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION_PATIENT_TOKEN = 3,
+  SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION_OUTDATED = 4
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION__CASE)
+} Sfmedir__V1__ListRecordsRequest__SelectionCase;
+
+/*
+ * Selects records of the calling owner, removed ones too.
+ */
+struct  Sfmedir__V1__ListRecordsRequest
+{
+  ProtobufCMessage base;
+  /*
+   * Return ids after this one, in order.
+   */
+  ProtobufCBinaryData after;
+  Sfmedir__V1__ListRecordsRequest__SelectionCase selection_case;
+  union {
+    ProtobufCBinaryData image_id;
+    ProtobufCBinaryData patient_token;
+    /*
+     * Records under closed versions of keys.
+     */
+    Sfmedir__V1__Empty *outdated;
+  };
+};
+#define SFMEDIR__V1__LIST_RECORDS_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_records_request__descriptor) \
+    , {0,NULL}, SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION__NOT_SET, {0} }
+
+
+struct  Sfmedir__V1__ResealImageRequest
+{
+  ProtobufCMessage base;
+  Sfmedir__V1__ImageRecord *record;
+  /*
+   * The SHA-256 of the wrapped key that it replaces.
+   */
+  ProtobufCBinaryData previous_digest;
+};
+#define SFMEDIR__V1__RESEAL_IMAGE_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__reseal_image_request__descriptor) \
+    , NULL, {0,NULL} }
+
+
+struct  Sfmedir__V1__SetWithheldRequest
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData patient_token;
+  protobuf_c_boolean withheld;
+};
+#define SFMEDIR__V1__SET_WITHHELD_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__set_withheld_request__descriptor) \
+    , {0,NULL}, 0 }
 
 
 struct  Sfmedir__V1__ListImagesRequest
@@ -383,10 +454,14 @@ struct  Sfmedir__V1__ListImagesRequest
    * Not 0: any master may answer, if its state is at most this old.
    */
   uint64_t maximum_age_milliseconds;
+  /*
+   * For owners: list the removed images instead.
+   */
+  protobuf_c_boolean removed;
 };
 #define SFMEDIR__V1__LIST_IMAGES_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_images_request__descriptor) \
-    , {0,NULL}, 0, 0 }
+    , {0,NULL}, 0, 0, 0 }
 
 
 struct  Sfmedir__V1__ListImagesReply
@@ -568,10 +643,14 @@ struct  Sfmedir__V1__ClusterStatusReply
    * The cluster's level: masters use only commands and formats up to it.
    */
   uint32_t level;
+  /*
+   * Images that can still be restored. They do not count as `images`.
+   */
+  uint64_t removed_images;
 };
 #define SFMEDIR__V1__CLUSTER_STATUS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__cluster_status_reply__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0,NULL, NULL, 0 }
+    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0,NULL, NULL, 0, 0 }
 
 
 struct  Sfmedir__V1__UpgradeClusterReply
@@ -1189,6 +1268,63 @@ Sfmedir__V1__DeleteImageReply *
 void   sfmedir__v1__delete_image_reply__free_unpacked
                      (Sfmedir__V1__DeleteImageReply *message,
                       ProtobufCAllocator *allocator);
+/* Sfmedir__V1__ListRecordsRequest methods */
+void   sfmedir__v1__list_records_request__init
+                     (Sfmedir__V1__ListRecordsRequest         *message);
+size_t sfmedir__v1__list_records_request__get_packed_size
+                     (const Sfmedir__V1__ListRecordsRequest   *message);
+size_t sfmedir__v1__list_records_request__pack
+                     (const Sfmedir__V1__ListRecordsRequest   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__list_records_request__pack_to_buffer
+                     (const Sfmedir__V1__ListRecordsRequest   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__ListRecordsRequest *
+       sfmedir__v1__list_records_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__list_records_request__free_unpacked
+                     (Sfmedir__V1__ListRecordsRequest *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__ResealImageRequest methods */
+void   sfmedir__v1__reseal_image_request__init
+                     (Sfmedir__V1__ResealImageRequest         *message);
+size_t sfmedir__v1__reseal_image_request__get_packed_size
+                     (const Sfmedir__V1__ResealImageRequest   *message);
+size_t sfmedir__v1__reseal_image_request__pack
+                     (const Sfmedir__V1__ResealImageRequest   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__reseal_image_request__pack_to_buffer
+                     (const Sfmedir__V1__ResealImageRequest   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__ResealImageRequest *
+       sfmedir__v1__reseal_image_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__reseal_image_request__free_unpacked
+                     (Sfmedir__V1__ResealImageRequest *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__SetWithheldRequest methods */
+void   sfmedir__v1__set_withheld_request__init
+                     (Sfmedir__V1__SetWithheldRequest         *message);
+size_t sfmedir__v1__set_withheld_request__get_packed_size
+                     (const Sfmedir__V1__SetWithheldRequest   *message);
+size_t sfmedir__v1__set_withheld_request__pack
+                     (const Sfmedir__V1__SetWithheldRequest   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__set_withheld_request__pack_to_buffer
+                     (const Sfmedir__V1__SetWithheldRequest   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__SetWithheldRequest *
+       sfmedir__v1__set_withheld_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__set_withheld_request__free_unpacked
+                     (Sfmedir__V1__SetWithheldRequest *message,
+                      ProtobufCAllocator *allocator);
 /* Sfmedir__V1__ListImagesRequest methods */
 void   sfmedir__v1__list_images_request__init
                      (Sfmedir__V1__ListImagesRequest         *message);
@@ -1625,6 +1761,15 @@ typedef void (*Sfmedir__V1__DeleteImageRequest_Closure)
 typedef void (*Sfmedir__V1__DeleteImageReply_Closure)
                  (const Sfmedir__V1__DeleteImageReply *message,
                   void *closure_data);
+typedef void (*Sfmedir__V1__ListRecordsRequest_Closure)
+                 (const Sfmedir__V1__ListRecordsRequest *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__ResealImageRequest_Closure)
+                 (const Sfmedir__V1__ResealImageRequest *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__SetWithheldRequest_Closure)
+                 (const Sfmedir__V1__SetWithheldRequest *message,
+                  void *closure_data);
 typedef void (*Sfmedir__V1__ListImagesRequest_Closure)
                  (const Sfmedir__V1__ListImagesRequest *message,
                   void *closure_data);
@@ -1720,6 +1865,22 @@ struct Sfmedir__V1__MasterCloud_Service
                        const Sfmedir__V1__DeleteImageRequest *input,
                        Sfmedir__V1__DeleteImageReply_Closure closure,
                        void *closure_data);
+  void (*restore_image)(Sfmedir__V1__MasterCloud_Service *service,
+                        const Sfmedir__V1__DeleteImageRequest *input,
+                        Sfmedir__V1__DeleteImageReply_Closure closure,
+                        void *closure_data);
+  void (*list_records)(Sfmedir__V1__MasterCloud_Service *service,
+                       const Sfmedir__V1__ListRecordsRequest *input,
+                       Sfmedir__V1__ListImagesReply_Closure closure,
+                       void *closure_data);
+  void (*reseal_image)(Sfmedir__V1__MasterCloud_Service *service,
+                       const Sfmedir__V1__ResealImageRequest *input,
+                       Sfmedir__V1__Empty_Closure closure,
+                       void *closure_data);
+  void (*set_withheld)(Sfmedir__V1__MasterCloud_Service *service,
+                       const Sfmedir__V1__SetWithheldRequest *input,
+                       Sfmedir__V1__Empty_Closure closure,
+                       void *closure_data);
   void (*list_images)(Sfmedir__V1__MasterCloud_Service *service,
                       const Sfmedir__V1__ListImagesRequest *input,
                       Sfmedir__V1__ListImagesReply_Closure closure,
@@ -1787,6 +1948,10 @@ void sfmedir__v1__master_cloud__init (Sfmedir__V1__MasterCloud_Service *service,
       function_prefix__ ## stream_changes,\
       function_prefix__ ## fetch_regions,\
       function_prefix__ ## delete_image,\
+      function_prefix__ ## restore_image,\
+      function_prefix__ ## list_records,\
+      function_prefix__ ## reseal_image,\
+      function_prefix__ ## set_withheld,\
       function_prefix__ ## list_images,\
       function_prefix__ ## cluster_status,\
       function_prefix__ ## explain_image,\
@@ -1827,6 +1992,22 @@ void sfmedir__v1__master_cloud__fetch_regions(ProtobufCService *service,
 void sfmedir__v1__master_cloud__delete_image(ProtobufCService *service,
                                              const Sfmedir__V1__DeleteImageRequest *input,
                                              Sfmedir__V1__DeleteImageReply_Closure closure,
+                                             void *closure_data);
+void sfmedir__v1__master_cloud__restore_image(ProtobufCService *service,
+                                              const Sfmedir__V1__DeleteImageRequest *input,
+                                              Sfmedir__V1__DeleteImageReply_Closure closure,
+                                              void *closure_data);
+void sfmedir__v1__master_cloud__list_records(ProtobufCService *service,
+                                             const Sfmedir__V1__ListRecordsRequest *input,
+                                             Sfmedir__V1__ListImagesReply_Closure closure,
+                                             void *closure_data);
+void sfmedir__v1__master_cloud__reseal_image(ProtobufCService *service,
+                                             const Sfmedir__V1__ResealImageRequest *input,
+                                             Sfmedir__V1__Empty_Closure closure,
+                                             void *closure_data);
+void sfmedir__v1__master_cloud__set_withheld(ProtobufCService *service,
+                                             const Sfmedir__V1__SetWithheldRequest *input,
+                                             Sfmedir__V1__Empty_Closure closure,
                                              void *closure_data);
 void sfmedir__v1__master_cloud__list_images(ProtobufCService *service,
                                             const Sfmedir__V1__ListImagesRequest *input,
@@ -1902,6 +2083,9 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__described_regions__descript
 extern const ProtobufCMessageDescriptor sfmedir__v1__image_regions__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__delete_image_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__delete_image_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__list_records_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__reseal_image_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__set_withheld_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_images_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_images_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__slave_health__descriptor;

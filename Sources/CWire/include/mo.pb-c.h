@@ -24,6 +24,9 @@ typedef struct Sfmedir__V1__CheckImagesRequest Sfmedir__V1__CheckImagesRequest;
 typedef struct Sfmedir__V1__CheckImagesReply Sfmedir__V1__CheckImagesReply;
 typedef struct Sfmedir__V1__RemoveImageRequest Sfmedir__V1__RemoveImageRequest;
 typedef struct Sfmedir__V1__RemoveImageReply Sfmedir__V1__RemoveImageReply;
+typedef struct Sfmedir__V1__MoveImageRequest Sfmedir__V1__MoveImageRequest;
+typedef struct Sfmedir__V1__WithholdRequest Sfmedir__V1__WithholdRequest;
+typedef struct Sfmedir__V1__WithholdReply Sfmedir__V1__WithholdReply;
 typedef struct Sfmedir__V1__ListOwnImagesRequest Sfmedir__V1__ListOwnImagesRequest;
 typedef struct Sfmedir__V1__OwnImage Sfmedir__V1__OwnImage;
 typedef struct Sfmedir__V1__ListOwnImagesReply Sfmedir__V1__ListOwnImagesReply;
@@ -77,10 +80,14 @@ struct  Sfmedir__V1__StoreImageHeader
   uint64_t file_bytes;
   size_t n_tags;
   Sfmedir__V1__TagEntry **tags;
+  /*
+   * Empty: the owner's rules decide.
+   */
+  char *collection;
 };
 #define SFMEDIR__V1__STORE_IMAGE_HEADER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__store_image_header__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0,NULL }
+    , (char *)protobuf_c_empty_string, 0, 0,NULL, (char *)protobuf_c_empty_string }
 
 
 struct  Sfmedir__V1__StoreImageReply
@@ -140,9 +147,54 @@ struct  Sfmedir__V1__RemoveImageReply
 {
   ProtobufCMessage base;
   protobuf_c_boolean existed;
+  /*
+   * For how long a removed image can be restored.
+   */
+  uint32_t undo_days;
 };
 #define SFMEDIR__V1__REMOVE_IMAGE_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__remove_image_reply__descriptor) \
+    , 0, 0 }
+
+
+struct  Sfmedir__V1__MoveImageRequest
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData image_id;
+  char *collection;
+};
+#define SFMEDIR__V1__MOVE_IMAGE_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__move_image_request__descriptor) \
+    , {0,NULL}, (char *)protobuf_c_empty_string }
+
+
+struct  Sfmedir__V1__WithholdRequest
+{
+  ProtobufCMessage base;
+  /*
+   * The DICOM patient id, or the value of the tag `patient`.
+   */
+  char *patient;
+  /*
+   * False ends the withholding.
+   */
+  protobuf_c_boolean withheld;
+};
+#define SFMEDIR__V1__WITHHOLD_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__withhold_request__descriptor) \
+    , (char *)protobuf_c_empty_string, 0 }
+
+
+struct  Sfmedir__V1__WithholdReply
+{
+  ProtobufCMessage base;
+  /*
+   * The number of the patient's images.
+   */
+  uint64_t images;
+};
+#define SFMEDIR__V1__WITHHOLD_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__withhold_reply__descriptor) \
     , 0 }
 
 
@@ -155,10 +207,14 @@ struct  Sfmedir__V1__ListOwnImagesRequest
    * Not 0: any master may answer, if its state is at most this old.
    */
   uint64_t maximum_age_milliseconds;
+  /*
+   * For owners: list the removed images instead.
+   */
+  protobuf_c_boolean removed;
 };
 #define SFMEDIR__V1__LIST_OWN_IMAGES_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_own_images_request__descriptor) \
-    , {0,NULL}, 0, 0 }
+    , {0,NULL}, 0, 0, 0 }
 
 
 struct  Sfmedir__V1__OwnImage
@@ -173,10 +229,13 @@ struct  Sfmedir__V1__OwnImage
    * Why the tags could not be opened, or empty.
    */
   char *problem;
+  char *collection;
+  protobuf_c_boolean withheld;
+  uint64_t removed_at_milliseconds;
 };
 #define SFMEDIR__V1__OWN_IMAGE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__own_image__descriptor) \
-    , {0,NULL}, (char *)protobuf_c_empty_string, NULL, 0, 0, (char *)protobuf_c_empty_string }
+    , {0,NULL}, (char *)protobuf_c_empty_string, NULL, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0 }
 
 
 struct  Sfmedir__V1__ListOwnImagesReply
@@ -197,6 +256,9 @@ struct  Sfmedir__V1__NodeStatusReply
   char *node;
   char *role;
   char *model_version;
+  /*
+   * The highest version among its collections.
+   */
   uint32_t image_key_version;
   uint32_t index_key_version;
   uint64_t certificate_expires_milliseconds;
@@ -378,6 +440,63 @@ Sfmedir__V1__RemoveImageReply *
 void   sfmedir__v1__remove_image_reply__free_unpacked
                      (Sfmedir__V1__RemoveImageReply *message,
                       ProtobufCAllocator *allocator);
+/* Sfmedir__V1__MoveImageRequest methods */
+void   sfmedir__v1__move_image_request__init
+                     (Sfmedir__V1__MoveImageRequest         *message);
+size_t sfmedir__v1__move_image_request__get_packed_size
+                     (const Sfmedir__V1__MoveImageRequest   *message);
+size_t sfmedir__v1__move_image_request__pack
+                     (const Sfmedir__V1__MoveImageRequest   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__move_image_request__pack_to_buffer
+                     (const Sfmedir__V1__MoveImageRequest   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__MoveImageRequest *
+       sfmedir__v1__move_image_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__move_image_request__free_unpacked
+                     (Sfmedir__V1__MoveImageRequest *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__WithholdRequest methods */
+void   sfmedir__v1__withhold_request__init
+                     (Sfmedir__V1__WithholdRequest         *message);
+size_t sfmedir__v1__withhold_request__get_packed_size
+                     (const Sfmedir__V1__WithholdRequest   *message);
+size_t sfmedir__v1__withhold_request__pack
+                     (const Sfmedir__V1__WithholdRequest   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__withhold_request__pack_to_buffer
+                     (const Sfmedir__V1__WithholdRequest   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__WithholdRequest *
+       sfmedir__v1__withhold_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__withhold_request__free_unpacked
+                     (Sfmedir__V1__WithholdRequest *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__WithholdReply methods */
+void   sfmedir__v1__withhold_reply__init
+                     (Sfmedir__V1__WithholdReply         *message);
+size_t sfmedir__v1__withhold_reply__get_packed_size
+                     (const Sfmedir__V1__WithholdReply   *message);
+size_t sfmedir__v1__withhold_reply__pack
+                     (const Sfmedir__V1__WithholdReply   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__withhold_reply__pack_to_buffer
+                     (const Sfmedir__V1__WithholdReply   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__WithholdReply *
+       sfmedir__v1__withhold_reply__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__withhold_reply__free_unpacked
+                     (Sfmedir__V1__WithholdReply *message,
+                      ProtobufCAllocator *allocator);
 /* Sfmedir__V1__ListOwnImagesRequest methods */
 void   sfmedir__v1__list_own_images_request__init
                      (Sfmedir__V1__ListOwnImagesRequest         *message);
@@ -480,6 +599,15 @@ typedef void (*Sfmedir__V1__RemoveImageRequest_Closure)
 typedef void (*Sfmedir__V1__RemoveImageReply_Closure)
                  (const Sfmedir__V1__RemoveImageReply *message,
                   void *closure_data);
+typedef void (*Sfmedir__V1__MoveImageRequest_Closure)
+                 (const Sfmedir__V1__MoveImageRequest *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__WithholdRequest_Closure)
+                 (const Sfmedir__V1__WithholdRequest *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__WithholdReply_Closure)
+                 (const Sfmedir__V1__WithholdReply *message,
+                  void *closure_data);
 typedef void (*Sfmedir__V1__ListOwnImagesRequest_Closure)
                  (const Sfmedir__V1__ListOwnImagesRequest *message,
                   void *closure_data);
@@ -511,6 +639,18 @@ struct Sfmedir__V1__ImageOwner_Service
                        const Sfmedir__V1__RemoveImageRequest *input,
                        Sfmedir__V1__RemoveImageReply_Closure closure,
                        void *closure_data);
+  void (*restore_image)(Sfmedir__V1__ImageOwner_Service *service,
+                        const Sfmedir__V1__RemoveImageRequest *input,
+                        Sfmedir__V1__RemoveImageReply_Closure closure,
+                        void *closure_data);
+  void (*move_image)(Sfmedir__V1__ImageOwner_Service *service,
+                     const Sfmedir__V1__MoveImageRequest *input,
+                     Sfmedir__V1__Empty_Closure closure,
+                     void *closure_data);
+  void (*withhold_patient)(Sfmedir__V1__ImageOwner_Service *service,
+                           const Sfmedir__V1__WithholdRequest *input,
+                           Sfmedir__V1__WithholdReply_Closure closure,
+                           void *closure_data);
   void (*list_own_images)(Sfmedir__V1__ImageOwner_Service *service,
                           const Sfmedir__V1__ListOwnImagesRequest *input,
                           Sfmedir__V1__ListOwnImagesReply_Closure closure,
@@ -530,6 +670,9 @@ void sfmedir__v1__image_owner__init (Sfmedir__V1__ImageOwner_Service *service,
       function_prefix__ ## store_image,\
       function_prefix__ ## check_images,\
       function_prefix__ ## remove_image,\
+      function_prefix__ ## restore_image,\
+      function_prefix__ ## move_image,\
+      function_prefix__ ## withhold_patient,\
       function_prefix__ ## list_own_images,\
       function_prefix__ ## owner_status  }
 void sfmedir__v1__image_owner__store_image(ProtobufCService *service,
@@ -544,6 +687,18 @@ void sfmedir__v1__image_owner__remove_image(ProtobufCService *service,
                                             const Sfmedir__V1__RemoveImageRequest *input,
                                             Sfmedir__V1__RemoveImageReply_Closure closure,
                                             void *closure_data);
+void sfmedir__v1__image_owner__restore_image(ProtobufCService *service,
+                                             const Sfmedir__V1__RemoveImageRequest *input,
+                                             Sfmedir__V1__RemoveImageReply_Closure closure,
+                                             void *closure_data);
+void sfmedir__v1__image_owner__move_image(ProtobufCService *service,
+                                          const Sfmedir__V1__MoveImageRequest *input,
+                                          Sfmedir__V1__Empty_Closure closure,
+                                          void *closure_data);
+void sfmedir__v1__image_owner__withhold_patient(ProtobufCService *service,
+                                                const Sfmedir__V1__WithholdRequest *input,
+                                                Sfmedir__V1__WithholdReply_Closure closure,
+                                                void *closure_data);
 void sfmedir__v1__image_owner__list_own_images(ProtobufCService *service,
                                                const Sfmedir__V1__ListOwnImagesRequest *input,
                                                Sfmedir__V1__ListOwnImagesReply_Closure closure,
@@ -563,6 +718,9 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__check_images_request__descr
 extern const ProtobufCMessageDescriptor sfmedir__v1__check_images_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__remove_image_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__remove_image_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__move_image_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__withhold_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__withhold_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_own_images_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__own_image__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_own_images_reply__descriptor;

@@ -15,13 +15,18 @@ PROTOBUF_C__BEGIN_DECLS
 #endif
 
 #include "common.pb-c.h"
-#include "kce.pb-c.h"
+#include "keys.pb-c.h"
 
 typedef struct Sfmedir__V1__ShadowPlacement Sfmedir__V1__ShadowPlacement;
 typedef struct Sfmedir__V1__BeginUpload Sfmedir__V1__BeginUpload;
 typedef struct Sfmedir__V1__CommitUpload Sfmedir__V1__CommitUpload;
 typedef struct Sfmedir__V1__AbortUpload Sfmedir__V1__AbortUpload;
 typedef struct Sfmedir__V1__DeleteImage Sfmedir__V1__DeleteImage;
+typedef struct Sfmedir__V1__RestoreImage Sfmedir__V1__RestoreImage;
+typedef struct Sfmedir__V1__EraseImage Sfmedir__V1__EraseImage;
+typedef struct Sfmedir__V1__ResealImage Sfmedir__V1__ResealImage;
+typedef struct Sfmedir__V1__ResealThreshold Sfmedir__V1__ResealThreshold;
+typedef struct Sfmedir__V1__SetWithheld Sfmedir__V1__SetWithheld;
 typedef struct Sfmedir__V1__ShadowsCollected Sfmedir__V1__ShadowsCollected;
 typedef struct Sfmedir__V1__BeginMove Sfmedir__V1__BeginMove;
 typedef struct Sfmedir__V1__CommitMove Sfmedir__V1__CommitMove;
@@ -146,6 +151,9 @@ struct  Sfmedir__V1__AbortUpload
     , {0,NULL}, 0 }
 
 
+/*
+ * Hides an image. It can be restored until it is erased.
+ */
 struct  Sfmedir__V1__DeleteImage
 {
   ProtobufCMessage base;
@@ -158,6 +166,86 @@ struct  Sfmedir__V1__DeleteImage
 #define SFMEDIR__V1__DELETE_IMAGE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__delete_image__descriptor) \
     , {0,NULL}, (char *)protobuf_c_empty_string }
+
+
+struct  Sfmedir__V1__RestoreImage
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData image_id;
+  char *owner;
+};
+#define SFMEDIR__V1__RESTORE_IMAGE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__restore_image__descriptor) \
+    , {0,NULL}, (char *)protobuf_c_empty_string }
+
+
+/*
+ * Deletes a record for good. Its shadows become garbage. Conditions that are not set do not apply.
+ */
+struct  Sfmedir__V1__EraseImage
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData image_id;
+  /*
+   * Only an image of this owner.
+   */
+  char *owner;
+  /*
+   * Only an image that was removed up to this time, in milliseconds since 1970.
+   */
+  uint64_t removed_until_milliseconds;
+  /*
+   * The officers' order. Each order erases an id once, even if the file is stored again.
+   */
+  uint64_t erasure;
+};
+#define SFMEDIR__V1__ERASE_IMAGE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__erase_image__descriptor) \
+    , {0,NULL}, (char *)protobuf_c_empty_string, 0, 0 }
+
+
+/*
+ * Replaces the sealed parts of a record: under a new key, or in another collection.
+ */
+struct  Sfmedir__V1__ResealImage
+{
+  ProtobufCMessage base;
+  Sfmedir__V1__ImageRecord *record;
+  /*
+   * The SHA-256 of the wrapped key that it replaces. If the record has another one, it stays.
+   */
+  ProtobufCBinaryData previous_digest;
+};
+#define SFMEDIR__V1__RESEAL_IMAGE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__reseal_image__descriptor) \
+    , NULL, {0,NULL} }
+
+
+/*
+ * Replaces an encrypted threshold by one under a newer key.
+ */
+struct  Sfmedir__V1__ResealThreshold
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData image_id;
+  uint32_t epoch;
+  ProtobufCBinaryData encrypted_threshold;
+};
+#define SFMEDIR__V1__RESEAL_THRESHOLD__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__reseal_threshold__descriptor) \
+    , {0,NULL}, 0, {0,NULL} }
+
+
+struct  Sfmedir__V1__SetWithheld
+{
+  ProtobufCMessage base;
+  char *owner;
+  ProtobufCBinaryData patient_token;
+  protobuf_c_boolean withheld;
+};
+#define SFMEDIR__V1__SET_WITHHELD__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__set_withheld__descriptor) \
+    , (char *)protobuf_c_empty_string, {0,NULL}, 0 }
 
 
 /*
@@ -363,7 +451,12 @@ typedef enum {
   SFMEDIR__V1__LOG_COMMAND__COMMAND_KEEP_INVENTORY = 15,
   SFMEDIR__V1__LOG_COMMAND__COMMAND_ACCEPT_STATE = 16,
   SFMEDIR__V1__LOG_COMMAND__COMMAND_ADD_SLAVE = 17,
-  SFMEDIR__V1__LOG_COMMAND__COMMAND_RAISE_LEVEL = 18
+  SFMEDIR__V1__LOG_COMMAND__COMMAND_RAISE_LEVEL = 18,
+  SFMEDIR__V1__LOG_COMMAND__COMMAND_RESTORE_IMAGE = 19,
+  SFMEDIR__V1__LOG_COMMAND__COMMAND_ERASE_IMAGE = 20,
+  SFMEDIR__V1__LOG_COMMAND__COMMAND_RESEAL_IMAGE = 21,
+  SFMEDIR__V1__LOG_COMMAND__COMMAND_RESEAL_THRESHOLD = 22,
+  SFMEDIR__V1__LOG_COMMAND__COMMAND_SET_WITHHELD = 23
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__LOG_COMMAND__COMMAND__CASE)
 } Sfmedir__V1__LogCommand__CommandCase;
 
@@ -397,6 +490,11 @@ struct  Sfmedir__V1__LogCommand
     Sfmedir__V1__AcceptState *accept_state;
     Sfmedir__V1__AddSlave *add_slave;
     Sfmedir__V1__RaiseLevel *raise_level;
+    Sfmedir__V1__RestoreImage *restore_image;
+    Sfmedir__V1__EraseImage *erase_image;
+    Sfmedir__V1__ResealImage *reseal_image;
+    Sfmedir__V1__ResealThreshold *reseal_threshold;
+    Sfmedir__V1__SetWithheld *set_withheld;
   };
 };
 #define SFMEDIR__V1__LOG_COMMAND__INIT \
@@ -895,6 +993,101 @@ Sfmedir__V1__DeleteImage *
                       const uint8_t       *data);
 void   sfmedir__v1__delete_image__free_unpacked
                      (Sfmedir__V1__DeleteImage *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__RestoreImage methods */
+void   sfmedir__v1__restore_image__init
+                     (Sfmedir__V1__RestoreImage         *message);
+size_t sfmedir__v1__restore_image__get_packed_size
+                     (const Sfmedir__V1__RestoreImage   *message);
+size_t sfmedir__v1__restore_image__pack
+                     (const Sfmedir__V1__RestoreImage   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__restore_image__pack_to_buffer
+                     (const Sfmedir__V1__RestoreImage   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__RestoreImage *
+       sfmedir__v1__restore_image__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__restore_image__free_unpacked
+                     (Sfmedir__V1__RestoreImage *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__EraseImage methods */
+void   sfmedir__v1__erase_image__init
+                     (Sfmedir__V1__EraseImage         *message);
+size_t sfmedir__v1__erase_image__get_packed_size
+                     (const Sfmedir__V1__EraseImage   *message);
+size_t sfmedir__v1__erase_image__pack
+                     (const Sfmedir__V1__EraseImage   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__erase_image__pack_to_buffer
+                     (const Sfmedir__V1__EraseImage   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__EraseImage *
+       sfmedir__v1__erase_image__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__erase_image__free_unpacked
+                     (Sfmedir__V1__EraseImage *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__ResealImage methods */
+void   sfmedir__v1__reseal_image__init
+                     (Sfmedir__V1__ResealImage         *message);
+size_t sfmedir__v1__reseal_image__get_packed_size
+                     (const Sfmedir__V1__ResealImage   *message);
+size_t sfmedir__v1__reseal_image__pack
+                     (const Sfmedir__V1__ResealImage   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__reseal_image__pack_to_buffer
+                     (const Sfmedir__V1__ResealImage   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__ResealImage *
+       sfmedir__v1__reseal_image__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__reseal_image__free_unpacked
+                     (Sfmedir__V1__ResealImage *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__ResealThreshold methods */
+void   sfmedir__v1__reseal_threshold__init
+                     (Sfmedir__V1__ResealThreshold         *message);
+size_t sfmedir__v1__reseal_threshold__get_packed_size
+                     (const Sfmedir__V1__ResealThreshold   *message);
+size_t sfmedir__v1__reseal_threshold__pack
+                     (const Sfmedir__V1__ResealThreshold   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__reseal_threshold__pack_to_buffer
+                     (const Sfmedir__V1__ResealThreshold   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__ResealThreshold *
+       sfmedir__v1__reseal_threshold__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__reseal_threshold__free_unpacked
+                     (Sfmedir__V1__ResealThreshold *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__SetWithheld methods */
+void   sfmedir__v1__set_withheld__init
+                     (Sfmedir__V1__SetWithheld         *message);
+size_t sfmedir__v1__set_withheld__get_packed_size
+                     (const Sfmedir__V1__SetWithheld   *message);
+size_t sfmedir__v1__set_withheld__pack
+                     (const Sfmedir__V1__SetWithheld   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__set_withheld__pack_to_buffer
+                     (const Sfmedir__V1__SetWithheld   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__SetWithheld *
+       sfmedir__v1__set_withheld__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__set_withheld__free_unpacked
+                     (Sfmedir__V1__SetWithheld *message,
                       ProtobufCAllocator *allocator);
 /* Sfmedir__V1__ShadowsCollected methods */
 void   sfmedir__v1__shadows_collected__init
@@ -1521,6 +1714,21 @@ typedef void (*Sfmedir__V1__AbortUpload_Closure)
 typedef void (*Sfmedir__V1__DeleteImage_Closure)
                  (const Sfmedir__V1__DeleteImage *message,
                   void *closure_data);
+typedef void (*Sfmedir__V1__RestoreImage_Closure)
+                 (const Sfmedir__V1__RestoreImage *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__EraseImage_Closure)
+                 (const Sfmedir__V1__EraseImage *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__ResealImage_Closure)
+                 (const Sfmedir__V1__ResealImage *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__ResealThreshold_Closure)
+                 (const Sfmedir__V1__ResealThreshold *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__SetWithheld_Closure)
+                 (const Sfmedir__V1__SetWithheld *message,
+                  void *closure_data);
 typedef void (*Sfmedir__V1__ShadowsCollected_Closure)
                  (const Sfmedir__V1__ShadowsCollected *message,
                   void *closure_data);
@@ -1703,6 +1911,11 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__begin_upload__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__commit_upload__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__abort_upload__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__delete_image__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__restore_image__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__erase_image__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__reseal_image__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__reseal_threshold__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__set_withheld__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__shadows_collected__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__begin_move__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__commit_move__descriptor;

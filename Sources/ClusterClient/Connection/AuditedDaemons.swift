@@ -54,6 +54,18 @@ extension ClusterConnection {
     } catch {
       failures.append(CommandFailure(error, during: "listing the slaves"))
     }
+    // Owners and users of other sites refuse this person. The masters record their people too.
+    let nodes = try? await keyControl().unary(TrustMethods.progress, Empty(), options).nodes
+    for role in [Role.imageOwner, .imageUser] {
+      let own =
+        nodes?.filter { $0.role == role.rawValue && Identity.site(of: $0.node) == person.site }
+        ?? []
+      let configured = daemons.first { $0.role == role }
+      if configured != nil, own.count == 1 { continue }
+      for node in own where node.node != configured?.node {
+        add(role, node.node, Address(node.address))
+      }
+    }
     return (daemons, failures)
   }
 }

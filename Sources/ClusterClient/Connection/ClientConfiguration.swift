@@ -1,6 +1,8 @@
+import Base
 import DaemonSupport
 import Enrollment
 import Glibc
+import Logging
 import RPC
 import Terminal
 
@@ -8,7 +10,6 @@ import Terminal
 package struct ClientConfiguration: Sendable {
   package var path: String
   package var cluster: String
-  package var node: String
   var stateDirectory: String
   package var joinFile: String?
   package var keyControl: Address
@@ -47,6 +48,12 @@ package struct ClientConfiguration: Sendable {
       exists: { $0 == developmentPath ? Files.isOwn($0) : Files.exists($0) })
   }
 
+  /// The file for a new login, which need not exist. Never that of a development cluster.
+  package static func ownPath(option: String?) -> String {
+    find(option: option, environment: ServiceManager.environment) { $0 != developmentPath }
+      ?? "./cli.toml"
+  }
+
   package static func load(option: String?) throws -> ClientConfiguration {
     guard let found = found(option: option) else {
       throw CommandFailure(
@@ -64,11 +71,44 @@ package struct ClientConfiguration: Sendable {
     }
   }
 
+  /// The addresses for the cli.toml of a new person.
+  ///
+  /// - Parameter isOwnSite: whether the person may use this site's owner and user.
+  package func sharedSettings(isOwnSite: Bool) -> String {
+    func line(_ key: String, _ value: (any CustomStringConvertible)?) -> String {
+      value.map { "\(key) = \(JSONValue.string($0.description).text)\n" } ?? ""
+    }
+    var text = line("key_control", keyControl)
+    if isOwnSite {
+      text += line("image_owner", imageOwner) + line("image_owner_node", imageOwnerNode)
+      text += line("image_user", imageUser) + line("image_user_node", imageUserNode)
+    }
+    let named = masters.filter { $0.node != nil }
+    if named.isEmpty { text += line("master", masters.first?.address) }
+    for master in named {
+      text += "\n[[masters]]\n" + line("node", master.node) + line("address", master.address)
+    }
+    return text
+  }
+
+  package func enrollment(on group: EventLoopGroup = EventLoopGroup(count: 1), logger: Logger)
+    -> Enrollment
+  {
+    Enrollment(
+      stateDirectory: stateDirectory, keyControl: keyControl, cluster: cluster, node: nil,
+      group: group, logger: logger)
+  }
+
+  /// Adds this site's owner to the short name of a collection, if the file names it.
+  package func collection(_ name: String) -> String {
+    guard Identity.isName(name), let imageOwnerNode else { return name }
+    return "\(imageOwnerNode):\(name)"
+  }
+
   init(path: String) throws(ConfigurationError) {
     let file = try ConfigurationFile(path: path)
     self.path = path
     cluster = try file.name("cluster")
-    node = try file.nodeName("node")
     stateDirectory = try file.absolutePath("state_directory")
     joinFile = try file.optionalAbsolutePath("join_file")
     keyControl = try file.address("key_control")

@@ -5,10 +5,11 @@ import Messages
 import RPC
 import Terminal
 
-/// The connection to a cluster: an operator's identity, and one channel for each daemon.
+/// The connection to a cluster: a person's identity, and one channel for each daemon.
 package final class ClusterConnection: Sendable {
   package let configuration: ClientConfiguration
-  package let certificateExpiresMilliseconds: UInt64
+  package let enrollment: Enrollment
+  private let certificates: CertificateKeeper
   private let group: EventLoopGroup
   private let tls: TLSContext
   private let logger: Logger
@@ -21,11 +22,13 @@ package final class ClusterConnection: Sendable {
   private let masterClient = Locked<ServiceClient?>(nil)
 
   private init(
-    configuration: ClientConfiguration, identity: NodeIdentity, tls: TLSContext,
+    configuration: ClientConfiguration, enrollment: Enrollment, certificates: CertificateKeeper,
+    tls: TLSContext,
     group: EventLoopGroup, logger: Logger, interceptors: [any ClientInterceptor]
   ) {
     self.configuration = configuration
-    certificateExpiresMilliseconds = identity.expiresAtMilliseconds
+    self.enrollment = enrollment
+    self.certificates = certificates
     self.tls = tls
     self.group = group
     self.logger = logger
@@ -34,7 +37,10 @@ package final class ClusterConnection: Sendable {
 
   deinit { close() }
 
-  /// Loads the operator's identity, or joins the cluster with the token in `join_file`.
+  package var person: Identity { certificates.identity.identity }
+  package var certificateExpiresMilliseconds: UInt64 { certificates.identity.expiresAtMilliseconds }
+
+  /// Loads the person's identity, or joins the cluster with the token in `join_file`.
   ///
   /// - Parameter interceptors: Observe every call to a daemon, except for joining.
   package static func open(
@@ -43,30 +49,38 @@ package final class ClusterConnection: Sendable {
   ) async throws -> ClusterConnection {
     let group = EventLoopGroup(count: 1)
     do {
-      let identity = try await Enrollment.loadOrJoin(
-        stateDirectory: configuration.stateDirectory, joinFile: configuration.joinFile,
-        keyControl: configuration.keyControl, cluster: configuration.cluster,
-        role: .operatorTool, node: configuration.node, group: group, logger: logger)
-      let tls = try TLSContext.client(identity.credentials)
+      let enrollment = configuration.enrollment(on: group, logger: logger)
+      _ = try await enrollment.loadOrJoin(joinFile: configuration.joinFile)
+      await enrollment.refreshBulletin()
+      let emergency = enrollment.emergencyIdentity
+      let certificates = CertificateKeeper(
+        try emergency ?? enrollment.load(), from: enrollment, logger: logger)
+      // An upload may take longer than a certificate is valid.
+      if emergency == nil { certificates.start(after: .seconds(60)) }
       return ClusterConnection(
-        configuration: configuration, identity: identity, tls: tls, group: group, logger: logger,
+        configuration: configuration, enrollment: enrollment, certificates: certificates,
+        tls: try certificates.clientContext(), group: group, logger: logger,
         interceptors: interceptors)
     } catch let error as TLSError {
       throw CommandFailure(.notPermitted, "\(error)", advice: joiningAdvice)
     } catch let error as EnrollmentError {
-      var failure = CommandFailure(error.rpcError, during: "the operator's identity")
-      if error.rpcError.code != .unavailable {
-        failure.status = .notPermitted
-        failure.advice = joiningAdvice
-      }
-      throw failure
+      throw failure(error)
     }
   }
 
+  package static func failure(_ error: EnrollmentError) -> CommandFailure {
+    var failure = CommandFailure(error.rpcError, during: "your identity")
+    guard !failure.isUnanswered || error.rpcError.code == .failedPrecondition else {
+      return failure
+    }
+    failure.status = .notPermitted
+    failure.advice =
+      [.loginNeeded, .wrongPassphrase].contains(error) ? "run 'sfmedir login'" : joiningAdvice
+    return failure
+  }
+
   private static let joiningAdvice =
-    "an operator joins with a token; create one with 'sfmedir-kce token --role operator "
-    + "--node NAME --out FILE' "
-    + "and set join_file in cli.toml"
+    "an officer makes a join file with 'sfmedir member add'; use it with 'sfmedir login FILE'"
 
   /// The event loop of the connections. Tasks that mostly make calls are fastest there.
   package var executor: any TaskExecutor { group.nextLoop() }
@@ -142,6 +156,7 @@ package final class ClusterConnection: Sendable {
   }
 
   package func close() {
+    certificates.stop()
     let open = channels.withLock { channels in
       defer { channels = [:] }
       return channels.values

@@ -16,8 +16,11 @@ package protocol UploadTarget: Sendable {
 package struct ImageOwnerTarget: UploadTarget {
   package let channel: Channel
   package let timeouts: CallTimeouts
+  private let collection: String
 
-  package init(channel: Channel, timeouts: CallTimeouts) {
+  /// - Parameter collection: empty lets the owner's rules decide.
+  package init(channel: Channel, timeouts: CallTimeouts, collection: String = "") {
+    self.collection = collection
     self.channel = channel
     self.timeouts = timeouts
   }
@@ -40,7 +43,8 @@ package struct ImageOwnerTarget: UploadTarget {
       ImageOwnerMethods.storeImage,
       CallOptions(timeout: timeouts.transfer(sizeBytes: item.sizeBytes)))
     let header = StoreImageHeader(
-      fileName: Files.lastComponent(of: item.path), fileBytes: item.sizeBytes, tags: tags)
+      fileName: Files.lastComponent(of: item.path), fileBytes: item.sizeBytes, tags: tags,
+      collection: collection)
     try await call.send(header)
     try await call.sendFile(item.path, sizeBytes: item.sizeBytes, progress: progress)
     return try await call.receiveOnly()

@@ -68,15 +68,20 @@ struct BackupCommand: ToolCommand {
     let leader = try await LeaderCalls(cluster, connection.timeouts)
     let header = try await leader.copyState(to: writer)
     // Copy the key store last, so that it has the keys of all images in the state.
-    let store: KeyStoreCopy
+    let store: [UInt8]
     do {
-      store = try await cluster.keyControl().unary(
-        KeyControlMethods.copyKeyStore, Empty(), CallOptions(timeout: connection.timeouts.small))
+      let call = try await cluster.keyControl().open(
+        KeyControlMethods.copyKeyStore, CallOptions(timeout: connection.timeouts.small))
+      try await call.sendLast(Empty())
+      guard let header = try await call.receiveMessage() else {
+        throw RPCError(.dataLoss, "the reply is empty")
+      }
+      store = try await call.receiveBulk(count: header.sizeBytes, maximum: 64 << 20)
     } catch {
       throw CommandFailure(error, during: "copying the key store")
     }
-    try writer.begin("key-store", sizeBytes: UInt64(store.sealed.count))
-    try writer.write(store.sealed)
+    try writer.begin("key-store", sizeBytes: UInt64(store.count))
+    try writer.write(store)
     try writer.finish()
     output.emit([
       "type": "backup", "path": .string(out), "images": JSONValue(header.images),

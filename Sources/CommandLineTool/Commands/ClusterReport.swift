@@ -312,6 +312,7 @@ struct ClusterReport: Sendable {
     }
     var text = "\(Units.count(Int(clamping: state.images), "image"))"
     text += ", \(Units.bytes(state.imageBytes)) encrypted, \(Units.bytes(stored)) on the slaves"
+    if state.removedImages > 0 { text += ", \(state.removedImages) removed and not yet erased" }
     if state.pendingUploads > 0 { text += ", \(state.pendingUploads) uploads in progress" }
     if state.pendingDeletions > 0 { text += ", \(state.pendingDeletions) shadows to delete" }
     return text
@@ -323,6 +324,7 @@ struct ClusterReport: Sendable {
     var line: JSONObject = ["type": "cluster", "cluster": .string(cluster)]
     if let state {
       line["images"] = JSONValue(state.images)
+      line["removed_images"] = JSONValue(state.removedImages)
       line["image_bytes"] = JSONValue(state.imageBytes)
       line["shadows"] = JSONValue(state.shadows)
       line["pending_uploads"] = JSONValue(state.pendingUploads)

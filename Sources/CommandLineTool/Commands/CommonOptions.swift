@@ -60,3 +60,18 @@ struct AgeOptions: ParsableArguments, Sendable {
   /// 0 requires the current state.
   var milliseconds: UInt64 { maxAge.map { UInt64(($0 * 1000).rounded()) } ?? 0 }
 }
+
+extension ConnectionOptions {
+  func trustCalls(_ output: Output) async throws -> TrustCalls {
+    TrustCalls(try await connect(output), timeouts, patience: .seconds(timeout ?? 600), output)
+  }
+
+  /// Calls the owner's daemon, and waits for it if it restarts.
+  func callOwner<Request, Reply>(
+    _ owner: Channel, _ method: Method<Request, Reply>, _ request: Request, timeout: Duration? = nil
+  ) async throws -> Reply {
+    try await RestartPatience.run(timeouts) {
+      try await owner.unary(method, request, CallOptions(timeout: timeout ?? timeouts.small))
+    }
+  }
+}

@@ -8,14 +8,15 @@ import Terminal
 struct ListCommand: ToolCommand {
   static let configuration = CommandConfiguration(
     commandName: "ls",
-    abstract: "List this owner's images, or all images.",
+    abstract: "List this owner's images, or all that this site may open.",
     discussion: """
       EXAMPLE
         sfmedir ls --all --json
 
       JSON: a line {"type":"image"} for each image with image_id, owner, file_name, format, width, \
-      height, frames, file_bytes, file_sha256, tags, sealed_bytes, stored_at_milliseconds, and \
-      error if the tags cannot be decrypted; then one {"type":"summary"} with images, bytes.
+      height, frames, file_bytes, file_sha256, tags, sealed_bytes, stored_at_milliseconds, \
+      collection, withheld, removed_at_milliseconds, and error if the tags cannot be decrypted; \
+      then one {"type":"summary"} with images, bytes.
 
       Exit codes: 0; 1 some tags cannot be decrypted; see docs/command-line.md.
       """)
@@ -25,6 +26,11 @@ struct ListCommand: ToolCommand {
   @OptionGroup var age: AgeOptions
 
   @Flag(help: "List the images of all owners, through the image user's daemon.") var all = false
+  @Flag(help: "List this owner's removed images, which can still be restored.") var removed = false
+
+  func validate() throws {
+    guard !(all && removed) else { throw ValidationError("--all and --removed exclude each other") }
+  }
 
   private static let pageImages: UInt32 = 500
 
@@ -34,7 +40,7 @@ struct ListCommand: ToolCommand {
     let method = all ? ImageUserMethods.listImages : ImageOwnerMethods.listOwnImages
     var images: [OwnImage] = []
     var request = ListOwnImagesRequest(
-      limit: Self.pageImages, maximumAgeMilliseconds: age.milliseconds)
+      limit: Self.pageImages, maximumAgeMilliseconds: age.milliseconds, removed: removed)
     while true {
       let reply: ListOwnImagesReply
       do {
@@ -73,21 +79,29 @@ struct ListCommand: ToolCommand {
     ImageLine.add(image.tags ?? ImageTags(), to: &line)
     line["sealed_bytes"] = JSONValue(image.sealedBytes)
     line["stored_at_milliseconds"] = JSONValue(image.storedAtMilliseconds)
+    line["collection"] = .string(image.collection)
+    line["withheld"] = .bool(image.withheld)
+    line["removed_at_milliseconds"] = JSONValue(image.removedAtMilliseconds)
     if !image.problem.isEmpty { line["error"] = .string(image.problem) }
     return line
   }
 
   static func table(_ images: [OwnImage]) -> Table {
+    let areRemoved = images.contains { $0.removedAtMilliseconds > 0 }
     var table = Table([
-      .init("id"), .init("file"), .init("owner"), .init("picture", .right), .init("size", .right),
-      .init("stored"), .init("tags", isCut: true),
+      .init("id"), .init("file"), .init("owner"), .init("collection"), .init("picture", .right),
+      .init("size", .right),
+      .init(areRemoved ? "removed" : "stored"), .init("tags", isCut: true),
     ])
     for image in images {
       let tags = image.tags ?? ImageTags()
       let pairs = tags.tags.map { "\($0.key)=\($0.value)" }.joined(separator: " ")
       table.add([
-        image.imageID.hex, shortened(tags.fileName, to: 40), image.owner, ImageLine.picture(tags),
-        Units.bytes(tags.fileBytes), Units.time(milliseconds: image.storedAtMilliseconds),
+        image.imageID.hex, shortened(tags.fileName, to: 40), image.owner,
+        image.withheld ? "(withheld)" : image.collection, ImageLine.picture(tags),
+        Units.bytes(tags.fileBytes),
+        Units.time(
+          milliseconds: areRemoved ? image.removedAtMilliseconds : image.storedAtMilliseconds),
         pairs,
       ])
     }

@@ -8,85 +8,77 @@ import Terminal
 struct RemoveCommand: ToolCommand {
   static let configuration = CommandConfiguration(
     commandName: "rm",
-    abstract: "Delete images of this owner.",
+    abstract: "Remove images of this owner, undo that, or erase them.",
     discussion: """
-      Deletes the image's key at once, so that no remaining data can be decrypted. Its shadows are \
-      deleted later.
+      A removed image is hidden at once. It can be restored for 14 days (undo_days of the \
+      masters) and is erased then; 'sfmedir ls --removed' lists such images. Erasing sooner \
+      takes several officers and ends with a signed receipt.
 
       EXAMPLE
         sfmedir rm 0f3a5c...e1
+        sfmedir rm --undo 0f3a5c...e1
+        sfmedir rm --erase --wait 0f3a5c...e1
 
-      JSON: a line {"type":"image"} for each id with image_id, status (removed, not_found, failed, \
-      not_tried), error, advice, code, reason; then one {"type":"summary"} with removed, failed, \
-      not_tried.
+      JSON: a line {"type":"image"} for each id with image_id, status (removed, not_found, \
+      failed, not_tried), error, advice, code, reason; then one {"type":"summary"} with removed, \
+      failed, not_tried. With --undo: restored instead of removed. With --erase: one line as in \
+      'sfmedir erasure list'.
 
-      Exit codes: 0 all removed; 1 some were not found or failed; 66 the only image was not found; \
-      69 or 75 no owner or no leader replied to the first call; see docs/command-line.md.
+      Exit codes: 0 all done; 1 some were not found or failed; 66 the only image was not found; \
+      69 or 75 no owner or no leader replied to the first call; 75 signatures are missing; see \
+      docs/command-line.md.
       """)
 
   @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
-  @Argument(help: "The images' ids, 32 hexadecimal digits each.") var ids: [ImageIDArgument]
+  @Argument(help: "The images' ids, 32 hexadecimal digits each.") var ids: [ImageIDArgument] = []
+  @Flag(help: "Restore removed images.") var undo = false
+  @Flag(help: "As officers: erase images of your site for good, removed or not.") var erase = false
+  @Option(
+    help: ArgumentHelp(
+      "With --erase: revoke this owner and erase all its images and keys.", valueName: "name"))
+  var owner: MemberName?
+  @OptionGroup var receipt: ReceiptOptions
+
+  var waitsForEvents: Bool { receipt.waits }
+
+  func validate() throws {
+    guard !(undo && erase) else { throw ValidationError("--undo and --erase exclude each other") }
+    guard erase || (owner == nil && !receipt.waits) else {
+      throw ValidationError("--owner, --wait and --receipt require --erase")
+    }
+    guard ids.isEmpty != (owner == nil) else {
+      throw ValidationError(erase ? "give either ids or --owner" : "give at least one id")
+    }
+  }
 
   func execute(_ output: Output) async throws -> ExitStatus {
+    if erase {
+      let calls = try await connection.trustCalls(output)
+      let request = ErasureOrder(imageIDs: ids.map(\.bytes), owner: owner?.resolved(calls) ?? "")
+      let order = try await calls.call(
+        TrustMethods.orderErasure, request, during: "ordering the erasure")
+      return try await receipt.show(order.number, calls, output)
+    }
     let cluster = try await connection.connect(output)
-    let owner = try cluster.imageOwner()
-    return try await removeEach(output) { await remove($0, from: owner) }
-  }
-
-  /// Removes the images one by one. Stops when no daemon replies, because each further call would
-  /// also time out.
-  func removeEach(
-    _ output: Output, _ remove: (ImageIDArgument) async -> CommandFailure?
-  ) async throws -> ExitStatus {
-    var failures: [CommandFailure] = []
-    var tried = 0
-    for id in ids {
-      var line: JSONObject = ["type": "image", "image_id": .string(id.bytes.hex)]
-      if failures.last?.isUnanswered == true {
-        line["status"] = "not_tried"
-        output.emit(line)
-        continue
+    defer { cluster.close() }
+    let channel = try cluster.imageOwner()
+    var days: UInt32 = 0
+    let status = try await (undo ? ImageBatch.restore : .remove).run(ids, output) { id in
+      let reply = try await connection.callOwner(
+        channel, undo ? ImageOwnerMethods.restoreImage : ImageOwnerMethods.removeImage,
+        RemoveImageRequest(imageID: id))
+      guard reply.existed else {
+        throw RPCError(
+          .notFound, "this owner has no such \(undo ? "removed " : "")image",
+          reason: undo ? "NotRemoved" : "")
       }
-      tried += 1
-      if let failure = await remove(id) {
-        failures.append(failure)
-        line["status"] = failure.status == .notFound ? "not_found" : "failed"
-        failure.add(to: &line)
-      } else {
-        line["status"] = "removed"
-      }
-      output.emit(line)
-      try Task.checkCancellation()
+      days = reply.undoDays
     }
-    output.fail(items: failures)
-    let (removed, notTried) = (tried - failures.count, ids.count - tried)
-    output.emit([
-      "type": "summary", "removed": JSONValue(removed), "failed": JSONValue(failures.count),
-      "not_tried": JSONValue(notTried),
-    ])
-    if removed > 0 { output.print("\(Units.count(removed, "image")) removed") }
-    if notTried > 0 {
-      output.remark(
-        "\(Units.count(notTried, "image")) not tried; run the command again to remove them")
+    if !undo, days > 0 {
+      output.print("'sfmedir rm --undo' restores an image within \(Units.count(Int(days), "day"))")
     }
-    if failures.isEmpty { return .success }
-    return tried == 1 ? failures[0].status : .someFailed
-  }
-
-  private func remove(_ id: ImageIDArgument, from owner: Channel) async -> CommandFailure? {
-    let request = RemoveImageRequest(imageID: id.bytes)
-    do {
-      let reply = try await RestartPatience.run(connection.timeouts) {
-        try await owner.unary(
-          ImageOwnerMethods.removeImage, request, CallOptions(timeout: connection.timeouts.small))
-      }
-      if reply.existed { return nil }
-      return CommandFailure(
-        RPCError(.notFound, "this owner has no such image"), during: "removing \(id.bytes.hex)")
-    } catch {
-      return CommandFailure(error, during: "removing \(id.bytes.hex)")
-    }
+    return status
   }
 }

@@ -21,13 +21,30 @@ public struct SFMedIR: AsyncParsableCommand {
       again; 77 not permitted; 78 configuration; 130 interrupted.
       """,
     version: "sfmedir \(Build.version) (\(Build.kind))",
-    subcommands: [
-      UploadCommand.self, QueryCommand.self, GetCommand.self, RemoveCommand.self,
-      ListCommand.self, StatusCommand.self, WhyCommand.self, EndangeredCommand.self,
-      NodeCommand.self, ClusterCommand.self, QuotaCommand.self, KeysCommand.self,
-      AuditCommand.self, BackupCommand.self,
-      RestoreCommand.self, RPCCommand.self, DevCommand.self, SegmentsCommand.self,
-      ModelCommand.self, BenchCommand.self, PhantomCommand.self, VersionCommand.self,
+    groupedSubcommands: [
+      CommandGroup(
+        name: "Image",
+        subcommands: [
+          UploadCommand.self, QueryCommand.self, GetCommand.self, ListCommand.self,
+          RemoveCommand.self, CollectionCommand.self, StudyCommand.self,
+        ]),
+      CommandGroup(
+        name: "Trust",
+        subcommands: [
+          LoginCommand.self, LogoutCommand.self, MemberCommand.self, DecisionCommand.self,
+          GrantCommand.self, KeysCommand.self, ErasureCommand.self, AuditCommand.self,
+          EmergencyCommand.self,
+        ]),
+      CommandGroup(
+        name: "Operation",
+        subcommands: [
+          StatusCommand.self, WhyCommand.self, EndangeredCommand.self, NodeCommand.self,
+          ClusterCommand.self, QuotaCommand.self, BackupCommand.self, RestoreCommand.self,
+          RPCCommand.self, SegmentsCommand.self, VersionCommand.self,
+        ]),
+      CommandGroup(
+        name: "Development",
+        subcommands: [DevCommand.self, ModelCommand.self, BenchCommand.self, PhantomCommand.self]),
     ])
 
   public init() {}

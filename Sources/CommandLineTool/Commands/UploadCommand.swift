@@ -46,6 +46,11 @@ struct UploadCommand: ToolCommand {
   @Option(name: [.customShort("j"), .long], help: "Number of concurrent uploads.")
   var parallel = 4
 
+  @Option(
+    help: ArgumentHelp(
+      "The collection for new images (default: the owner's rules, else 'default').",
+      valueName: "name")) var collection: String?
+
   func validate() throws {
     guard !paths.isEmpty else { throw ValidationError("give at least one file or folder") }
     try (1...64).check(parallel, of: "--parallel")
@@ -85,7 +90,8 @@ struct UploadCommand: ToolCommand {
     progress.start()
     let uploader = Uploader(
       target: ImageOwnerTarget(
-        channel: try cluster.imageOwner(), timeouts: connection.timeouts),
+        channel: try cluster.imageOwner(), timeouts: connection.timeouts,
+        collection: collection ?? ""),
       concurrency: parallel, tags: tags, progress: { progress.update($0) })
     let outcomes = await uploader.run(collector.items) { output.emit(UploadReport.line(of: $0)) }
     await progress.finish()
@@ -93,6 +99,10 @@ struct UploadCommand: ToolCommand {
       outcomes: outcomes, unreadable: collector.failures, skipped: collector.skipped,
       hasTags: !tags.isEmpty, seconds: progress.current.elapsedSeconds)
     report.print(to: output)
+    if collection != nil, report.alreadyStored > 0 {
+      output.remark(
+        "images that were already stored stay where they are; see 'sfmedir collection move'")
+    }
     return report.allStored ? .success : report.onlyFailure?.status ?? .someFailed
   }
 }

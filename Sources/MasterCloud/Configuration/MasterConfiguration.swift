@@ -18,6 +18,8 @@ public struct MasterConfiguration: Sendable {
   public var maximumUploadBytesInMemory = 1 << 30
   /// The same bound for images that users fetch.
   public var maximumFetchBytesInMemory = 1 << 30
+  /// A removed image can be restored for this long. With 0 it is erased at once.
+  public var undoDays = 14
   public var repair = RepairConfiguration()
   /// The voters in the file; the log says who votes. If it is empty, a new master starts alone.
   public var members: [Member] = []

@@ -54,6 +54,8 @@ struct ImageHealth: Sendable, Equatable {
   var margin: Int { good - threshold }
   /// Whether the image cannot be rebuilt now.
   var isLost: Bool { margin < 0 }
+  /// Whether it cannot be rebuilt even if the silent slaves return.
+  var isLostForGood: Bool { margin + away < 0 }
   var isWhole: Bool { faults.isEmpty && away == 0 }
   /// Whether shadows are missing, not only about to move.
   var hasLosses: Bool { faults.values.contains { $0 != .leaving } }

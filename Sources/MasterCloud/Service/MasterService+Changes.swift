@@ -1,3 +1,4 @@
+import Enrollment
 import Messages
 import RPC
 
@@ -8,14 +9,17 @@ extension MasterService {
   func streamChanges(_ call: ServerCall<StreamChangesRequest, ImageChanges>) async throws {
     let request = try await call.receiveMessage()
     try await log.readBarrier(maximumAgeMilliseconds: request.maximumAgeMilliseconds)
-    let caller = call.context.caller
+    let caller = call.context.identity
+    let access = access(of: caller)
+    // With other grants the reader's copy has too many images, or too few.
+    let position = request.position.flatMap { $0.grants == access.digest ? $0 : nil }
     var (page, startsAgain) = try await queries.run(for: caller) {
       try await state.changes(
-        after: request.position ?? ChangePosition(),
+        after: position ?? ChangePosition(),
         mayBeBehind: request.maximumAgeMilliseconds > 0)
     }
     while true {
-      try await call.send(ImageChanges(page, startsAgain: startsAgain))
+      try await call.send(ImageChanges(page, startsAgain: startsAgain, for: access))
       if page.isLast { return }
       let next = page.next
       page = try await queries.run(for: caller) { try await state.changes(at: next) }
@@ -34,6 +38,8 @@ extension MasterService {
     }
     for id in request.imageIDs { _ = try RecordRules.imageID(id) }
     try await log.readBarrier(maximumAgeMilliseconds: request.maximumAgeMilliseconds)
+    let access = access(of: call.context.identity)
+    call.context.audit(detail: "regions of \(request.imageIDs.count) images")
     var remaining = request.imageIDs[...]
     while !remaining.isEmpty {
       let ids = remaining
@@ -43,16 +49,29 @@ extension MasterService {
       remaining = remaining.dropFirst(lookedUp)
       var message = ImageRegions()
       for regions in found { message.regions += try ImageRegions(decoding: regions).regions }
+      message.regions.removeAll {
+        !access.opens(CollectionName(owner: $0.owner, name: $0.collection))
+      }
       if !message.regions.isEmpty { try await call.send(message) }
     }
   }
 }
 
 extension ImageChanges {
-  init(_ page: ChangePage, startsAgain: Bool) throws {
+  init(_ page: ChangePage, startsAgain: Bool, for access: CollectionAccess) throws {
+    let changes = try page.items.map(ImageChange.init).compactMap { change -> ImageChange? in
+      if change.deleted
+        || access.opens(CollectionName(owner: change.owner, name: change.collection))
+      {
+        return change
+      }
+      // The image may have been moved out of a collection that the reader opens.
+      return page.isListing ? nil : ImageChange(imageID: change.imageID, deleted: true)
+    }
     self.init(
-      startsAgain: startsAgain, changes: try page.items.map(ImageChange.init),
-      position: page.next.position, images: page.images)
+      startsAgain: startsAgain, changes: changes, position: page.next.position,
+      images: page.images.filter { access.opens($0.key) }.values.reduce(0, +))
+    position?.grants = access.digest
   }
 }
 
@@ -64,7 +83,7 @@ extension ImageChange {
       return
     }
     let record = try ImageRecord(decoding: bytes)
-    owner = record.owner
+    (owner, collection) = (record.owner, record.collection)
     for picture in record.pictures where !picture.sealedDescriptor.isEmpty {
       let described = DescribedPicture(
         frame: picture.frame, codeSpace: picture.codeSpace,

@@ -1,3 +1,4 @@
+import Enrollment
 import Messages
 import RPC
 
@@ -5,12 +6,21 @@ import RPC
 extension MasterService {
   private static let maximumResults = 1000
 
+  func access(of user: Identity) -> CollectionAccess {
+    CollectionAccess(of: user, grants: keys.ring.grants)
+  }
+
   func fetchImage(_ call: ServerCall<FetchImageRequest, FetchImageHeader>) async throws {
     let request = try await call.receiveMessage()
     let id = try RecordRules.imageID(request.imageID)
     try await log.readBarrier(maximumAgeMilliseconds: request.maximumAgeMilliseconds)
-    guard let image = try await state.image(id.bytes) else {
-      throw RPCError(.notFound, "image \(id) is not stored", reason: "NoSuchImage")
+    call.context.audit(images: [id.bytes], detail: request.withoutImage ? "tags only" : "original")
+    // A user without a grant does not learn that the image exists.
+    guard let image = try await state.image(id.bytes), !image.record.isRemoved,
+      access(of: call.context.identity).opens(image.record.collectionName)
+    else {
+      throw RPCError(
+        .notFound, "image \(id) is not stored, or not granted to this site", reason: "NoSuchImage")
     }
     let header = FetchImageHeader(record: image.record)
     if request.withoutImage { return try await call.send(header) }
@@ -33,7 +43,7 @@ extension MasterService {
         .invalidArgument,
         "\(request.count) results requested, allowed are 1 to \(Self.maximumResults)")
     }
-    // One code for each of up to 256 versions of K_IDX.
+    // One code for each code space and version of K_IDX.
     guard (1...256).contains(request.codes.count) else {
       throw RPCError(.invalidArgument, "a search needs 1 to 256 codes, not \(request.codes.count)")
     }
@@ -53,9 +63,11 @@ extension MasterService {
         reason: "IndexIncomplete"
       ).asRefusal
     }
+    let access = access(of: call.context.identity)
     let hits = try await queries.run(for: call.context.caller) {
-      try await state.search(request.codes, count: Int(request.count))
+      try await state.search(request.codes, count: Int(request.count)) { access.opens($0) }
     }
+    call.context.audit(images: hits.map(\.record.imageID))
     for (rank, hit) in hits.enumerated() {
       let result = SearchResult(
         rank: UInt32(rank + 1), distance: UInt32(hit.distance), record: hit.record)

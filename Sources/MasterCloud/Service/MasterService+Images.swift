@@ -1,8 +1,9 @@
 import Base
+import Enrollment
 import Messages
 import RPC
 
-/// Storing, deleting and listing images.
+/// Storing and listing images.
 extension MasterService {
   static let maximumListed = 500
   private static let maximumQueriedIDs = 10_000
@@ -13,17 +14,14 @@ extension MasterService {
     }
     let id = try RecordRules.check(record, configuration)
     record.owner = call.context.identity.node
+    call.context.audit(images: [id.bytes])
     // Fail fast: a follower refuses before the client sends the image.
     try await log.readBarrier()
     try await RecordRules.check(RecordRules.needs(of: record), against: keys)
     try RecordRules.checkFingerprint(record, against: keys.ring)
     // Answer before the bytes arrive if the image is stored: the owner does not ask first.
-    let stored = try await queries.run(for: call.context.caller) { [record] in
-      try await state.contains([record.imageID], owner: record.owner)
-    }
-    if stored == [true] {
-      try await call.send(PutImageReply(existed: true))
-      return
+    if try await isStored(record, call.context) {
+      return try await call.send(PutImageReply(existed: true))
     }
     let (sealed, memory) = try await call.receiveBulk(
       count: record.sealedBytes, maximum: configuration.maximumSealedBytes,
@@ -36,6 +34,46 @@ extension MasterService {
     }
     let reply = try await uploads.store(record, id: id, sealed: sealed, within: call.context)
     try await call.send(reply)
+  }
+
+  /// Throws if the owner must seal the record differently, or must restore a removed image instead.
+  private func isStored(_ record: ImageRecord, _ context: CallContext) async throws -> Bool {
+    let (found, refusal) = try await queries.run(for: context.caller) {
+      try await state.read {
+        (try $0.image(record.imageID), try $0.refusal(of: record, under: record.keys))
+      }
+    }
+    let image = found?.record.owner == record.owner ? found : nil
+    if image?.record.isRemoved == false { return true }
+    try refusal?.check()
+    guard let image else { return false }
+    // An upload must not replace what can be restored, or a thief could destroy an archive with it.
+    if try await isIntact(image, context) { try LogOutcome.imageRemoved.check() }
+    let erase = EraseImage(imageID: record.imageID, removedUntilMilliseconds: .max)
+    try await log.propose(.eraseImage(erase)).check()
+    context.audit(detail: "replaces a removed image that was lost")
+    return false
+  }
+
+  private func isIntact(_ image: StoredImage, _ context: CallContext) async throws -> Bool {
+    let (record, ring) = (image.record, keys.ring)
+    guard record.keys.allSatisfy({ ring.meets(.version($0.name, $0.version)) }),
+      (try? RecordRules.checkFingerprint(record, against: ring)) != nil
+    else { return false }
+    let memory = try await fetchesInMemory.enter(
+      sizeBytes: Int(clamping: record.sealedBytes), for: context.identity)
+    defer { memory.leave() }
+    do {
+      _ = try await fetches.fetch(image, within: context)
+      return true
+    } catch {
+      guard let sharing = try await state.sharings(of: [record.imageID]).first else { return false }
+      let failure = RPCError(answering: error)
+      if failure.reason == "NoKey" || failure.reason == "ThresholdUnreadable" { return false }
+      // Slaves that are only away, or a short deadline, must not count as a loss.
+      guard try await survey.check(sharing).0.isLostForGood else { throw failure }
+      return false
+    }
   }
 
   func hasImages(
@@ -53,37 +91,21 @@ extension MasterService {
     return HasImagesReply(stored: stored)
   }
 
-  func deleteImage(
-    _ request: DeleteImageRequest, _ context: CallContext
-  ) async throws -> DeleteImageReply {
-    let delete = DeleteImage(
-      imageID: try RecordRules.imageID(request.imageID).bytes, owner: context.identity.node)
-    guard request.client.isEmpty || request.client.count == 16 else {
-      throw RPCError(
-        .invalidArgument, "a client id has 16 bytes, not \(request.client.count)")
-    }
-    let outcome = try await log.propose(
-      .deleteImage(delete), client: request.client, sequence: request.sequence)
-    try outcome.check()
-    if outcome.existed {
-      logger.notice(
-        "image deleted",
-        metadata: ["image": "\(delete.imageID.hex)", "owner": "\(delete.owner)"])
-    }
-    return DeleteImageReply(existed: outcome.existed)
-  }
-
   func listImages(
     _ request: ListImagesRequest, _ context: CallContext
   ) async throws -> ListImagesReply {
     try await log.readBarrier(maximumAgeMilliseconds: request.maximumAgeMilliseconds)
     let limit =
       request.limit == 0 ? Self.maximumListed : min(Int(request.limit), Self.maximumListed)
-    // An owner sees only its own images.
-    let owner = context.identity.role == .imageOwner ? context.identity.node : nil
+    let access = access(of: context.identity)
+    let selection =
+      context.identity.role == .imageOwner
+      ? RecordSelection(owner: context.identity.node) { $0.isRemoved == request.removed }
+      : RecordSelection { !$0.isRemoved && access.opens($0.collectionName) }
     let (records, more) = try await queries.run(for: context.caller) {
-      try await state.records(after: request.after, limit: limit, owner: owner)
+      try await state.records(after: request.after, limit: limit, selection)
     }
+    context.audit(images: records.map(\.imageID))
     return ListImagesReply(records: records, more: more)
   }
 }

@@ -54,6 +54,13 @@ extension MasterService {
     let tasks = [
       Task { await sweepPeriodically() },
       Task { await recordConfiguredSlaves() },
+      Task { await repeatWhileLeading("erasure") { try await carryOutOrder() } },
+      Task {
+        await repeatWhileLeading("expiry") {
+          try await eraseExpired(at: SystemClock().wallMilliseconds())
+        }
+      },
+      Task { await repeatWhileLeading("rewrapping") { try await rewrapThresholds() } },
       Task(priority: .utility) { await compareStatesPeriodically() },
       Task(priority: .utility) { await storeInventoryPeriodically() },
     ]
@@ -106,22 +113,25 @@ extension MasterService {
     do { try await keys.refresh(inventory: known) } catch {
       logger.warning("keys not refreshed", metadata: ["reason": "\(error)"])
     }
+    var stored: [UInt8]?
     while !Task.isCancelled {
-      await storeInventory()
-      try? await Task.sleep(for: .seconds(5))
+      let inventory = keys.ring.inventory?.inventory
+      do {
+        if inventory != stored { try await storeInventory() }
+        stored = inventory
+      } catch { logger.debug("key inventory not stored yet", metadata: ["reason": "\(error)"]) }
+      try? await Task.sleep(for: .milliseconds(500))
     }
   }
 
   /// Stores the inventory of the cluster's keys in the replicated log. Masters then detect an older
   /// copy of the key store even if all daemons restart.
-  private func storeInventory() async {
+  func storeInventory() async throws {
     guard let inventory = keys.ring.inventory else { return }
-    do {
-      guard StateMachine.keyCount(inventory) > StateMachine.keyCount(try await state.inventory())
-      else { return }
-      try await log.propose(.keepInventory(KeepInventory(inventory: inventory))).check()
-    } catch {
-      logger.debug("key inventory not stored yet", metadata: ["reason": "\(error)"])
+    let isNews = try await state.read { machine in
+      try inventory.revision > (machine.inventory()?.revision ?? 0)
+        || inventory.keys.contains { try $0.state != .open && !machine.isClosed($0.id) }
     }
+    if isNews { try await log.propose(.keepInventory(KeepInventory(inventory: inventory))).check() }
   }
 }

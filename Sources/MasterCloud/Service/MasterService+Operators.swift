@@ -32,7 +32,8 @@ extension MasterService {
     var reply = ClusterStatusReply(
       node: node, images: counts.images, imageBytes: counts.imageBytes, shadows: counts.shadows,
       pendingUploads: counts.pendingUploads, pendingDeletions: counts.pendingDeletions,
-      appliedIndex: try await state.appliedIndex(), level: try await state.level())
+      appliedIndex: try await state.appliedIndex(), level: try await state.level(),
+      removedImages: counts.removedImages)
     var onSlaves: [String: (placed: Int, garbage: Int)] = [:]
     for (slave, decision) in try await state.decisions() where decision.condition != .active {
       onSlaves[slave] = (

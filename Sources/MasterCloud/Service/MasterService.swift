@@ -40,6 +40,7 @@ public final class MasterService: Sendable {
   let isCopying = Locked(false)
   /// Whether the voters or the level are being changed.
   let isChangingVoters = Locked(false)
+  let erasing = Locked(ErasureWork())
   private let background = Locked<[Task<Void, Never>]>([])
 
   private static let maximumImagesInMemory = 1024
@@ -255,9 +256,9 @@ public final class MasterService: Sendable {
     }
     router.streaming(MasterCloudMethods.streamChanges) { try await self.streamChanges($0) }
     router.streaming(MasterCloudMethods.fetchRegions) { try await self.fetchRegions($0) }
-    router.unary(MasterCloudMethods.deleteImage) { try await self.deleteImage($0, $1) }
     router.unary(MasterCloudMethods.listImages) { try await self.listImages($0, $1) }
     router.unary(MasterCloudMethods.clusterStatus) { _, _ in try await self.status() }
+    registerRecordMethods(on: &router)
     registerOperatorMethods(on: &router)
     registerSlaveMethods(on: &router)
     registerVoterMethods(on: &router)

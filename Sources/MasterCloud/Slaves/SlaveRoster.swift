@@ -1,3 +1,5 @@
+import Messages
+
 /// What the replicated state knows of the slaves.
 struct SlaveRoster: Sendable, Equatable {
   /// The last applied log entry.
@@ -8,6 +10,9 @@ struct SlaveRoster: Sendable, Equatable {
   var removed: Set<String> = []
   /// Only for slaves that are not active.
   var decisions: [String: SlaveDecision] = [:]
+
+  /// All slaves that are not declared lost.
+  var inUse: [String] { slaves.keys.filter { decisions[$0]?.condition != .lost }.sorted() }
 
   /// The status of all slaves must fit one message.
   static let maximumSlaves = 1000

@@ -15,7 +15,8 @@ extension LogCommand {
     switch command {
     case nil, .beginUpload, .commitUpload, .abortUpload, .deleteImage, .shadowsCollected,
       .beginMove, .commitMove, .abortMove, .setSlaveCondition, .addSlave, .removeSlave, .setQuota,
-      .keepInventory, .acceptState, .raiseLevel:
+      .keepInventory, .acceptState, .raiseLevel, .restoreImage, .eraseImage, .resealImage,
+      .resealThreshold, .setWithheld:
       1
     }
   }

@@ -1,5 +1,6 @@
 import Base
 import Consensus
+import Enrollment
 import Glibc
 import Messages
 import RPC
@@ -144,6 +145,9 @@ actor ClusterState: ReplicatedStateMachine {
     try machine.apply(steps, first: first).map { applied in
       switch applied.change {
       case .stored(let record)?: index.insert(record)
+      case .resealed(let record)?:
+        if let id = ImageID(record.imageID) { index.remove(id) }
+        index.insert(record)
       case .deleted(let id)?: if let id = ImageID(id) { index.remove(id) }
       case nil: break
       }
@@ -164,10 +168,10 @@ actor ClusterState: ReplicatedStateMachine {
   func image(_ id: [UInt8]) throws -> StoredImage? { try machine.image(id) }
 
   func records(
-    after id: [UInt8], limit: Int, owner: String?
+    after id: [UInt8], limit: Int, _ selection: RecordSelection = RecordSelection()
   ) async throws -> (records: [ImageRecord], more: Bool) {
     var page = RecordPage(scannedThrough: id)
-    while try machine.addRecords(to: &page, limit: limit, owner: owner) { await Task.yield() }
+    while try machine.addRecords(to: &page, limit: limit, selection) { await Task.yield() }
     return (page.records, page.more)
   }
 
@@ -178,6 +182,11 @@ actor ClusterState: ReplicatedStateMachine {
   }
 
   func counts() throws -> StateCounts { try machine.counts() }
+
+  /// Runs a short query. It must not change the state.
+  func read<Value: Sendable>(_ query: @Sendable (StateMachine) throws -> Value) rethrows -> Value {
+    try query(machine)
+  }
 
   // MARK: Changes for readers
 
@@ -336,7 +345,9 @@ actor ClusterState: ReplicatedStateMachine {
 
   /// Returns the nearest images over all given codes, ordered by distance, then by id. After a
   /// start it waits until the index is filled.
-  func search(_ codes: [MaskedCode], count: Int) async throws -> [Hit] {
+  func search(_ codes: [MaskedCode], count: Int, in isOpen: @Sendable (CollectionName) -> Bool)
+    async throws -> [Hit]
+  {
     while !index.isWhole {
       if let indexFailure { throw indexFailure }
       await withCheckedContinuation { waiter in
@@ -349,8 +360,8 @@ actor ClusterState: ReplicatedStateMachine {
     var best: [ImageID: Int] = [:]
     for code in codes {
       // Another state may have been installed meanwhile.
-      guard index.isWhole else { return try await search(codes, count: count) }
-      try index.addNearest(to: code, count: count, to: &best)
+      guard index.isWhole else { return try await search(codes, count: count, in: isOpen) }
+      try index.addNearest(to: code, count: count, in: isOpen, to: &best)
       // Log entries are applied on this thread too. They wait for one code at most.
       await Task.yield()
     }
@@ -358,8 +369,10 @@ actor ClusterState: ReplicatedStateMachine {
     var hits: [Hit] = []
     for (number, (id, distance)) in nearest.enumerated() {
       if number % Self.readAtOnce == Self.readAtOnce - 1 { await Task.yield() }
-      // The image may have been deleted meanwhile.
-      guard let image = try machine.image(id.bytes) else { continue }
+      // The image may have been removed or moved meanwhile.
+      guard let image = try machine.image(id.bytes), !image.record.isRemoved,
+        isOpen(image.record.collectionName)
+      else { continue }
       hits.append(Hit(record: image.record, distance: distance))
     }
     return hits

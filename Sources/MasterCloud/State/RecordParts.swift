@@ -4,8 +4,8 @@ import Messages
 struct RecordParts {
   /// The record without its pictures.
   var record: ImageRecord
-  /// The owner and the pictures without regions. Appending these bytes to those of `record` gives
-  /// the whole record, because protobuf concatenates repeated fields.
+  /// Owner, collection and pictures without regions. Appending these bytes to those of `record`
+  /// gives the whole record, because protobuf concatenates repeated fields.
   var pictures = ImageRecord()
   /// Read only for the few images that a query ranks by region.
   var regions = ImageRegions()
@@ -14,11 +14,12 @@ struct RecordParts {
     self.record = record
     self.record.pictures = []
     pictures.owner = record.owner
+    pictures.collection = record.collection
     for var picture in record.pictures {
       if !picture.sealedRegions.isEmpty {
         let regions = DescribedRegions(
           imageID: record.imageID, frame: picture.frame, codeSpace: picture.codeSpace,
-          sealedRegions: picture.sealedRegions, owner: record.owner)
+          sealedRegions: picture.sealedRegions, owner: record.owner, collection: record.collection)
         self.regions.regions.append(regions)
         picture.sealedRegions = []
       }

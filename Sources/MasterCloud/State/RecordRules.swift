@@ -15,6 +15,7 @@ enum RecordRules {
   static let descriptorVersion: UInt8 = 1
   static let descriptorBytes = 113
   static let regionsBytes = 609
+  static let patientTokenBytes = 16
 
   static func imageID(_ bytes: [UInt8]) throws(RPCError) -> ImageID {
     guard let id = ImageID(bytes) else {
@@ -36,6 +37,7 @@ enum RecordRules {
       throw RPCError(.invalidArgument, "two pictures have the same frame")
     }
     for picture in record.pictures { try check(picture) }
+    try checkSharing(record)
     guard (1...maximumWrappedKeyBytes).contains(record.wrappedDataKey.count) else {
       throw RPCError(
         .invalidArgument,
@@ -66,6 +68,21 @@ enum RecordRules {
         reason: "ImageTooLarge")
     }
     return id
+  }
+
+  private static func checkSharing(_ record: ImageRecord) throws(RPCError) {
+    guard Identity.isName(record.collection) else {
+      throw RPCError(
+        .invalidArgument, "the name of a collection has 1 to 63 characters of a-z, 0-9 and hyphen")
+    }
+    guard [0, patientTokenBytes].contains(record.patientToken.count) else {
+      throw RPCError(
+        .invalidArgument,
+        "a patient token has \(patientTokenBytes) bytes, not \(record.patientToken.count)")
+    }
+    guard !record.withheld || record.collection == CollectionName.defaultName else {
+      throw RPCError(.invalidArgument, "a withheld image must be in the default collection")
+    }
   }
 
   private static func check(_ picture: SearchablePicture) throws(RPCError) {
@@ -113,9 +130,13 @@ enum RecordRules {
   /// compromised master must not stop the others at every start.
   static func isPlausible(_ command: LogCommand) -> Bool {
     guard command.proposedAtMilliseconds <= UInt64(Int64.max) else { return false }
-    guard case .commitUpload(let commit) = command.command, let record = commit.record else {
-      return true
-    }
+    let carried: ImageRecord? =
+      switch command.command {
+      case .commitUpload(let commit): commit.record
+      case .resealImage(let reseal): reseal.record
+      default: nil
+      }
+    guard let record = carried else { return true }
     return ImageID(record.imageID) != nil && record.sealedBytes <= UInt64(Int64.max)
       && record.pictures.allSatisfy { $0.codes.allSatisfy { (try? check($0)) != nil } }
   }
@@ -125,7 +146,8 @@ enum RecordRules {
   /// Refuses an image that was sealed with a different key than the cluster has for this version.
   /// Users could not decrypt it.
   static func checkFingerprint(_ record: ImageRecord, against ring: KeyRing) throws(RPCError) {
-    guard let known = ring.fingerprint(.image, version: record.imageKeyVersion),
+    guard
+      let known = ring.fingerprint(.image(record.collectionName), version: record.imageKeyVersion),
       !known.isEmpty, !record.imageKeyFingerprint.isEmpty
     else { return }
     guard known == record.imageKeyFingerprint else {
@@ -144,7 +166,7 @@ enum RecordRules {
       UInt32(bigEndian: $0, at: 1)
     }
     return codes.map { .codeSpace($0.codeSpace) }
-      + ([record.imageKeyVersion] + sealed).map { .version(.image, $0) }
+      + ([record.imageKeyVersion] + sealed).map { .version(.image(record.collectionName), $0) }
       + codes.map { .version(.index, $0.indexKeyVersion) }
   }
 
@@ -159,11 +181,11 @@ enum RecordRules {
         "the cluster has no code space '\(name)', only"
           + " \(ring.codeSpaces.joined(separator: ", "))",
         reason: "UnknownCodeSpace")
-    case .version(let kind, let version)?, .key(let kind, let version)?:
+    case .version(let name, let version)?, .key(let name, let version)?:
       throw RPCError(
-        .failedPrecondition, "the cluster has no \(kind.name) key of version \(version)",
+        .failedPrecondition, "the cluster has no key \(KeyID(name, version))",
         reason: "UnknownKeyVersion")
-    case nil: return
+    case .current?, nil: return
     }
   }
 }

@@ -1,4 +1,5 @@
 import Base
+import Enrollment
 import HammingIndex
 import Messages
 
@@ -7,13 +8,16 @@ import Messages
 /// After a start it is filled from the state, page by page in the order of ids, while commands
 /// change both. It can be searched once the initial fill is complete.
 struct SearchIndex {
-  /// Codes are comparable only if they have the same code space, masking key and length.
+  /// Codes are comparable only if they have the same code space, masking key and length. Each
+  /// collection has indices of its own, because a user searches only some of them.
   private struct Space: Hashable {
     var codeSpace: String
     var indexKeyVersion: UInt32
     var bits: UInt32
+    var collection: CollectionName
 
-    init(_ code: MaskedCode) {
+    init(_ code: MaskedCode, in collection: CollectionName) {
+      self.collection = collection
       codeSpace = code.codeSpace
       indexKeyVersion = code.indexKeyVersion
       bits = code.bits
@@ -54,7 +58,7 @@ struct SearchIndex {
     }
     var counts: [Space: Int] = [:]
     for code in record.pictures.lazy.flatMap(\.codes) {
-      let space = Space(code)
+      let space = Space(code, in: record.collectionName)
       let number = counts[space, default: 0]
       counts[space] = number + 1
       if number == indices[space, default: []].count {
@@ -70,9 +74,15 @@ struct SearchIndex {
 
   /// Merges the images nearest to one code into `best`, which holds the smallest distance of each
   /// image.
-  func addNearest(to code: MaskedCode, count: Int, to best: inout [ImageID: Int]) throws {
+  func addNearest(
+    to code: MaskedCode, count: Int, in isOpen: (CollectionName) -> Bool,
+    to best: inout [ImageID: Int]
+  ) throws {
     precondition(isWhole, "the index is searched before it is filled")
-    for index in indices[Space(code)] ?? [] {
+    let searched = indices.filter { space, _ in
+      space == Space(code, in: space.collection) && isOpen(space.collection)
+    }
+    for index in searched.values.joined() {
       for hit in try index.nearest(to: code.code, limit: count) {
         best[hit.id] = min(best[hit.id] ?? .max, hit.distance)
       }

@@ -1,3 +1,4 @@
+import Enrollment
 import Messages
 
 /// A position in the history of changes.
@@ -38,8 +39,10 @@ struct ChangePage: Sendable {
   var next: ChangeCursor
   /// Whether the reader now has everything that was committed when it began.
   var isLast = false
-  /// How many images are stored now.
-  var images: UInt64 = 0
+  /// Whether the page is part of a list of all images.
+  var isListing = false
+  /// How many images each collection has now.
+  var images: [CollectionName: UInt64] = [:]
 }
 
 /// The history of stored and deleted images, for readers that keep a copy.
@@ -93,11 +96,12 @@ extension StateMachine {
     case .images(let id, let mark):
       guard try continues(mark) else { return nil }
       page = try imagePage(after: id, since: mark)
+      page.isListing = true
     case .changes(let mark, let last):
       guard try continues(mark) else { return nil }
       page = try changePage(since: mark, through: last)
     }
-    page.images = try imageCount()
+    page.images = try imageCounts()
     return page
   }
 
@@ -107,7 +111,8 @@ extension StateMachine {
     var items: [ChangePage.Item] = []
     var bytes = 0
     try database.scan(
-      "SELECT image_id, record FROM pictures WHERE image_id > ? ORDER BY image_id", [.blob(id)]
+      "SELECT image_id, record FROM pictures WHERE image_id > ? AND removed_at = 0 ORDER BY image_id",
+      [.blob(id)]
     ) { (row) throws(DatabaseError) in
       items.append(ChangePage.Item(imageID: row.blob(0), pictures: row.blob(1)))
       bytes += row.byteCount(0) + row.byteCount(1)
@@ -137,7 +142,7 @@ extension StateMachine {
       SELECT c.log_index, c.history, c.image_id, e.changed = c.log_index OR e.changed > ?2,
         p.image_id IS NULL, p.record
       FROM changes c CROSS JOIN epochs e ON e.image_id = c.image_id
-      LEFT JOIN pictures p ON p.image_id = c.image_id
+      LEFT JOIN pictures p ON p.image_id = c.image_id AND p.removed_at = 0
       WHERE c.log_index > ?1 AND c.log_index <= ?2 ORDER BY c.log_index
       """, [.integer(Int64(clamping: mark.index)), .integer(Int64(clamping: last))]
     ) { (row) throws(DatabaseError) in
@@ -157,12 +162,13 @@ extension StateMachine {
       isLast: !isCut || reached.index >= last)
   }
 
-  private func imageCount() throws(DatabaseError) -> UInt64 {
-    var count: UInt64 = 0
-    try database.query("SELECT coalesce(sum(images), 0) FROM owners") {
-      (row) throws(DatabaseError) in count = UInt64(row.integer(0))
+  func imageCounts() throws(DatabaseError) -> [CollectionName: UInt64] {
+    var counts: [CollectionName: UInt64] = [:]
+    try database.query("SELECT owner, name, images FROM collections") {
+      (row) throws(DatabaseError) in
+      counts[CollectionName(owner: row.text(0), name: row.text(1))] = UInt64(row.integer(2))
     }
-    return count
+    return counts
   }
 
   // MARK: Regions
@@ -174,7 +180,12 @@ extension StateMachine {
   ) throws(DatabaseError) -> (found: [[UInt8]], lookedUp: Int) {
     var (found, bytes, lookedUp): ([[UInt8]], Int, Int) = ([], 0, 0)
     for id in ids where bytes < Self.pageBytes {
-      try database.query("SELECT regions FROM regions WHERE image_id = ?", [.blob(id)]) {
+      try database.query(
+        """
+        SELECT regions FROM regions JOIN pictures USING (image_id)
+        WHERE image_id = ? AND removed_at = 0
+        """, [.blob(id)]
+      ) {
         (row) throws(DatabaseError) in
         found.append(row.blob(0))
         bytes += row.byteCount(0)

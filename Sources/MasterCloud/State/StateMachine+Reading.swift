@@ -18,16 +18,9 @@ extension StateMachine {
     return epoch
   }
 
-  func sealedBytes(of id: [UInt8]) throws(DatabaseError) -> Int64 {
-    var bytes: Int64 = 0
-    try database.query("SELECT sealed_bytes FROM images WHERE image_id = ?", [.blob(id)]) {
-      (row) throws(DatabaseError) in bytes = row.integer(0)
-    }
-    return bytes
-  }
-
   func contains(_ id: [UInt8], owner: String) throws(DatabaseError) -> Bool {
-    try self.owner(of: id) == owner
+    guard try self.owner(of: id) == owner else { return false }
+    return try !isRemoved(id)
   }
 
   func lastEpoch(of id: [UInt8]) throws(DatabaseError) -> UInt32 {
@@ -63,54 +56,51 @@ extension StateMachine {
       encryptedThreshold: found.threshold, scheme: found.scheme, placements: placements)
   }
 
-  /// Adds records in the order of their ids, of one owner or of all owners.
+  /// Adds the selected records in the order of their ids.
   ///
   /// - Returns: Whether to call it again. It stops after some time to let other work run.
-  func addRecords(to page: inout RecordPage, limit: Int, owner: String?) throws -> Bool {
-    var last: [UInt8]?
-    // Without an owner every image matches, so the limit ends the scan.
-    if owner != nil {
-      try database.query(
-        "SELECT image_id FROM images WHERE image_id > ? ORDER BY image_id LIMIT 1 OFFSET ?",
-        [.blob(page.scannedThrough), .integer(RecordPage.scannedAtOnce - 1)]
-      ) { (row) throws(DatabaseError) in last = row.blob(0) }
-    }
-    var condition = "i.image_id > ?1"
-    var values: [DatabaseValue] = [.blob(page.scannedThrough)]
-    if let last {
-      values.append(.blob(last))
-      condition += " AND i.image_id <= ?\(values.count)"
-    }
-    if let owner {
-      values.append(.text(owner))
-      condition += " AND i.owner = ?\(values.count)"
-    }
-    var encoded: [[UInt8]] = []
+  func addRecords(to page: inout RecordPage, limit: Int, _ selection: RecordSelection) throws
+    -> Bool
+  {
+    var (scanned, decoded) = (0, 0)
+    var isPaused = false
     try database.scan(
       """
-      SELECT i.record, p.record FROM images i JOIN pictures p ON p.image_id = i.image_id
-      WHERE \(condition) ORDER BY i.image_id
-      """, values
+      SELECT image_id, owner, record, CASE WHEN ?2 IN ('', owner)
+        THEN (SELECT record FROM pictures p WHERE p.image_id = i.image_id) END
+      FROM images i WHERE image_id > ?1 ORDER BY image_id
+      """, [.blob(page.scannedThrough), .text(selection.owner ?? "")]
     ) { (row) throws(DatabaseError) in
-      let bytes = row.byteCount(0) + row.byteCount(1) + 8
-      let count = page.records.count + encoded.count
-      page.more = count == limit || (page.bytes + bytes > RecordPage.maximumBytes && count > 0)
-      if page.more { return false }
-      page.bytes += bytes
-      encoded.append(row.blob(0) + row.blob(1))
-      return true
+      if selection.owner == nil || selection.owner == row.text(1) {
+        decoded += 1
+        guard var record = try? ImageRecord(decoding: row.blob(2) + row.blob(3)) else {
+          throw DatabaseError(code: 0, description: "a stored record cannot be decoded")
+        }
+        if selection.includes(record) {
+          if selection.withRegions, let whole = try self.row(record.imageID) {
+            record = whole.record
+          }
+          let regions = record.pictures.reduce(0) { $0 + $1.sealedRegions.count + 4 }
+          page.add(record, bytes: row.byteCount(2) + row.byteCount(3) + regions + 8, limit: limit)
+          if page.more { return false }
+        }
+      }
+      page.scannedThrough = row.blob(0)
+      scanned += 1
+      isPaused = scanned >= RecordPage.scannedAtOnce || decoded >= RecordPage.decodedAtOnce
+      return !isPaused
     }
-    page.records += try encoded.map { try ImageRecord(decoding: $0) }
-    guard let last, !page.more else { return false }
-    page.scannedThrough = last
-    return true
+    return isPaused
   }
 
   /// Returns the ids and codes of the next images.
   func recordsForIndex(after id: [UInt8], limit: Int) throws(DatabaseError) -> [ImageRecord] {
     var records: [ImageRecord] = []
     try database.query(
-      "SELECT image_id, record FROM pictures WHERE image_id > ?1 ORDER BY image_id LIMIT ?2",
+      """
+      SELECT image_id, record FROM pictures WHERE image_id > ?1 AND removed_at = 0
+      ORDER BY image_id LIMIT ?2
+      """,
       [.blob(id), .integer(Int64(limit))]
     ) { (row) throws(DatabaseError) in
       guard var record = try? ImageRecord(decoding: row.blob(1)) else {
@@ -163,6 +153,8 @@ extension StateMachine {
         images: UInt64(row.integer(0)), imageBytes: UInt64(row.integer(1)),
         pendingUploads: UInt64(row.integer(2)), pendingDeletions: UInt64(row.integer(3)))
     }
+    counts.removedImages = counts.images - (try imageCounts().values.reduce(0, +))
+    counts.images -= counts.removedImages
     counts.shadows = UInt64(try database.meta("shadows"))
     return counts
   }

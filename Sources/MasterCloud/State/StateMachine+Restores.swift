@@ -2,13 +2,6 @@ import Messages
 
 /// Detects that the state or the key store is an older copy.
 extension StateMachine {
-  func apply(_ keep: KeepInventory) throws(DatabaseError) {
-    // Keys are only added, so the longer list is newer.
-    if let new = keep.inventory, Self.keyCount(new) > Self.keyCount(try inventory()) {
-      try database.setConsensus("key_inventory", new.encoded())
-    }
-  }
-
   func apply(_ accept: AcceptState) throws(DatabaseError) {
     let generation = max(try database.meta("generation"), Int64(clamping: accept.generation))
     try database.setMeta("generation", generation)
@@ -18,10 +11,6 @@ extension StateMachine {
   func inventory() throws(DatabaseError) -> SignedInventory? {
     let bytes = try database.consensus("key_inventory")
     return bytes.isEmpty ? nil : try? SignedInventory(decoding: bytes)
-  }
-
-  static func keyCount(_ signed: SignedInventory?) -> Int {
-    signed.flatMap { try? KeyInventory(decoding: $0.inventory) }?.keys.count ?? 0
   }
 
   func mark() throws(DatabaseError) -> MasterMark {

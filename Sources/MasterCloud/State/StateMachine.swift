@@ -73,11 +73,12 @@ struct StateMachine {
   /// A change of the stored images.
   enum Change {
     case stored(ImageRecord)
+    case resealed(ImageRecord)
     case deleted([UInt8])
 
     var imageID: [UInt8] {
       switch self {
-      case .stored(let record): record.imageID
+      case .stored(let record), .resealed(let record): record.imageID
       case .deleted(let id): id
       }
     }
@@ -177,7 +178,14 @@ struct StateMachine {
     case .beginUpload(let begin): outcome = try apply(begin, at: time)
     case .commitUpload(let commit): return try apply(commit, at: time)
     case .abortUpload(let abort): try discard(abort.imageID, epoch: abort.epoch)
-    case .deleteImage(let delete): return try apply(delete)
+    case .deleteImage(let delete):
+      return try setRemoval(of: delete.imageID, owner: delete.owner, to: max(1, time))
+    case .restoreImage(let restore):
+      return try setRemoval(of: restore.imageID, owner: restore.owner, to: 0)
+    case .eraseImage(let erase): return try apply(erase)
+    case .resealImage(let reseal): return try apply(reseal)
+    case .resealThreshold(let reseal): try apply(reseal)
+    case .setWithheld(let set): try apply(set)
     case .shadowsCollected(let collected): try apply(collected)
     case .beginMove(let begin): outcome = try apply(begin)
     case .commitMove(let commit): outcome = try apply(commit)
@@ -202,16 +210,19 @@ struct StateMachine {
     }
   }
 
-  private static var idTaken: LogOutcome {
-    LogOutcome(.alreadyExists, "another owner's image has this id", reason: "IDTaken")
+  /// The outcome of an upload whose id is in use; nil if the id is free.
+  private func conflict(_ id: [UInt8], owner: String) throws(DatabaseError) -> LogOutcome? {
+    guard let present = try self.owner(of: id) else { return nil }
+    guard present == owner else {
+      return LogOutcome(.alreadyExists, "another owner's image has this id", reason: "IDTaken")
+    }
+    return try isRemoved(id) ? .imageRemoved : LogOutcome(existed: true)
   }
 
   private func apply(
     _ begin: BeginUpload, at time: UInt64
   ) throws(DatabaseError) -> LogOutcome {
-    if let owner = try owner(of: begin.imageID) {
-      return owner == begin.owner ? LogOutcome(existed: true) : Self.idTaken
-    }
+    if let outcome = try conflict(begin.imageID, owner: begin.owner) { return outcome }
     let last = try lastEpoch(of: begin.imageID)
     guard begin.epoch > last else {
       var outcome = LogOutcome(
@@ -252,57 +263,23 @@ struct StateMachine {
       return Applied(
         outcome: LogOutcome(.aborted, "the upload was aborted", reason: "UploadSwept"))
     }
-    if let owner = try owner(of: id) {
-      // A concurrent upload of the same image committed first, so this one's shadows are garbage.
+    (record.storedAtMilliseconds, record.removedAtMilliseconds) = (time, 0)
+    let row = ImageRow(
+      record: record, epoch: commit.epoch, threshold: commit.encryptedThreshold,
+      scheme: commit.scheme)
+    var ending = try conflict(id, owner: record.owner)
+    if ending == nil { ending = try refusal(of: record, under: row.keys) }
+    if let ending {
+      // Something changed during the upload, so its shadows are garbage.
       try discardPlacements(of: id, epoch: commit.epoch)
-      return Applied(outcome: owner == record.owner ? LogOutcome(existed: true) : Self.idTaken)
+      return Applied(outcome: ending)
     }
-    record.storedAtMilliseconds = time
-    try insert(record, commit)
+    try insert(row)
     try count(images: 1, bytes: Int64(clamping: record.sealedBytes), of: record.owner)
     // The tags are known only now.
     try removePlacements(of: id, epoch: commit.epoch)
     for placement in commit.placements { try insert(placement, of: id, epoch: commit.epoch) }
     return Applied(outcome: LogOutcome(), change: .stored(record))
-  }
-
-  private func insert(
-    _ record: ImageRecord, _ commit: CommitUpload
-  ) throws(DatabaseError) {
-    let id = DatabaseValue.blob(record.imageID)
-    let parts = RecordParts(record)
-    try database.query(
-      "INSERT INTO images VALUES (?, ?, ?, ?, ?, ?, ?)",
-      [
-        id, .text(record.owner), .integer(Int64(commit.epoch)), .blob(parts.record.encoded()),
-        .blob(commit.encryptedThreshold), .text(commit.scheme),
-        .integer(Int64(record.sealedBytes)),
-      ])
-    try database.query(
-      "INSERT INTO pictures VALUES (?, ?)", [id, .blob(parts.pictures.encoded())])
-    if !parts.regions.regions.isEmpty {
-      try database.query(
-        "INSERT INTO regions VALUES (?, ?)", [id, .blob(parts.regions.encoded())])
-    }
-  }
-
-  private func apply(_ delete: DeleteImage) throws(DatabaseError) -> Applied {
-    guard let owner = try owner(of: delete.imageID) else { return Applied(outcome: LogOutcome()) }
-    guard owner == delete.owner else {
-      return Applied(
-        outcome: LogOutcome(
-          .permissionDenied, "the image belongs to another owner", reason: "NotOwner"))
-    }
-    guard let epoch = try epochOfImage(delete.imageID) else {
-      return Applied(outcome: LogOutcome())
-    }
-    let bytes = try sealedBytes(of: delete.imageID)
-    try discardPlacements(of: delete.imageID, epoch: epoch)
-    try count(images: -1, bytes: -bytes, of: owner)
-    for table in ["images", "pictures", "regions"] {
-      try database.query("DELETE FROM \(table) WHERE image_id = ?", [.blob(delete.imageID)])
-    }
-    return Applied(outcome: LogOutcome(existed: true), change: .deleted(delete.imageID))
   }
 
   private func insert(
@@ -332,7 +309,7 @@ struct StateMachine {
     if database.changes == 1 { try discardPlacements(of: id, epoch: epoch) }
   }
 
-  private func discardPlacements(of id: [UInt8], epoch: UInt32) throws(DatabaseError) {
+  func discardPlacements(of id: [UInt8], epoch: UInt32) throws(DatabaseError) {
     let key: [DatabaseValue] = [.blob(id), .integer(Int64(epoch))]
     try database.query(
       """

@@ -5,7 +5,7 @@ struct StateSchema {
   private let database: Database
 
   /// The version of these tables. A state with any other version is refused.
-  static let version: Int64 = 6
+  static let version: Int64 = 7
 
   init(_ database: Database) { self.database = database }
 
@@ -35,7 +35,11 @@ struct StateSchema {
       record BLOB NOT NULL, encrypted_threshold BLOB NOT NULL, scheme TEXT NOT NULL,
       sealed_bytes INTEGER NOT NULL
     ) WITHOUT ROWID;
-    CREATE TABLE pictures (image_id BLOB PRIMARY KEY, record BLOB NOT NULL) WITHOUT ROWID;
+    -- removed_at is 0 unless the image is hidden and waits for its erasure.
+    CREATE TABLE pictures (
+      image_id BLOB PRIMARY KEY, removed_at INTEGER NOT NULL, record BLOB NOT NULL
+    ) WITHOUT ROWID;
+    CREATE INDEX pictures_by_removal ON pictures (removed_at) WHERE removed_at > 0;
     -- Only images that have regions.
     CREATE TABLE regions (image_id BLOB PRIMARY KEY, regions BLOB NOT NULL) WITHOUT ROWID;
     -- The last epoch that was used, and the log index at which the image was last stored or
@@ -82,6 +86,27 @@ struct StateSchema {
       owner TEXT PRIMARY KEY, images INTEGER NOT NULL, bytes INTEGER NOT NULL,
       maximum INTEGER NOT NULL, maximum_images INTEGER NOT NULL
     ) WITHOUT ROWID;
+    -- The number of images in each collection that are not removed.
+    CREATE TABLE collections (
+      owner TEXT NOT NULL, name TEXT NOT NULL, images INTEGER NOT NULL, PRIMARY KEY (owner, name)
+    ) WITHOUT ROWID;
+    -- How many records of each owner need a version of a key.
+    CREATE TABLE key_usage (
+      kind INTEGER NOT NULL, scope TEXT NOT NULL, version INTEGER NOT NULL, owner TEXT NOT NULL,
+      records INTEGER NOT NULL, PRIMARY KEY (kind, scope, version, owner)
+    ) WITHOUT ROWID;
+    -- Versions under which no new record is accepted.
+    CREATE TABLE closed_keys (
+      kind INTEGER NOT NULL, scope TEXT NOT NULL, version INTEGER NOT NULL,
+      PRIMARY KEY (kind, scope, version)
+    ) WITHOUT ROWID;
+    CREATE TABLE withheld (
+      owner TEXT NOT NULL, patient BLOB NOT NULL, PRIMARY KEY (owner, patient)
+    ) WITHOUT ROWID;
+    -- The images that each order of officers has erased.
+    CREATE TABLE erasures (
+      number INTEGER NOT NULL, image_id BLOB NOT NULL, PRIMARY KEY (number, image_id)
+    ) WITHOUT ROWID;
     -- Values of the consensus: membership, hashes, key inventory.
     CREATE TABLE consensus (key TEXT PRIMARY KEY, value BLOB NOT NULL) WITHOUT ROWID;
     -- Answers to requests, kept for as long as a client may repeat them.
@@ -101,6 +126,14 @@ extension Database {
       (row) throws(DatabaseError) in value = row.integer(0)
     }
     return value
+  }
+
+  /// - Parameter rows: a table and a condition.
+  func hasRow(_ rows: String, _ values: [DatabaseValue]) throws(DatabaseError) -> Bool {
+    var isFound = false
+    try query("SELECT 1 FROM \(rows) LIMIT 1", values) { (_) throws(DatabaseError) in isFound = true
+    }
+    return isFound
   }
 
   func setMeta(_ key: String, _ value: Int64) throws(DatabaseError) {

@@ -26,6 +26,8 @@ struct PendingUpload: Hashable, Sendable {
 
 struct StateCounts: Sendable, Equatable {
   var images: UInt64 = 0
+  var removedImages: UInt64 = 0
+  /// Includes removed images.
   var imageBytes: UInt64 = 0
   /// Includes the shadows of pending uploads.
   var shadows: UInt64 = 0
@@ -87,6 +89,13 @@ extension LogOutcome {
   }
 }
 
+struct RecordSelection: Sendable {
+  /// Nil: all owners.
+  var owner: String?
+  var withRegions = false
+  var includes: @Sendable (ImageRecord) -> Bool = { !$0.isRemoved }
+}
+
 /// One page of a list of records.
 struct RecordPage {
   var records: [ImageRecord] = []
@@ -99,7 +108,16 @@ struct RecordPage {
 
   /// A page must fit one message.
   static let maximumBytes = 900_000
-  static let scannedAtOnce: Int64 = 5000
+  static let scannedAtOnce = 5000
+  static let decodedAtOnce = 1000
 
   init(scannedThrough id: [UInt8]) { scannedThrough = id }
+
+  /// Sets ``more`` instead if the page is full.
+  mutating func add(_ record: ImageRecord, bytes size: Int, limit: Int) {
+    more = records.count == limit || (bytes + size > Self.maximumBytes && !records.isEmpty)
+    if more { return }
+    bytes += size
+    records.append(record)
+  }
 }

@@ -73,13 +73,18 @@ public struct ImageRecord: WireMessage, Equatable {
   public var sealedTag: [UInt8] = []
   public var storedAtMilliseconds: UInt64 = 0
   public var imageKeyFingerprint: [UInt8] = []
+  public var collection: String = ""
+  public var patientToken: [UInt8] = []
+  public var withheld: Bool = false
+  public var removedAtMilliseconds: UInt64 = 0
 
   public init() {}
   public init(
     imageID: [UInt8] = [], owner: String = "", pictures: [SearchablePicture] = [],
     wrappedDataKey: [UInt8] = [], imageKeyVersion: UInt32 = 0, sealedTags: [UInt8] = [],
     sealedBytes: UInt64 = 0, sealedTag: [UInt8] = [], storedAtMilliseconds: UInt64 = 0,
-    imageKeyFingerprint: [UInt8] = []
+    imageKeyFingerprint: [UInt8] = [], collection: String = "", patientToken: [UInt8] = [],
+    withheld: Bool = false, removedAtMilliseconds: UInt64 = 0
   ) {
     self.imageID = imageID
     self.owner = owner
@@ -91,6 +96,10 @@ public struct ImageRecord: WireMessage, Equatable {
     self.sealedTag = sealedTag
     self.storedAtMilliseconds = storedAtMilliseconds
     self.imageKeyFingerprint = imageKeyFingerprint
+    self.collection = collection
+    self.patientToken = patientToken
+    self.withheld = withheld
+    self.removedAtMilliseconds = removedAtMilliseconds
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ImageRecord>) { sfmedir__v1__image_record__init(c) }
@@ -105,6 +114,10 @@ public struct ImageRecord: WireMessage, Equatable {
     try a.copy(&sealedTag, &c.sealed_tag)
     try a.copy(&storedAtMilliseconds, &c.stored_at_milliseconds)
     try a.copy(&imageKeyFingerprint, &c.image_key_fingerprint)
+    try a.copy(&collection, &c.collection)
+    try a.copy(&patientToken, &c.patient_token)
+    try a.copy(&withheld, &c.withheld)
+    try a.copy(&removedAtMilliseconds, &c.removed_at_milliseconds)
   }
 }
 

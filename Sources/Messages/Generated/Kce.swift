@@ -23,20 +23,20 @@ public struct JoinRequest: WireMessage, Equatable {
 
 public struct JoinReply: WireMessage, Equatable {
   public var certificate: [UInt8] = []
-  public var authority: [UInt8] = []
+  public var bulletin: Bulletin?
 
   public init() {}
   public init(
-    certificate: [UInt8] = [], authority: [UInt8] = []
+    certificate: [UInt8] = [], bulletin: Bulletin? = nil
   ) {
     self.certificate = certificate
-    self.authority = authority
+    self.bulletin = bulletin
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__JoinReply>) { sfmedir__v1__join_reply__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__JoinReply, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&certificate, &c.certificate)
-    try a.copy(&authority, &c.authority)
+    try a.copy(&bulletin, &c.bulletin)
   }
 }
 
@@ -53,77 +53,6 @@ public struct RenewRequest: WireMessage, Equatable {
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RenewRequest>) { sfmedir__v1__renew_request__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__RenewRequest, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&certificateRequest, &c.certificate_request)
-  }
-}
-
-public struct KeyKind: WireEnum {
-  public typealias Wire = Sfmedir__V1__KeyKind
-  public var rawValue: UInt32
-  public init(rawValue: UInt32) { self.rawValue = rawValue }
-  public static let unspecified = KeyKind(rawValue: 0)
-  public static let image = KeyKind(rawValue: 1)
-  public static let threshold = KeyKind(rawValue: 2)
-  public static let index = KeyKind(rawValue: 3)
-  public static let identity = KeyKind(rawValue: 4)
-}
-
-public struct KnownKey: WireMessage, Equatable {
-  public var kind: KeyKind = KeyKind(rawValue: 0)
-  public var version: UInt32 = 0
-  public var fingerprint: [UInt8] = []
-
-  public init() {}
-  public init(
-    kind: KeyKind = KeyKind(rawValue: 0), version: UInt32 = 0, fingerprint: [UInt8] = []
-  ) {
-    self.kind = kind
-    self.version = version
-    self.fingerprint = fingerprint
-  }
-
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__KnownKey>) { sfmedir__v1__known_key__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__KnownKey, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&kind, &c.kind)
-    try a.copy(&version, &c.version)
-    try a.copy(&fingerprint, &c.fingerprint)
-  }
-}
-
-public struct KeyInventory: WireMessage, Equatable {
-  public var cluster: String = ""
-  public var keys: [KnownKey] = []
-
-  public init() {}
-  public init(
-    cluster: String = "", keys: [KnownKey] = []
-  ) {
-    self.cluster = cluster
-    self.keys = keys
-  }
-
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__KeyInventory>) { sfmedir__v1__key_inventory__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__KeyInventory, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&cluster, &c.cluster)
-    try a.copy(&keys, &c.keys, &c.n_keys)
-  }
-}
-
-public struct SignedInventory: WireMessage, Equatable {
-  public var inventory: [UInt8] = []
-  public var signature: [UInt8] = []
-
-  public init() {}
-  public init(
-    inventory: [UInt8] = [], signature: [UInt8] = []
-  ) {
-    self.inventory = inventory
-    self.signature = signature
-  }
-
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SignedInventory>) { sfmedir__v1__signed_inventory__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__SignedInventory, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&inventory, &c.inventory)
-    try a.copy(&signature, &c.signature)
   }
 }
 
@@ -146,100 +75,70 @@ public struct FetchKeysRequest: WireMessage, Equatable {
   }
 }
 
-public struct SealedKey: WireMessage, Equatable {
-  public var kind: KeyKind = KeyKind(rawValue: 0)
-  public var version: UInt32 = 0
+public struct SealedKeys: WireMessage, Equatable {
   public var encapsulatedKey: [UInt8] = []
   public var sealed: [UInt8] = []
 
   public init() {}
   public init(
-    kind: KeyKind = KeyKind(rawValue: 0), version: UInt32 = 0, encapsulatedKey: [UInt8] = [],
-    sealed: [UInt8] = []
+    encapsulatedKey: [UInt8] = [], sealed: [UInt8] = []
   ) {
-    self.kind = kind
-    self.version = version
     self.encapsulatedKey = encapsulatedKey
     self.sealed = sealed
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SealedKey>) { sfmedir__v1__sealed_key__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__SealedKey, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&kind, &c.kind)
-    try a.copy(&version, &c.version)
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SealedKeys>) { sfmedir__v1__sealed_keys__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__SealedKeys, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&encapsulatedKey, &c.encapsulated_key)
     try a.copy(&sealed, &c.sealed)
   }
 }
 
 public struct FetchKeysReply: WireMessage, Equatable {
-  public var keys: [SealedKey] = []
+  public var keys: SealedKeys?
   public var codeSpaces: [String] = []
   public var inventory: SignedInventory?
   public var returnKey: [UInt8] = []
+  public var grants: [Grant] = []
 
   public init() {}
   public init(
-    keys: [SealedKey] = [], codeSpaces: [String] = [], inventory: SignedInventory? = nil,
-    returnKey: [UInt8] = []
+    keys: SealedKeys? = nil, codeSpaces: [String] = [], inventory: SignedInventory? = nil,
+    returnKey: [UInt8] = [], grants: [Grant] = []
   ) {
     self.keys = keys
     self.codeSpaces = codeSpaces
     self.inventory = inventory
     self.returnKey = returnKey
+    self.grants = grants
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FetchKeysReply>) { sfmedir__v1__fetch_keys_reply__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__FetchKeysReply, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&keys, &c.keys, &c.n_keys)
+    try a.copy(&keys, &c.keys)
     try a.copy(&codeSpaces, &c.code_spaces, &c.n_code_spaces)
     try a.copy(&inventory, &c.inventory)
     try a.copy(&returnKey, &c.return_key)
-  }
-}
-
-public struct ReturnKeysRequest: WireMessage, Equatable {
-  public var keys: [SealedKey] = []
-
-  public init() {}
-  public init(
-    keys: [SealedKey] = []
-  ) {
-    self.keys = keys
-  }
-
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReturnKeysRequest>) { sfmedir__v1__return_keys_request__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__ReturnKeysRequest, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&keys, &c.keys, &c.n_keys)
+    try a.copy(&grants, &c.grants, &c.n_grants)
   }
 }
 
 public struct KeySummary: WireMessage, Equatable {
-  public var kind: KeyKind = KeyKind(rawValue: 0)
-  public var version: UInt32 = 0
-  public var createdAtMilliseconds: UInt64 = 0
+  public var key: KnownKey?
   public var current: Bool = false
-  public var fingerprint: [UInt8] = []
 
   public init() {}
   public init(
-    kind: KeyKind = KeyKind(rawValue: 0), version: UInt32 = 0, createdAtMilliseconds: UInt64 = 0,
-    current: Bool = false, fingerprint: [UInt8] = []
+    key: KnownKey? = nil, current: Bool = false
   ) {
-    self.kind = kind
-    self.version = version
-    self.createdAtMilliseconds = createdAtMilliseconds
+    self.key = key
     self.current = current
-    self.fingerprint = fingerprint
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__KeySummary>) { sfmedir__v1__key_summary__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__KeySummary, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&kind, &c.kind)
-    try a.copy(&version, &c.version)
-    try a.copy(&createdAtMilliseconds, &c.created_at_milliseconds)
+    try a.copy(&key, &c.key)
     try a.copy(&current, &c.current)
-    try a.copy(&fingerprint, &c.fingerprint)
   }
 }
 
@@ -259,92 +158,169 @@ public struct ListKeysReply: WireMessage, Equatable {
   }
 }
 
-public struct RotateKeyRequest: WireMessage, Equatable {
+public struct KeysRequest: WireMessage, Equatable {
   public var kind: KeyKind = KeyKind(rawValue: 0)
-
-  public init() {}
-  public init(
-    kind: KeyKind = KeyKind(rawValue: 0)
-  ) {
-    self.kind = kind
-  }
-
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RotateKeyRequest>) { sfmedir__v1__rotate_key_request__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__RotateKeyRequest, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&kind, &c.kind)
-  }
-}
-
-public struct RotateKeyReply: WireMessage, Equatable {
+  public var collection: String = ""
   public var version: UInt32 = 0
 
   public init() {}
   public init(
-    version: UInt32 = 0
+    kind: KeyKind = KeyKind(rawValue: 0), collection: String = "", version: UInt32 = 0
   ) {
+    self.kind = kind
+    self.collection = collection
     self.version = version
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RotateKeyReply>) { sfmedir__v1__rotate_key_reply__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__RotateKeyReply, _ a: borrowing Arena) throws(WireError) {
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__KeysRequest>) { sfmedir__v1__keys_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__KeysRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&kind, &c.kind)
+    try a.copy(&collection, &c.collection)
     try a.copy(&version, &c.version)
   }
 }
 
-public struct CreateTokenRequest: WireMessage, Equatable {
-  public var role: String = ""
-  public var node: String = ""
-  public var lifetimeSeconds: UInt64 = 0
+public struct ChangedKeys: WireMessage, Equatable {
+  public var keys: [KnownKey] = []
 
   public init() {}
   public init(
-    role: String = "", node: String = "", lifetimeSeconds: UInt64 = 0
+    keys: [KnownKey] = []
   ) {
-    self.role = role
-    self.node = node
-    self.lifetimeSeconds = lifetimeSeconds
+    self.keys = keys
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CreateTokenRequest>) { sfmedir__v1__create_token_request__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__CreateTokenRequest, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&role, &c.role)
-    try a.copy(&node, &c.node)
-    try a.copy(&lifetimeSeconds, &c.lifetime_seconds)
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ChangedKeys>) { sfmedir__v1__changed_keys__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ChangedKeys, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&keys, &c.keys, &c.n_keys)
   }
 }
 
-public struct CreateTokenReply: WireMessage, Equatable {
-  public var token: [UInt8] = []
-  public var expiresAtMilliseconds: UInt64 = 0
+public struct GrantRequest: WireMessage, Equatable {
+  public var collection: String = ""
+  public var receiver: String = ""
 
   public init() {}
   public init(
-    token: [UInt8] = [], expiresAtMilliseconds: UInt64 = 0
+    collection: String = "", receiver: String = ""
   ) {
-    self.token = token
-    self.expiresAtMilliseconds = expiresAtMilliseconds
+    self.collection = collection
+    self.receiver = receiver
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CreateTokenReply>) { sfmedir__v1__create_token_reply__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__CreateTokenReply, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&token, &c.token)
-    try a.copy(&expiresAtMilliseconds, &c.expires_at_milliseconds)
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GrantRequest>) { sfmedir__v1__grant_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__GrantRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&collection, &c.collection)
+    try a.copy(&receiver, &c.receiver)
   }
 }
 
-public struct KeyStoreCopy: WireMessage, Equatable {
-  public var sealed: [UInt8] = []
+public struct ListGrantsReply: WireMessage, Equatable {
+  public var collections: [String] = []
+  public var grants: [Grant] = []
 
   public init() {}
   public init(
-    sealed: [UInt8] = []
+    collections: [String] = [], grants: [Grant] = []
   ) {
-    self.sealed = sealed
+    self.collections = collections
+    self.grants = grants
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__KeyStoreCopy>) { sfmedir__v1__key_store_copy__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__KeyStoreCopy, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&sealed, &c.sealed)
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListGrantsReply>) { sfmedir__v1__list_grants_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ListGrantsReply, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&collections, &c.collections, &c.n_collections)
+    try a.copy(&grants, &c.grants, &c.n_grants)
+  }
+}
+
+public struct KeyStoreHeader: WireMessage, Equatable {
+  public var sizeBytes: UInt64 = 0
+
+  public init() {}
+  public init(
+    sizeBytes: UInt64 = 0
+  ) {
+    self.sizeBytes = sizeBytes
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__KeyStoreHeader>) { sfmedir__v1__key_store_header__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__KeyStoreHeader, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&sizeBytes, &c.size_bytes)
+  }
+}
+
+public struct StoredAuthority: WireMessage, Equatable {
+  public var certificate: [UInt8] = []
+  public var endorsement: [UInt8] = []
+  public var usedFromMilliseconds: UInt64 = 0
+
+  public init() {}
+  public init(
+    certificate: [UInt8] = [], endorsement: [UInt8] = [], usedFromMilliseconds: UInt64 = 0
+  ) {
+    self.certificate = certificate
+    self.endorsement = endorsement
+    self.usedFromMilliseconds = usedFromMilliseconds
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__StoredAuthority>) { sfmedir__v1__stored_authority__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__StoredAuthority, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&certificate, &c.certificate)
+    try a.copy(&endorsement, &c.endorsement)
+    try a.copy(&usedFromMilliseconds, &c.used_from_milliseconds)
+  }
+}
+
+public struct KeyStoreState: WireMessage, Equatable {
+  public var cluster: String = ""
+  public var changedAtMilliseconds: UInt64 = 0
+  public var authorities: [StoredAuthority] = []
+  public var keys: [KnownKey] = []
+  public var grants: [Grant] = []
+  public var members: [MemberRecord] = []
+  public var revocations: [Revocation] = []
+  public var decisions: [Decision] = []
+  public var alarms: [Alarm] = []
+  public var voters: [String] = []
+  public var erasures: [Erasure] = []
+  public var purge: PurgeRound?
+
+  public init() {}
+  public init(
+    cluster: String = "", changedAtMilliseconds: UInt64 = 0, authorities: [StoredAuthority] = [],
+    keys: [KnownKey] = [], grants: [Grant] = [], members: [MemberRecord] = [],
+    revocations: [Revocation] = [], decisions: [Decision] = [], alarms: [Alarm] = [],
+    voters: [String] = [], erasures: [Erasure] = [], purge: PurgeRound? = nil
+  ) {
+    self.cluster = cluster
+    self.changedAtMilliseconds = changedAtMilliseconds
+    self.authorities = authorities
+    self.keys = keys
+    self.grants = grants
+    self.members = members
+    self.revocations = revocations
+    self.decisions = decisions
+    self.alarms = alarms
+    self.voters = voters
+    self.erasures = erasures
+    self.purge = purge
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__KeyStoreState>) { sfmedir__v1__key_store_state__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__KeyStoreState, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&cluster, &c.cluster)
+    try a.copy(&changedAtMilliseconds, &c.changed_at_milliseconds)
+    try a.copy(&authorities, &c.authorities, &c.n_authorities)
+    try a.copy(&keys, &c.keys, &c.n_keys)
+    try a.copy(&grants, &c.grants, &c.n_grants)
+    try a.copy(&members, &c.members, &c.n_members)
+    try a.copy(&revocations, &c.revocations, &c.n_revocations)
+    try a.copy(&decisions, &c.decisions, &c.n_decisions)
+    try a.copy(&alarms, &c.alarms, &c.n_alarms)
+    try a.copy(&voters, &c.voters, &c.n_voters)
+    try a.copy(&erasures, &c.erasures, &c.n_erasures)
+    try a.copy(&purge, &c.purge)
   }
 }
 
@@ -356,14 +332,24 @@ public enum KeyControlMethods {
     "sfmedir.v1.KeyControl/Renew", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let fetchKeys = Method<FetchKeysRequest, FetchKeysReply>(
     "sfmedir.v1.KeyControl/FetchKeys", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
-  public static let returnKeys = Method<ReturnKeysRequest, Empty>(
+  public static let returnKeys = Method<SealedKeys, Empty>(
     "sfmedir.v1.KeyControl/ReturnKeys", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let listKeys = Method<Empty, ListKeysReply>(
     "sfmedir.v1.KeyControl/ListKeys", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
-  public static let copyKeyStore = Method<Empty, KeyStoreCopy>(
-    "sfmedir.v1.KeyControl/CopyKeyStore", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
-  public static let rotateKey = Method<RotateKeyRequest, RotateKeyReply>(
-    "sfmedir.v1.KeyControl/RotateKey", clientStreams: false, serverStreams: false, idempotency: .unknown)
-  public static let createToken = Method<CreateTokenRequest, CreateTokenReply>(
-    "sfmedir.v1.KeyControl/CreateToken", clientStreams: false, serverStreams: false, idempotency: .unknown)
+  public static let copyKeyStore = Method<Empty, KeyStoreHeader>(
+    "sfmedir.v1.KeyControl/CopyKeyStore", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
+  public static let rotateKeys = Method<KeysRequest, ChangedKeys>(
+    "sfmedir.v1.KeyControl/RotateKeys", clientStreams: false, serverStreams: false, idempotency: .unknown)
+  public static let rewrapKeys = Method<KeysRequest, ChangedKeys>(
+    "sfmedir.v1.KeyControl/RewrapKeys", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let retireKeys = Method<KeysRequest, ChangedKeys>(
+    "sfmedir.v1.KeyControl/RetireKeys", clientStreams: false, serverStreams: false, idempotency: .unknown)
+  public static let addCollection = Method<GrantRequest, KnownKey>(
+    "sfmedir.v1.KeyControl/AddCollection", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let addGrant = Method<GrantRequest, Grant>(
+    "sfmedir.v1.KeyControl/AddGrant", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let withdrawGrant = Method<GrantRequest, Grant>(
+    "sfmedir.v1.KeyControl/WithdrawGrant", clientStreams: false, serverStreams: false, idempotency: .unknown)
+  public static let listGrants = Method<Empty, ListGrantsReply>(
+    "sfmedir.v1.KeyControl/ListGrants", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
 }

@@ -158,14 +158,16 @@ public struct ChangePosition: WireMessage, Equatable {
   public var index: UInt64 = 0
   public var history: [UInt8] = []
   public var listedThrough: [UInt8] = []
+  public var grants: [UInt8] = []
 
   public init() {}
   public init(
-    index: UInt64 = 0, history: [UInt8] = [], listedThrough: [UInt8] = []
+    index: UInt64 = 0, history: [UInt8] = [], listedThrough: [UInt8] = [], grants: [UInt8] = []
   ) {
     self.index = index
     self.history = history
     self.listedThrough = listedThrough
+    self.grants = grants
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ChangePosition>) { sfmedir__v1__change_position__init(c) }
@@ -173,6 +175,7 @@ public struct ChangePosition: WireMessage, Equatable {
     try a.copy(&index, &c.index)
     try a.copy(&history, &c.history)
     try a.copy(&listedThrough, &c.listed_through)
+    try a.copy(&grants, &c.grants)
   }
 }
 
@@ -200,16 +203,18 @@ public struct ImageChange: WireMessage, Equatable {
   public var deleted: Bool = false
   public var owner: String = ""
   public var pictures: [DescribedPicture] = []
+  public var collection: String = ""
 
   public init() {}
   public init(
     imageID: [UInt8] = [], deleted: Bool = false, owner: String = "",
-    pictures: [DescribedPicture] = []
+    pictures: [DescribedPicture] = [], collection: String = ""
   ) {
     self.imageID = imageID
     self.deleted = deleted
     self.owner = owner
     self.pictures = pictures
+    self.collection = collection
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ImageChange>) { sfmedir__v1__image_change__init(c) }
@@ -218,6 +223,7 @@ public struct ImageChange: WireMessage, Equatable {
     try a.copy(&deleted, &c.deleted)
     try a.copy(&owner, &c.owner)
     try a.copy(&pictures, &c.pictures, &c.n_pictures)
+    try a.copy(&collection, &c.collection)
   }
 }
 
@@ -294,17 +300,19 @@ public struct DescribedRegions: WireMessage, Equatable {
   public var codeSpace: String = ""
   public var sealedRegions: [UInt8] = []
   public var owner: String = ""
+  public var collection: String = ""
 
   public init() {}
   public init(
     imageID: [UInt8] = [], frame: UInt32 = 0, codeSpace: String = "", sealedRegions: [UInt8] = [],
-    owner: String = ""
+    owner: String = "", collection: String = ""
   ) {
     self.imageID = imageID
     self.frame = frame
     self.codeSpace = codeSpace
     self.sealedRegions = sealedRegions
     self.owner = owner
+    self.collection = collection
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DescribedRegions>) { sfmedir__v1__described_regions__init(c) }
@@ -314,6 +322,7 @@ public struct DescribedRegions: WireMessage, Equatable {
     try a.copy(&codeSpace, &c.code_space)
     try a.copy(&sealedRegions, &c.sealed_regions)
     try a.copy(&owner, &c.owner)
+    try a.copy(&collection, &c.collection)
   }
 }
 
@@ -357,17 +366,103 @@ public struct DeleteImageRequest: WireMessage, Equatable {
 
 public struct DeleteImageReply: WireMessage, Equatable {
   public var existed: Bool = false
+  public var undoDays: UInt32 = 0
 
   public init() {}
   public init(
-    existed: Bool = false
+    existed: Bool = false, undoDays: UInt32 = 0
   ) {
     self.existed = existed
+    self.undoDays = undoDays
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DeleteImageReply>) { sfmedir__v1__delete_image_reply__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__DeleteImageReply, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&existed, &c.existed)
+    try a.copy(&undoDays, &c.undo_days)
+  }
+}
+
+public struct ListRecordsRequest: WireMessage, Equatable {
+  public enum Selection: Equatable, Sendable {
+    case imageID([UInt8])
+    case patientToken([UInt8])
+    case outdated(Empty)
+  }
+
+  public var after: [UInt8] = []
+  public var selection: Selection?
+
+  public init() {}
+  public init(
+    after: [UInt8] = [], selection: Selection? = nil
+  ) {
+    self.after = after
+    self.selection = selection
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListRecordsRequest>) { sfmedir__v1__list_records_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ListRecordsRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&after, &c.after)
+    if a.encodes {
+      switch selection {
+      case .imageID(let v):
+        c.selection_case.rawValue = 2
+        c.image_id = v.wire(in: a)
+      case .patientToken(let v):
+        c.selection_case.rawValue = 3
+        c.patient_token = v.wire(in: a)
+      case .outdated(let v):
+        c.selection_case.rawValue = 4
+        c.outdated = v.wire(in: a)
+      case nil: break
+      }
+    } else {
+      switch c.selection_case.rawValue {
+      case 2: selection = .imageID(try .init(wire: c.image_id, in: a))
+      case 3: selection = .patientToken(try .init(wire: c.patient_token, in: a))
+      case 4: selection = .outdated(try .init(wire: c.outdated, in: a))
+      default: break
+      }
+    }
+  }
+}
+
+public struct ResealImageRequest: WireMessage, Equatable {
+  public var record: ImageRecord?
+  public var previousDigest: [UInt8] = []
+
+  public init() {}
+  public init(
+    record: ImageRecord? = nil, previousDigest: [UInt8] = []
+  ) {
+    self.record = record
+    self.previousDigest = previousDigest
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ResealImageRequest>) { sfmedir__v1__reseal_image_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ResealImageRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&record, &c.record)
+    try a.copy(&previousDigest, &c.previous_digest)
+  }
+}
+
+public struct SetWithheldRequest: WireMessage, Equatable {
+  public var patientToken: [UInt8] = []
+  public var withheld: Bool = false
+
+  public init() {}
+  public init(
+    patientToken: [UInt8] = [], withheld: Bool = false
+  ) {
+    self.patientToken = patientToken
+    self.withheld = withheld
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SetWithheldRequest>) { sfmedir__v1__set_withheld_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__SetWithheldRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&patientToken, &c.patient_token)
+    try a.copy(&withheld, &c.withheld)
   }
 }
 
@@ -375,14 +470,17 @@ public struct ListImagesRequest: WireMessage, Equatable {
   public var after: [UInt8] = []
   public var limit: UInt32 = 0
   public var maximumAgeMilliseconds: UInt64 = 0
+  public var removed: Bool = false
 
   public init() {}
   public init(
-    after: [UInt8] = [], limit: UInt32 = 0, maximumAgeMilliseconds: UInt64 = 0
+    after: [UInt8] = [], limit: UInt32 = 0, maximumAgeMilliseconds: UInt64 = 0,
+    removed: Bool = false
   ) {
     self.after = after
     self.limit = limit
     self.maximumAgeMilliseconds = maximumAgeMilliseconds
+    self.removed = removed
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListImagesRequest>) { sfmedir__v1__list_images_request__init(c) }
@@ -390,6 +488,7 @@ public struct ListImagesRequest: WireMessage, Equatable {
     try a.copy(&after, &c.after)
     try a.copy(&limit, &c.limit)
     try a.copy(&maximumAgeMilliseconds, &c.maximum_age_milliseconds)
+    try a.copy(&removed, &c.removed)
   }
 }
 
@@ -607,12 +706,14 @@ public struct ClusterStatusReply: WireMessage, Equatable {
   public var slaves: [SlaveHealth] = []
   public var repair: RepairStatus?
   public var level: UInt32 = 0
+  public var removedImages: UInt64 = 0
 
   public init() {}
   public init(
     node: String = "", images: UInt64 = 0, imageBytes: UInt64 = 0, shadows: UInt64 = 0,
     pendingUploads: UInt64 = 0, pendingDeletions: UInt64 = 0, appliedIndex: UInt64 = 0,
-    slaves: [SlaveHealth] = [], repair: RepairStatus? = nil, level: UInt32 = 0
+    slaves: [SlaveHealth] = [], repair: RepairStatus? = nil, level: UInt32 = 0,
+    removedImages: UInt64 = 0
   ) {
     self.node = node
     self.images = images
@@ -624,6 +725,7 @@ public struct ClusterStatusReply: WireMessage, Equatable {
     self.slaves = slaves
     self.repair = repair
     self.level = level
+    self.removedImages = removedImages
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ClusterStatusReply>) { sfmedir__v1__cluster_status_reply__init(c) }
@@ -638,6 +740,7 @@ public struct ClusterStatusReply: WireMessage, Equatable {
     try a.copy(&slaves, &c.slaves, &c.n_slaves)
     try a.copy(&repair, &c.repair)
     try a.copy(&level, &c.level)
+    try a.copy(&removedImages, &c.removed_images)
   }
 }
 
@@ -1052,6 +1155,14 @@ public enum MasterCloudMethods {
     "sfmedir.v1.MasterCloud/FetchRegions", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
   public static let deleteImage = Method<DeleteImageRequest, DeleteImageReply>(
     "sfmedir.v1.MasterCloud/DeleteImage", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let restoreImage = Method<DeleteImageRequest, DeleteImageReply>(
+    "sfmedir.v1.MasterCloud/RestoreImage", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let listRecords = Method<ListRecordsRequest, ListImagesReply>(
+    "sfmedir.v1.MasterCloud/ListRecords", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
+  public static let resealImage = Method<ResealImageRequest, Empty>(
+    "sfmedir.v1.MasterCloud/ResealImage", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let setWithheld = Method<SetWithheldRequest, Empty>(
+    "sfmedir.v1.MasterCloud/SetWithheld", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let listImages = Method<ListImagesRequest, ListImagesReply>(
     "sfmedir.v1.MasterCloud/ListImages", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let clusterStatus = Method<Empty, ClusterStatusReply>(

@@ -63,14 +63,16 @@ public struct StoreImageHeader: WireMessage, Equatable {
   public var fileName: String = ""
   public var fileBytes: UInt64 = 0
   public var tags: [TagEntry] = []
+  public var collection: String = ""
 
   public init() {}
   public init(
-    fileName: String = "", fileBytes: UInt64 = 0, tags: [TagEntry] = []
+    fileName: String = "", fileBytes: UInt64 = 0, tags: [TagEntry] = [], collection: String = ""
   ) {
     self.fileName = fileName
     self.fileBytes = fileBytes
     self.tags = tags
+    self.collection = collection
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__StoreImageHeader>) { sfmedir__v1__store_image_header__init(c) }
@@ -78,6 +80,7 @@ public struct StoreImageHeader: WireMessage, Equatable {
     try a.copy(&fileName, &c.file_name)
     try a.copy(&fileBytes, &c.file_bytes)
     try a.copy(&tags, &c.tags, &c.n_tags)
+    try a.copy(&collection, &c.collection)
   }
 }
 
@@ -175,17 +178,74 @@ public struct RemoveImageRequest: WireMessage, Equatable {
 
 public struct RemoveImageReply: WireMessage, Equatable {
   public var existed: Bool = false
+  public var undoDays: UInt32 = 0
 
   public init() {}
   public init(
-    existed: Bool = false
+    existed: Bool = false, undoDays: UInt32 = 0
   ) {
     self.existed = existed
+    self.undoDays = undoDays
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RemoveImageReply>) { sfmedir__v1__remove_image_reply__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__RemoveImageReply, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&existed, &c.existed)
+    try a.copy(&undoDays, &c.undo_days)
+  }
+}
+
+public struct MoveImageRequest: WireMessage, Equatable {
+  public var imageID: [UInt8] = []
+  public var collection: String = ""
+
+  public init() {}
+  public init(
+    imageID: [UInt8] = [], collection: String = ""
+  ) {
+    self.imageID = imageID
+    self.collection = collection
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__MoveImageRequest>) { sfmedir__v1__move_image_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__MoveImageRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&imageID, &c.image_id)
+    try a.copy(&collection, &c.collection)
+  }
+}
+
+public struct WithholdRequest: WireMessage, Equatable {
+  public var patient: String = ""
+  public var withheld: Bool = false
+
+  public init() {}
+  public init(
+    patient: String = "", withheld: Bool = false
+  ) {
+    self.patient = patient
+    self.withheld = withheld
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__WithholdRequest>) { sfmedir__v1__withhold_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__WithholdRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&patient, &c.patient)
+    try a.copy(&withheld, &c.withheld)
+  }
+}
+
+public struct WithholdReply: WireMessage, Equatable {
+  public var images: UInt64 = 0
+
+  public init() {}
+  public init(
+    images: UInt64 = 0
+  ) {
+    self.images = images
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__WithholdReply>) { sfmedir__v1__withhold_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__WithholdReply, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&images, &c.images)
   }
 }
 
@@ -193,14 +253,17 @@ public struct ListOwnImagesRequest: WireMessage, Equatable {
   public var after: [UInt8] = []
   public var limit: UInt32 = 0
   public var maximumAgeMilliseconds: UInt64 = 0
+  public var removed: Bool = false
 
   public init() {}
   public init(
-    after: [UInt8] = [], limit: UInt32 = 0, maximumAgeMilliseconds: UInt64 = 0
+    after: [UInt8] = [], limit: UInt32 = 0, maximumAgeMilliseconds: UInt64 = 0,
+    removed: Bool = false
   ) {
     self.after = after
     self.limit = limit
     self.maximumAgeMilliseconds = maximumAgeMilliseconds
+    self.removed = removed
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListOwnImagesRequest>) { sfmedir__v1__list_own_images_request__init(c) }
@@ -208,6 +271,7 @@ public struct ListOwnImagesRequest: WireMessage, Equatable {
     try a.copy(&after, &c.after)
     try a.copy(&limit, &c.limit)
     try a.copy(&maximumAgeMilliseconds, &c.maximum_age_milliseconds)
+    try a.copy(&removed, &c.removed)
   }
 }
 
@@ -218,11 +282,15 @@ public struct OwnImage: WireMessage, Equatable {
   public var sealedBytes: UInt64 = 0
   public var storedAtMilliseconds: UInt64 = 0
   public var problem: String = ""
+  public var collection: String = ""
+  public var withheld: Bool = false
+  public var removedAtMilliseconds: UInt64 = 0
 
   public init() {}
   public init(
     imageID: [UInt8] = [], owner: String = "", tags: ImageTags? = nil, sealedBytes: UInt64 = 0,
-    storedAtMilliseconds: UInt64 = 0, problem: String = ""
+    storedAtMilliseconds: UInt64 = 0, problem: String = "", collection: String = "",
+    withheld: Bool = false, removedAtMilliseconds: UInt64 = 0
   ) {
     self.imageID = imageID
     self.owner = owner
@@ -230,6 +298,9 @@ public struct OwnImage: WireMessage, Equatable {
     self.sealedBytes = sealedBytes
     self.storedAtMilliseconds = storedAtMilliseconds
     self.problem = problem
+    self.collection = collection
+    self.withheld = withheld
+    self.removedAtMilliseconds = removedAtMilliseconds
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__OwnImage>) { sfmedir__v1__own_image__init(c) }
@@ -240,6 +311,9 @@ public struct OwnImage: WireMessage, Equatable {
     try a.copy(&sealedBytes, &c.sealed_bytes)
     try a.copy(&storedAtMilliseconds, &c.stored_at_milliseconds)
     try a.copy(&problem, &c.problem)
+    try a.copy(&collection, &c.collection)
+    try a.copy(&withheld, &c.withheld)
+    try a.copy(&removedAtMilliseconds, &c.removed_at_milliseconds)
   }
 }
 
@@ -325,6 +399,12 @@ public enum ImageOwnerMethods {
     "sfmedir.v1.ImageOwner/CheckImages", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let removeImage = Method<RemoveImageRequest, RemoveImageReply>(
     "sfmedir.v1.ImageOwner/RemoveImage", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let restoreImage = Method<RemoveImageRequest, RemoveImageReply>(
+    "sfmedir.v1.ImageOwner/RestoreImage", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let moveImage = Method<MoveImageRequest, Empty>(
+    "sfmedir.v1.ImageOwner/MoveImage", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let withholdPatient = Method<WithholdRequest, WithholdReply>(
+    "sfmedir.v1.ImageOwner/WithholdPatient", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let listOwnImages = Method<ListOwnImagesRequest, ListOwnImagesReply>(
     "sfmedir.v1.ImageOwner/ListOwnImages", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let ownerStatus = Method<Empty, NodeStatusReply>(

@@ -126,6 +126,114 @@ public struct DeleteImage: WireMessage, Equatable {
   }
 }
 
+public struct RestoreImage: WireMessage, Equatable {
+  public var imageID: [UInt8] = []
+  public var owner: String = ""
+
+  public init() {}
+  public init(
+    imageID: [UInt8] = [], owner: String = ""
+  ) {
+    self.imageID = imageID
+    self.owner = owner
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RestoreImage>) { sfmedir__v1__restore_image__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__RestoreImage, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&imageID, &c.image_id)
+    try a.copy(&owner, &c.owner)
+  }
+}
+
+public struct EraseImage: WireMessage, Equatable {
+  public var imageID: [UInt8] = []
+  public var owner: String = ""
+  public var removedUntilMilliseconds: UInt64 = 0
+  public var erasure: UInt64 = 0
+
+  public init() {}
+  public init(
+    imageID: [UInt8] = [], owner: String = "", removedUntilMilliseconds: UInt64 = 0,
+    erasure: UInt64 = 0
+  ) {
+    self.imageID = imageID
+    self.owner = owner
+    self.removedUntilMilliseconds = removedUntilMilliseconds
+    self.erasure = erasure
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__EraseImage>) { sfmedir__v1__erase_image__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__EraseImage, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&imageID, &c.image_id)
+    try a.copy(&owner, &c.owner)
+    try a.copy(&removedUntilMilliseconds, &c.removed_until_milliseconds)
+    try a.copy(&erasure, &c.erasure)
+  }
+}
+
+public struct ResealImage: WireMessage, Equatable {
+  public var record: ImageRecord?
+  public var previousDigest: [UInt8] = []
+
+  public init() {}
+  public init(
+    record: ImageRecord? = nil, previousDigest: [UInt8] = []
+  ) {
+    self.record = record
+    self.previousDigest = previousDigest
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ResealImage>) { sfmedir__v1__reseal_image__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ResealImage, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&record, &c.record)
+    try a.copy(&previousDigest, &c.previous_digest)
+  }
+}
+
+public struct ResealThreshold: WireMessage, Equatable {
+  public var imageID: [UInt8] = []
+  public var epoch: UInt32 = 0
+  public var encryptedThreshold: [UInt8] = []
+
+  public init() {}
+  public init(
+    imageID: [UInt8] = [], epoch: UInt32 = 0, encryptedThreshold: [UInt8] = []
+  ) {
+    self.imageID = imageID
+    self.epoch = epoch
+    self.encryptedThreshold = encryptedThreshold
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ResealThreshold>) { sfmedir__v1__reseal_threshold__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ResealThreshold, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&imageID, &c.image_id)
+    try a.copy(&epoch, &c.epoch)
+    try a.copy(&encryptedThreshold, &c.encrypted_threshold)
+  }
+}
+
+public struct SetWithheld: WireMessage, Equatable {
+  public var owner: String = ""
+  public var patientToken: [UInt8] = []
+  public var withheld: Bool = false
+
+  public init() {}
+  public init(
+    owner: String = "", patientToken: [UInt8] = [], withheld: Bool = false
+  ) {
+    self.owner = owner
+    self.patientToken = patientToken
+    self.withheld = withheld
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SetWithheld>) { sfmedir__v1__set_withheld__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__SetWithheld, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&owner, &c.owner)
+    try a.copy(&patientToken, &c.patient_token)
+    try a.copy(&withheld, &c.withheld)
+  }
+}
+
 public struct ShadowsCollected: WireMessage, Equatable {
   public var slave: String = ""
   public var names: [[UInt8]] = []
@@ -375,6 +483,11 @@ public struct LogCommand: WireMessage, Equatable {
     case acceptState(AcceptState)
     case addSlave(AddSlave)
     case raiseLevel(RaiseLevel)
+    case restoreImage(RestoreImage)
+    case eraseImage(EraseImage)
+    case resealImage(ResealImage)
+    case resealThreshold(ResealThreshold)
+    case setWithheld(SetWithheld)
   }
 
   public var command: Command?
@@ -442,6 +555,21 @@ public struct LogCommand: WireMessage, Equatable {
       case .raiseLevel(let v):
         c.command_case.rawValue = 18
         c.raise_level = v.wire(in: a)
+      case .restoreImage(let v):
+        c.command_case.rawValue = 19
+        c.restore_image = v.wire(in: a)
+      case .eraseImage(let v):
+        c.command_case.rawValue = 20
+        c.erase_image = v.wire(in: a)
+      case .resealImage(let v):
+        c.command_case.rawValue = 21
+        c.reseal_image = v.wire(in: a)
+      case .resealThreshold(let v):
+        c.command_case.rawValue = 22
+        c.reseal_threshold = v.wire(in: a)
+      case .setWithheld(let v):
+        c.command_case.rawValue = 23
+        c.set_withheld = v.wire(in: a)
       case nil: break
       }
     } else {
@@ -461,6 +589,11 @@ public struct LogCommand: WireMessage, Equatable {
       case 16: command = .acceptState(try .init(wire: c.accept_state, in: a))
       case 17: command = .addSlave(try .init(wire: c.add_slave, in: a))
       case 18: command = .raiseLevel(try .init(wire: c.raise_level, in: a))
+      case 19: command = .restoreImage(try .init(wire: c.restore_image, in: a))
+      case 20: command = .eraseImage(try .init(wire: c.erase_image, in: a))
+      case 21: command = .resealImage(try .init(wire: c.reseal_image, in: a))
+      case 22: command = .resealThreshold(try .init(wire: c.reseal_threshold, in: a))
+      case 23: command = .setWithheld(try .init(wire: c.set_withheld, in: a))
       default: break
       }
     }

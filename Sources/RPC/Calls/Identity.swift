@@ -7,30 +7,54 @@ public enum Role: String, Sendable, CaseIterable, CustomStringConvertible {
   case witness
   case slave = "scs"
   case imageUser = "mu"
-  /// A person at the command line.
-  case operatorTool = "operator"
+  /// A person who searches and opens images.
+  case reader
+  /// A person who stores, lists and removes the images of their site.
+  case uploader
+  /// A person who sees the status and maintains slaves and masters.
+  case `operator`
+  /// A person who decides about keys, members and erasure.
+  case officer
+  /// A person who reads the audit journals.
+  case auditor
 
+  public static let people: Set<Role> = [.reader, .uploader, .operator, .officer, .auditor]
+
+  public var isPerson: Bool { Self.people.contains(self) }
   public var description: String { rawValue }
 
-  /// Whether people have this role, not daemons.
-  public var isPerson: Bool { self == .operatorTool }
+  /// Reads names that are joined by "+" or ","; nil if one is unknown.
+  public static func parse(_ names: String) -> Set<Role>? {
+    let parts = names.split(omittingEmptySubsequences: false) { $0 == "+" || $0 == "," }
+    let roles = parts.compactMap { Role(rawValue: String($0)) }
+    return roles.count == parts.count ? Set(roles) : nil
+  }
 }
 
-/// A node's identity: the URI `sfmedir://CLUSTER/SITE/ROLE/NAME` in its certificate.
+/// The identity of a node or a person: the URI `sfmedir://CLUSTER/SITE/ROLE/NAME` in its
+/// certificate. A person may have several roles, which are joined by "+".
 public struct Identity: Hashable, Sendable, CustomStringConvertible {
   /// The site of nodes whose name gives none.
   public static let mainSite = "main"
 
   public let cluster: String
-  public let role: Role
+  /// Invariant: in the order of ``Role/allCases``; one role, or several roles of people.
+  public let roles: [Role]
   /// The node's name in the cluster: `NAME` at the site ``mainSite``, `SITE/NAME` at any other.
   public let node: String
 
   /// Nil if `cluster` is no name (``isName(_:)``) or `node` is no node name (``isNodeName(_:)``).
   public init?(cluster: String, role: Role, node: String) {
-    guard Self.isName(cluster), Self.isNodeName(node) else { return nil }
+    self.init(cluster: cluster, roles: [role], node: node)
+  }
+
+  /// Also nil if there is no role, or if a node's role is combined with another.
+  public init?(cluster: String, roles: Set<Role>, node: String) {
+    guard Self.isName(cluster), Self.isNodeName(node),
+      roles.count == 1 || (roles.count > 1 && roles.isSubset(of: Role.people))
+    else { return nil }
     self.cluster = cluster
-    self.role = role
+    self.roles = Role.allCases.filter(roles.contains)
     self.node = node
   }
 
@@ -41,15 +65,24 @@ public struct Identity: Hashable, Sendable, CustomStringConvertible {
     let parts = uri.dropFirst(scheme.count).split(
       separator: "/", omittingEmptySubsequences: false
     ).map(String.init)
-    guard parts.count == 4, let role = Role(rawValue: parts[2]) else { return nil }
+    guard parts.count == 4, let roles = Role.parse(parts[2]) else { return nil }
     let isMain = parts[1] == Self.mainSite
     self.init(
-      cluster: parts[0], role: role, node: isMain ? parts[3] : "\(parts[1])/\(parts[3])")
+      cluster: parts[0], roles: roles, node: isMain ? parts[3] : "\(parts[1])/\(parts[3])")
+    guard roleNames == parts[2] else { return nil }
   }
 
+  /// The role of a node, or the first role of a person.
+  public var role: Role { roles[0] }
+
+  /// For example "reader+uploader".
+  public var roleNames: String { roles.map(\.rawValue).joined(separator: "+") }
+
   /// The hospital or data centre that the node belongs to.
-  public var site: String {
-    node.firstIndex(of: "/").map { String(node[..<$0]) } ?? Self.mainSite
+  public var site: String { Self.site(of: node) }
+
+  public static func site(of node: String) -> String {
+    node.firstIndex(of: "/").map { String(node[..<$0]) } ?? mainSite
   }
 
   /// The node's name at its site.
@@ -57,7 +90,7 @@ public struct Identity: Hashable, Sendable, CustomStringConvertible {
     node.firstIndex(of: "/").map { String(node[node.index(after: $0)...]) } ?? node
   }
 
-  public var uri: String { "sfmedir://\(cluster)/\(site)/\(role.rawValue)/\(name)" }
+  public var uri: String { "sfmedir://\(cluster)/\(site)/\(roleNames)/\(name)" }
   public var description: String { uri }
 
   /// Whether the text has 1 to 63 of `a-z 0-9 -`, and no hyphen at its ends.

@@ -6,6 +6,7 @@ struct ConnectionWatch {
   var pingIsOut = false
   fileprivate var keepaliveTimer: TimerID?
   fileprivate var ageTimer: TimerID?
+  fileprivate var certificateTimer: TimerID?
   fileprivate var checkTimer: TimerID?
   fileprivate var checkNanoseconds = UInt64.max
   private var pingAllowance = Self.pingBurst
@@ -14,6 +15,8 @@ struct ConnectionWatch {
   /// How many pings a peer may send at once, and the time after which it may send another one.
   static let pingBurst: UInt64 = 32
   static let pingEarnNanoseconds: UInt64 = 500_000_000
+  /// How long calls may continue after their caller's certificate has expired.
+  static let expiryGraceMilliseconds: UInt64 = 300_000
 
   /// A peer that receives data may ping more often.
   mutating func dataWasSent() { pingAllowance = min(Self.pingBurst, pingAllowance + 1) }
@@ -35,6 +38,9 @@ extension Connection {
   /// Called when both sides have sent hello.
   func startWatching() {
     scheduleKeepalive()
+    if let end = transport.peerExpiresAtMilliseconds {
+      watchCertificate(until: side == .server ? end : .max)
+    }
     var (oldest, grace) = (limits.maximumAgeMilliseconds, limits.ageGraceMilliseconds)
     if peer == nil {
       oldest = min(oldest == 0 ? .max : oldest, limits.anonymousAgeMilliseconds)
@@ -51,6 +57,7 @@ extension Connection {
   func stopWatching() {
     loop.cancel(watch.keepaliveTimer)
     loop.cancel(watch.ageTimer)
+    loop.cancel(watch.certificateTimer)
     loop.cancel(watch.checkTimer)
   }
 
@@ -64,15 +71,24 @@ extension Connection {
     }
   }
 
+  /// Closes the connection when the peer's key is revoked, and drains it when its certificate
+  /// expires. The peer then connects again with its renewed one.
+  private func watchCertificate(until end: UInt64) {
+    watch.certificateTimer = loop.schedule(afterMilliseconds: 2000) { [weak self] in
+      guard let self, !isClosed else { return }
+      if let refusal = transport.peerRefusal() { return closeWithGoAway(RPCError(refusal)) }
+      guard SystemClock().wallMilliseconds() >= end else { return watchCertificate(until: end) }
+      watchCertificate(until: .max)
+      loop.cancel(watch.ageTimer)
+      endOfAge(min(limits.ageGraceMilliseconds, ConnectionWatch.expiryGraceMilliseconds))
+    }
+  }
+
   private func scheduleKeepalive() {
     let delay =
       watch.pingIsOut ? limits.keepaliveTimeoutMilliseconds : limits.keepaliveMilliseconds
     watch.keepaliveTimer = loop.schedule(afterMilliseconds: delay) { [weak self] in
       guard let self, !isClosed else { return }
-      if let refusal = transport.peerRefusal() {
-        closeWithGoAway(RPCError(refusal))
-        return
-      }
       if watch.receivedSinceLook {
         watch.pingIsOut = false
       } else if watch.pingIsOut {

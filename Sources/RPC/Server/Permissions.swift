@@ -17,8 +17,13 @@ public struct PermissionTable: Sendable {
     guard let caller else {
       return RPCError(.unauthenticated, "\(method) needs a certificate")
     }
-    guard let roles = allowed[method], roles.contains(caller.role) else {
-      return RPCError(.permissionDenied, "role \(caller.role) may not call \(method)")
+    let roles = roles(of: method)
+    guard caller.roles.contains(where: roles.contains) else {
+      let people = Role.allCases.filter { $0.isPerson && roles.contains($0) }.map(\.rawValue)
+      let hint = people.isEmpty ? "" : "; it needs the role \(people.joined(separator: " or "))"
+      return RPCError(
+        .permissionDenied,
+        "role \(caller.roleNames) may not call \(method)\(caller.role.isPerson ? hint : "")")
     }
     return nil
   }

@@ -10,7 +10,10 @@ struct RouteTable: Sendable {
     /// Health checks are answered even if the server is overloaded.
     let isEssential: Bool
 
-    func allows(_ caller: Identity?) -> Bool { allowed & RouteTable.bit(caller?.role) != 0 }
+    func allows(_ caller: Identity?) -> Bool {
+      guard let caller else { return allowed & RouteTable.bit(nil) != 0 }
+      return caller.roles.contains { allowed & RouteTable.bit($0) != 0 }
+    }
   }
 
   private let entries: [Entry]

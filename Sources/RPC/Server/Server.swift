@@ -302,6 +302,11 @@ public final class Server: @unchecked Sendable {
   }
 
   private func logEnd(of connection: Connection?, _ error: RPCError, _ counter: String) {
+    if counter == CloseReason.revoked, let auditor = configuration.auditor {
+      let attempt = CallContext(
+        method: "connected", caller: connection?.peer, deadlineNanoseconds: 0)
+      Task { await auditor.recordRefusal(attempt, error) }
+    }
     log(
       CloseReason.isOrderly(error.reason) ? .debug : .warning, "connection closed",
       [

@@ -106,15 +106,34 @@ package struct CommandFailure: Error, Equatable, Sendable, CustomStringConvertib
     }
   }
 
+  private static let trustAdvice = [
+    "Revoked": "an officer adds the member again with 'sfmedir member add'",
+    "OtherSite": "check image_owner and image_user in the configuration, or ask that site",
+    "NoSuchMember": "'sfmedir member list' lists the members",
+    "NameTaken": "'sfmedir member show NAME' shows its key",
+    "NotRemoved": "'sfmedir ls --removed' lists the images that can be restored",
+    "NoSuchKey": "'sfmedir keys list' lists the keys",
+    "NoSuchCollection":
+      "'sfmedir grant list' lists the collections; officers add them with 'sfmedir collection add'",
+    "DefaultCollection":
+      "use 'sfmedir collection add' and 'collection move', then grant that collection",
+    "KeyIsCurrent": "run 'sfmedir keys rotate' and 'sfmedir keys rewrap --wait' first",
+    "KeyInUse": "run 'sfmedir keys rewrap --wait' first",
+    "TooManyVersions": "see 'sfmedir keys --help'", "TooManyKeys": "", "NeverRotated": "",
+    "SuccessionPending": "'sfmedir keys list' shows the authorities",
+    "PatientWithheld": "'sfmedir study release' ends this, if the patient agrees",
+  ]
+
   /// What the user can do about a failed call.
   package static func advice(for error: RPCError) -> String {
+    if let advice = trustAdvice[error.reason] { return advice }
     switch error.reason {
     case "NotEnoughShadows":
       return "too many slaves are down; 'sfmedir status' lists them. Start them and try again"
     case "ImageTooLarge":
       return "'maximum_image_bytes' in the daemons' configuration sets the limit"
     case "QuotaExceeded":
-      return "delete images, or ask an operator to raise the quota with 'sfmedir quota set'"
+      return "removed images count until they are erased; 'sfmedir quota set' raises the quota"
     case "NotEnoughDomains":
       return
         "too few hosts, racks or zones have slaves that accept shadows; see 'sfmedir node list'"
@@ -131,8 +150,7 @@ package struct CommandFailure: Error, Equatable, Sendable, CustomStringConvertib
     case .resourceExhausted, .aborted:
       return "wait a moment, then run the command again"
     case .permissionDenied:
-      return
-        "this identity has the wrong role; check 'node' and 'state_directory' in the configuration"
+      return "'sfmedir login' shows your roles; an officer of your site decides about them"
     case .unauthenticated:
       return
         "the certificates do not match; check 'cluster', the addresses and the identity in "

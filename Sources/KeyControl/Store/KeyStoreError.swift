@@ -16,11 +16,12 @@ public enum KeyStoreError: Error, Equatable, Sendable, CustomStringConvertible,
   /// The seal is valid but the content is not: a faulty program wrote it.
   case malformed(path: String, reason: String)
   case wrongCluster(path: String, wanted: String, found: String)
-  case tooManyVersions(maximum: Int)
-  /// The identity key cannot be rotated, because every name made with it would change.
-  case neverRotated
-  /// Another rotation is being written.
-  case busy
+  case malformedShare(path: String)
+  /// The share belongs to another seal key than the one of this key store.
+  case foreignShare(path: String)
+  case sharesNeeded(needed: Int, given: Int)
+  /// No daemon waits for shares.
+  case notWaiting(path: String)
   /// Another process uses the state folder.
   case inUse(path: String)
 
@@ -28,7 +29,7 @@ public enum KeyStoreError: Error, Equatable, Sendable, CustomStringConvertible,
     switch self {
     case .file(let error): "\(error)"
     case .malformedSealKey(let path, let count):
-      "the seal key \(path) has \(count) bytes; it must have \(KeyStoreFormat.sealKeyBytes)"
+      "the seal key \(path) has \(count) bytes; it must have \(SealKey.byteCount)"
     case .truncated(let path): "the key store \(path) is truncated"
     case .notAKeyStore(let path): "\(path) is not a key store"
     case .unknownVersion(let path, let version):
@@ -39,22 +40,25 @@ public enum KeyStoreError: Error, Equatable, Sendable, CustomStringConvertible,
     case .malformed(let path, let reason): "the key store \(path) is malformed: \(reason)"
     case .wrongCluster(let path, let wanted, let found):
       "the key store \(path) belongs to cluster '\(found)', the configuration says '\(wanted)'"
-    case .tooManyVersions(let maximum): "a key has at most \(maximum) versions"
-    case .neverRotated:
-      "the identity key is never rotated: stored images, patients and studies are named with it"
-    case .busy: "another key is being rotated; try again in a moment"
+    case .malformedShare(let path): "\(path) is not a share of a seal key, or it is damaged"
+    case .foreignShare(let path): "\(path) is a share of another seal key"
+    case .sharesNeeded(let needed, let given):
+      "the seal key is split and takes \(needed) different shares, not \(given): name each with --share"
+    case .notWaiting(let path):
+      "no key control entity waits for shares in \(path): it is unsealed, or not started"
     case .inUse(let path): "another key control entity uses \(path)"
     }
   }
 
   public var exitStatus: ExitStatus {
     switch self {
-    case .file(.exposed), .malformedSealKey, .sealedKey: .notPermitted
+    case .file(.exposed), .malformedSealKey, .sealedKey, .malformedShare, .foreignShare,
+      .sharesNeeded:
+      .notPermitted
     case .file(.missing), .file(.exists), .wrongCluster: .configuration
-    case .inUse, .busy: .unavailable
+    case .inUse, .notWaiting: .unavailable
     case .file, .truncated, .notAKeyStore, .unknownVersion, .altered, .malformed:
       .inputOutput
-    case .tooManyVersions, .neverRotated: .internalError
     }
   }
 }

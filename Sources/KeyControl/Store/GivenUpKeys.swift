@@ -8,7 +8,7 @@ import Messages
 /// give-up` moves that list to `given-up-keys`, which the daemon reads at its start. Both files
 /// have a `KeyInventory` and no key.
 public struct GivenUpKeys: Sendable {
-  private static let maximumBytes = 64 << 10
+  private static let maximumBytes = 1 << 20
 
   private let missingPath: String
   private let givenUpPath: String

@@ -109,6 +109,7 @@ struct NodeRemoveCommand: ToolCommand {
       _ = try await calls.call(
         MasterCloudMethods.removeSlave, RemoveSlaveRequest(slave: node), during: "removing \(node)")
       output.emit(["type": "slave", "node": .string(node)])
+      output.print("an officer should run 'sfmedir member revoke \(node)'")
     } else {
       try await VoterReport.change(
         ChangeVotersRequest(oldNode: node), during: "removing \(node)", cluster,

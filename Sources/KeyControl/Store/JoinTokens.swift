@@ -4,7 +4,7 @@ import Glibc
 import RPC
 
 /// Why a token is refused. Callers without a certificate get the same message for every reason.
-public enum JoinTokenError: Error, Equatable, Sendable, CustomStringConvertible,
+enum JoinTokenError: Error, Equatable, Sendable, CustomStringConvertible,
   RPCErrorConvertible
 {
   case wrongSize(bytes: Int)
@@ -15,11 +15,13 @@ public enum JoinTokenError: Error, Equatable, Sendable, CustomStringConvertible,
   case endsTooLate(Identity)
   case unreadable(String)
   case file(PrivateFile.Failure)
-  case wrongRole(Role)
+  case wrongRoles(String)
+  /// The officer who made the token was revoked since.
+  case orphaned
   case wrongLifetime(seconds: UInt64)
   case tooMany(maximum: Int)
 
-  public var description: String {
+  var description: String {
     switch self {
     case .wrongSize(let bytes): "a token of \(bytes) bytes has the wrong size"
     case .unknown: "the token is unknown, or was used before"
@@ -29,7 +31,10 @@ public enum JoinTokenError: Error, Equatable, Sendable, CustomStringConvertible,
       "the token for \(identity) was made while the clock was ahead"
     case .unreadable(let path): "\(path) is not a token"
     case .file(let error): "\(error)"
-    case .wrongRole(let role): "role '\(role)' does not join with a token"
+    case .wrongRoles(let roles):
+      "'\(roles.shortened(toBytes: 80))' is neither one of mo, mu, mcs, witness and scs, "
+        + "nor a list of reader, uploader, operator, officer and auditor"
+    case .orphaned: "the officer who made the token was revoked"
     case .wrongLifetime(let seconds):
       "a token is valid for 1 minute to \(JoinTokens.maximumLifetimeSeconds / 86_400) days, "
         + "not \(seconds) seconds"
@@ -37,16 +42,16 @@ public enum JoinTokenError: Error, Equatable, Sendable, CustomStringConvertible,
     }
   }
 
-  public var rpcError: RPCError {
+  var rpcError: RPCError {
     switch self {
-    case .wrongSize, .unknown, .used, .expired, .endsTooLate:
+    case .wrongSize, .unknown, .used, .expired, .endsTooLate, .orphaned:
       RPCError(
         .permissionDenied, "the token is unknown, used or expired; ask for a new one",
         reason: "BadToken")
     case .unreadable, .file:
       RPCError(
         .dataLoss, "cannot read the tokens; the log of the key control entity has the reason")
-    case .wrongRole, .wrongLifetime: RPCError(.invalidArgument, description)
+    case .wrongRoles, .wrongLifetime: RPCError(.invalidArgument, description)
     case .tooMany: RPCError(.resourceExhausted, description)
     }
   }
@@ -57,47 +62,80 @@ public enum JoinTokenError: Error, Equatable, Sendable, CustomStringConvertible,
 ///
 /// A file has only the SHA-256 of the secret, and is named after the start of that digest. A caller
 /// uses a token by renaming its file, which succeeds for exactly one of several callers.
-public struct JoinTokens: Sendable {
-  public static let minimumLifetimeSeconds: UInt64 = 60
-  public static let maximumLifetimeSeconds: UInt64 = 30 * 86_400
-  /// Bounds the disk space that a mistake or a stolen operator's certificate can use up.
-  public static let maximumTokens = 1000
-  private static let header = "sfmedir-token-1"
+struct JoinTokens: Sendable {
+  static let minimumLifetimeSeconds: UInt64 = 60
+  static let maximumLifetimeSeconds: UInt64 = 30 * 86_400
+  /// Bounds the disk space that a mistake or a stolen officer's certificate can use up.
+  static let maximumTokens = 1000
+  private static let header = "sfmedir-token-2"
   private static let maximumFileBytes = 1024
 
-  public let directory: String
-  public let cluster: String
+  let directory: String
+  let cluster: String
 
-  public init(stateDirectory: String, cluster: String) {
+  init(stateDirectory: String, cluster: String) {
     directory = "\(stateDirectory)/tokens"
     self.cluster = cluster
   }
 
-  public struct Created: Sendable {
-    public let identity: Identity
-    public let secret: SecretBytes
-    public let expiresAtMilliseconds: UInt64
+  struct Created: Sendable {
+    let identity: Identity
+    let secret: SecretBytes
+    let expiresAtMilliseconds: UInt64
   }
 
-  public func create(
-    role: Role, node: String, lifetimeSeconds: UInt64, clock: any Clock = SystemClock(),
+  /// Who has made a token.
+  enum Origin: Equatable, Sendable {
+    /// Somebody with the seal key. Such a token may revoke the name's present key.
+    case sealKey(replaces: Bool)
+    case officer(keyDigest: [UInt8])
+
+    fileprivate var text: String {
+      switch self {
+      case .sealKey(let replaces): replaces ? "seal-key, replaces" : "seal-key"
+      case .officer(let digest): digest.hex
+      }
+    }
+
+    fileprivate init?(_ text: String) {
+      let candidates: [Origin] = [
+        .sealKey(replaces: false), .sealKey(replaces: true),
+        .officer(keyDigest: [UInt8](hex: text) ?? []),
+      ]
+      guard let found = candidates.first(where: { $0.text == text }) else { return nil }
+      self = found
+    }
+  }
+
+  /// Returns the identity that a request is for. Throws if no such token can be made.
+  func check(_ request: CreateTokenRequest) throws -> Identity {
+    guard Identity.isNodeName(request.name) else {
+      throw EnrollmentError.invalidName(request.name.shortened(toBytes: 127))
+    }
+    guard let roles = Role.parse(request.roles), roles.isSubset(of: Role.joining),
+      let identity = Identity(cluster: cluster, roles: roles, node: request.name)
+    else { throw JoinTokenError.wrongRoles(request.roles) }
+    guard
+      (Self.minimumLifetimeSeconds...Self.maximumLifetimeSeconds).contains(request.lifetimeSeconds)
+    else { throw JoinTokenError.wrongLifetime(seconds: request.lifetimeSeconds) }
+    return identity
+  }
+
+  func create(
+    _ request: CreateTokenRequest, origin: Origin, clock: any Clock = SystemClock(),
     entropy: some Entropy = SystemEntropy()
   ) throws -> Created {
-    guard Role.joining.contains(role) else { throw JoinTokenError.wrongRole(role) }
-    guard let identity = Identity(cluster: cluster, role: role, node: node) else {
-      throw EnrollmentError.invalidName(node)
-    }
-    guard (Self.minimumLifetimeSeconds...Self.maximumLifetimeSeconds).contains(lifetimeSeconds)
-    else { throw JoinTokenError.wrongLifetime(seconds: lifetimeSeconds) }
+    let identity = try check(request)
     let secret = SecretBytes(randomCount: JoinFile.tokenBytes, entropy: entropy)
     let digest = secret.withBytes { sha256($0) }
-    let expires = clock.wallMilliseconds() + lifetimeSeconds * 1000
+    let expires = clock.wallMilliseconds() + request.lifetimeSeconds * 1000
     let text = """
       \(Self.header)
-      role = \(role)
-      node = \(node)
+      role = \(identity.roleNames)
+      node = \(identity.node)
       expires = \(expires)
       digest = \(digest.hex)
+      origin = \(origin.text)
 
       """
     do {
@@ -112,10 +150,10 @@ public struct JoinTokens: Sendable {
     return Created(identity: identity, secret: secret, expiresAtMilliseconds: expires)
   }
 
-  /// Returns the identity that the token is for. Does not use the token.
-  public func identity(
+  /// Returns what the token is for. Does not use the token.
+  func record(
     of secret: [UInt8], clock: any Clock = SystemClock()
-  ) throws(JoinTokenError) -> Identity {
+  ) throws(JoinTokenError) -> Record {
     guard secret.count == JoinFile.tokenBytes else { throw .wrongSize(bytes: secret.count) }
     let digest = sha256(secret)
     let record = try load(path(digest))
@@ -123,7 +161,7 @@ public struct JoinTokens: Sendable {
     let now = clock.wallMilliseconds()
     guard now < record.expiresAtMilliseconds else { throw .expired(record.identity) }
     guard !record.endsTooLate(at: now) else { throw .endsTooLate(record.identity) }
-    return record.identity
+    return record
   }
 
   /// Removes a token whose secret nobody got.
@@ -132,7 +170,7 @@ public struct JoinTokens: Sendable {
   }
 
   /// Uses the token. Throws for all but one of several callers with the same token.
-  public func claim(_ secret: [UInt8]) throws(JoinTokenError) {
+  func claim(_ secret: [UInt8]) throws(JoinTokenError) {
     let path = path(sha256(secret))
     let used = "\(path).used"
     guard rename(path, used) == 0 else {
@@ -165,7 +203,7 @@ public struct JoinTokens: Sendable {
   ///
   /// - Returns: how many tokens are left.
   @discardableResult
-  public func sweep(clock: any Clock = SystemClock()) throws(PrivateFile.Failure) -> Int {
+  func sweep(clock: any Clock = SystemClock()) throws(PrivateFile.Failure) -> Int {
     var left = 0
     let now = clock.wallMilliseconds()
     for name in try names() where name.hasSuffix(".token") {
@@ -194,7 +232,8 @@ public struct JoinTokens: Sendable {
     "\(directory)/\(Array(digest.prefix(8)).hex).token"
   }
 
-  private struct Record {
+  struct Record {
+    let origin: Origin
     let identity: Identity
     let expiresAtMilliseconds: UInt64
     let digest: [UInt8]
@@ -220,13 +259,15 @@ public struct JoinTokens: Sendable {
       guard line < lines.count, lines[line].hasPrefix("\(key) = ") else { return nil }
       return String(lines[line].dropFirst(key.utf8.count + 3))
     }
-    guard lines.count == 6, lines[0] == Self.header, lines[5].isEmpty,
-      let role = value(1, "role").flatMap({ Role(rawValue: $0) }),
+    guard lines.count == 7, lines[0] == Self.header, lines[6].isEmpty,
+      let origin = value(5, "origin").flatMap({ Origin($0) }),
+      let roles = value(1, "role").flatMap(Role.parse),
       let node = value(2, "node"),
-      let identity = Identity(cluster: cluster, role: role, node: node),
+      let identity = Identity(cluster: cluster, roles: roles, node: node),
       let expires = value(3, "expires").flatMap({ UInt64($0) }),
       let digest = value(4, "digest").flatMap({ [UInt8](hex: $0) }), digest.count == 32
     else { throw .unreadable(path) }
-    return Record(identity: identity, expiresAtMilliseconds: expires, digest: digest)
+    return Record(
+      origin: origin, identity: identity, expiresAtMilliseconds: expires, digest: digest)
   }
 }

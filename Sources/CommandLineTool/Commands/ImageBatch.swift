@@ -1,0 +1,54 @@
+import Base
+import Terminal
+
+/// Does the same to several images, and reports each.
+struct ImageBatch {
+  private let verb: String
+  private let doing: String
+  private let done: String
+
+  static let remove = ImageBatch(verb: "remove", doing: "removing", done: "removed")
+  static let restore = ImageBatch(verb: "restore", doing: "restoring", done: "restored")
+  static let move = ImageBatch(verb: "move", doing: "moving", done: "moved")
+
+  /// Stops when no daemon replies, because each further call would also time out.
+  func run(_ ids: [ImageIDArgument], _ output: Output, _ body: ([UInt8]) async throws -> Void)
+    async throws -> ExitStatus
+  {
+    var failures: [CommandFailure] = []
+    var tried = 0
+    for id in ids {
+      var line: JSONObject = ["type": "image", "image_id": .string(id.bytes.hex)]
+      if failures.last?.isUnanswered == true {
+        line["status"] = "not_tried"
+        output.emit(line)
+        continue
+      }
+      tried += 1
+      do {
+        try await body(id.bytes)
+        line["status"] = .string(done)
+      } catch {
+        let failure = CommandFailure(error, during: "\(doing) \(id.bytes.hex)")
+        failures.append(failure)
+        line["status"] = failure.status == .notFound ? "not_found" : "failed"
+        failure.add(to: &line)
+      }
+      output.emit(line)
+      try Task.checkCancellation()
+    }
+    output.fail(items: failures)
+    let (succeeded, notTried) = (tried - failures.count, ids.count - tried)
+    output.emit([
+      "type": "summary", done: JSONValue(succeeded), "failed": JSONValue(failures.count),
+      "not_tried": JSONValue(notTried),
+    ])
+    if succeeded > 0 { output.print("\(Units.count(succeeded, "image")) \(done)") }
+    if notTried > 0 {
+      output.remark(
+        "\(Units.count(notTried, "image")) not tried; run the command again to \(verb) them")
+    }
+    if failures.isEmpty { return .success }
+    return tried == 1 ? failures[0].status : .someFailed
+  }
+}

@@ -1,0 +1,164 @@
+import ArgumentParser
+import Base
+import ClusterClient
+import Enrollment
+import Messages
+import RPC
+import Terminal
+
+struct ErasureCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "erasure",
+    abstract: "Follow erasures and fetch their receipts.",
+    discussion: """
+      'sfmedir rm --erase' orders one.
+
+      EXAMPLE
+        sfmedir erasure list
+        sfmedir erasure receipt 1798171200000 --receipt erased.txt
+      """,
+    subcommands: [ErasureListCommand.self, ErasureReceiptCommand.self],
+    defaultSubcommand: ErasureListCommand.self)
+}
+
+extension Erasure {
+  fileprivate var state: String {
+    receipt != nil ? "finished" : outcome != nil ? "purging" : "deleting"
+  }
+
+  fileprivate var line: JSONObject {
+    let (order, outcome) = (order ?? ErasureOrder(), outcome ?? ErasureOutcome())
+    func list(_ texts: [String]) -> JSONValue { .array(texts.map { .string($0) }) }
+    return [
+      "type": "erasure", "number": JSONValue(order.number), "site": .string(order.site),
+      "owner": .string(order.owner), "image_ids": list(order.imageIDs.map(\.hex)),
+      "signed_by": list(decision?.signatures.map(\.officer) ?? []), "state": .string(state),
+      "erased": JSONValue(outcome.erasedImages),
+      "unknown_ids": list(outcome.unknownIDs.map(\.hex)), "awaited": list(awaited),
+      "receipt": .string(receipt?.text ?? ""),
+    ]
+  }
+}
+
+struct ReceiptOptions: ParsableArguments, Sendable {
+  @Flag(help: "Wait until every node has erased the bytes, and print the signed receipt.")
+  var wait = false
+  @Option(
+    help: ArgumentHelp(
+      "Write the receipt to FILE, with FILE.sig and FILE.pem; implies --wait.", valueName: "file"))
+  var receipt: String?
+
+  var waits: Bool { wait || receipt != nil }
+
+  func validate() throws {
+    if let receipt, Files.exists(receipt) { throw ValidationError("\(receipt) exists already") }
+  }
+
+  /// Shows the receipt, or how far the erasure is.
+  func show(_ number: UInt64, _ calls: TrustCalls, _ output: Output) async throws -> ExitStatus {
+    let later = "'sfmedir erasure receipt \(number) --wait' fetches the receipt"
+    var erasure = Erasure()
+    try await calls.wait(
+      advice:
+        "the erasure continues. Start these nodes, or declare them lost and revoke them; \(later)"
+    ) {
+      let found = try await calls.list(
+        TrustMethods.listErasures, ListErasuresRequest(number: number),
+        during: "following the erasure")
+      guard let first = found.first, first.order?.number == number else {
+        throw CommandFailure(
+          .notFound, "there is no erasure \(number)",
+          advice: "'sfmedir erasure list' lists the last 100", code: "NOT_FOUND")
+      }
+      erasure = first
+      return first.receipt != nil || !waits
+        ? nil : "\(first.state): waiting for \(first.awaited.joined(separator: ", "))"
+    }
+    output.emit(erasure.line)
+    guard let signed = erasure.receipt else {
+      output.print("erasure \(number) is \(erasure.state); \(later)")
+      return .success
+    }
+    guard let authority = Certificate(der: signed.authority),
+      authority.publicKey.isValid(signed.signature, for: Array(signed.text.utf8))
+    else { throw EnrollmentError.malformedReply("the receipt's signature is wrong") }
+    for line in signed.text.split(separator: "\n", omittingEmptySubsequences: false) {
+      output.print(printable(String(line)))
+    }
+    output.print(
+      "Signed by the authority \(sha256(signed.authority).hex.prefix(16)); the signature is valid.")
+    if let receipt {
+      for (suffix, bytes) in [
+        (".sig", signed.signature), (".pem", Array((authority.pem + "\n").utf8)),
+        ("", Array(signed.text.utf8)),
+      ] {
+        try Files.write(bytes, to: receipt + suffix, replacing: false)
+      }
+    }
+    return erasure.outcome?.unknownIDs.isEmpty == true ? .success : .someFailed
+  }
+}
+
+struct ErasureListCommand: ToolCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "list",
+    abstract: "List the last erasures.",
+    discussion: """
+      EXAMPLE
+        sfmedir erasure list
+
+      JSON: for each a line {"type":"erasure"} with number, site, owner, image_ids, signed_by, \
+      state (deleting, purging, finished), erased, unknown_ids, awaited, receipt.
+      """)
+
+  @OptionGroup var outputOptions: OutputOptions
+  @OptionGroup var connection: ConnectionOptions
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    let calls = try await connection.trustCalls(output)
+    let erasures = try await calls.list(
+      TrustMethods.listErasures, ListErasuresRequest(), during: "listing the erasures")
+    var table = Table([
+      .init("number"), .init("ordered"), .init("site"), .init("what"), .init("signed by"),
+      .init("state"), .init("waits for", isCut: true),
+    ])
+    for erasure in erasures {
+      let order = erasure.order ?? ErasureOrder()
+      output.emit(erasure.line)
+      table.add([
+        "\(order.number)", Units.time(milliseconds: order.number), order.site,
+        order.owner.isEmpty ? Units.count(order.imageIDs.count, "image") : order.owner,
+        erasure.decision?.signers ?? "", erasure.state, erasure.awaited.joined(separator: ", "),
+      ])
+    }
+    if erasures.isEmpty { output.print("nothing was erased yet") } else { output.print(table) }
+    return .success
+  }
+}
+
+struct ErasureReceiptCommand: ToolCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "receipt",
+    abstract: "Show or save the signed receipt of an erasure.",
+    discussion: """
+      Anybody can check a saved receipt: openssl pkeyutl -verify -rawin -digest sha256 -certin \
+      -inkey FILE.pem -sigfile FILE.sig -in FILE
+
+      EXAMPLE
+        sfmedir erasure receipt 1798171200000 --receipt erased.txt
+
+      JSON: one line with the keys of 'sfmedir erasure list'.
+      """)
+
+  @OptionGroup var outputOptions: OutputOptions
+  @OptionGroup var connection: ConnectionOptions
+
+  @Argument(help: "The erasure's number.") var number: UInt64
+  @OptionGroup var receipt: ReceiptOptions
+
+  var waitsForEvents: Bool { receipt.waits }
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    try await receipt.show(number, connection.trustCalls(output), output)
+  }
+}

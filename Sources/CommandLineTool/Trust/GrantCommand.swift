@@ -1,0 +1,140 @@
+import ArgumentParser
+import Base
+import ClusterClient
+import Enrollment
+import Messages
+import RPC
+import Terminal
+
+struct GrantCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "grant",
+    abstract: "Open collections to other sites.",
+    discussion: """
+      A site always opens its own collections. Other sites search and open only what is granted \
+      to them.
+
+      EXAMPLE
+        sfmedir collection add research
+        sfmedir grant add research north
+      """,
+    subcommands: [GrantListCommand.self, GrantAddCommand.self, GrantWithdrawCommand.self],
+    defaultSubcommand: GrantListCommand.self)
+}
+
+extension Grant {
+  fileprivate var receiver: String { node.isEmpty ? "the site \(site)" : node }
+
+  fileprivate var line: JSONObject {
+    [
+      "type": "grant", "collection": .string(collection), "site": .string(site),
+      "node": .string(node), "granted_by": .string(grantedBy),
+      "granted_at_milliseconds": JSONValue(grantedAtMilliseconds),
+    ]
+  }
+}
+
+struct GrantListCommand: ToolCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "list",
+    abstract: "List your site's collections and grants, given and received.",
+    discussion: """
+      EXAMPLE
+        sfmedir grant list
+
+      JSON: for each collection a line {"type":"collection"} with collection, and lines \
+      {"type":"grant"} with collection, site, node, granted_by, granted_at_milliseconds.
+      """)
+
+  @OptionGroup var outputOptions: OutputOptions
+  @OptionGroup var connection: ConnectionOptions
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    let calls = try await connection.trustCalls(output)
+    let reply = try await calls.call(
+      KeyControlMethods.listGrants, Empty(), during: "listing the grants")
+    var table = Table([.init("collection"), .init("granted to"), .init("by"), .init("since")])
+    for collection in reply.collections {
+      output.emit(["type": "collection", "collection": .string(collection)])
+      let grants = reply.grants.filter { $0.collection == collection }
+      if grants.isEmpty { table.add([collection, "no other site", "-", "-"]) }
+      for grant in grants {
+        output.emit(grant.line)
+        table.add([
+          collection, grant.receiver, grant.grantedBy,
+          Units.time(milliseconds: grant.grantedAtMilliseconds),
+        ])
+      }
+    }
+    output.print(table)
+    return .success
+  }
+}
+
+struct GrantAddCommand: ToolCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "add",
+    abstract: "Let another site search and open a collection.",
+    discussion: """
+      EXAMPLE
+        sfmedir grant add research north
+        sfmedir grant add mo-1:research north/mu-2
+
+      JSON: one line {"type":"grant"} with collection, site, node, granted_by, \
+      granted_at_milliseconds.
+      """)
+
+  @OptionGroup var outputOptions: OutputOptions
+  @OptionGroup var connection: ConnectionOptions
+
+  @Argument(help: "The collection: NAME or OWNER:NAME.") var collection: String
+  @Argument(help: "A site, or one user's daemon as SITE/NAME.") var receiver: String
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    let calls = try await connection.trustCalls(output)
+    let request = GrantRequest(
+      collection: calls.cluster.configuration.collection(collection), receiver: receiver)
+    let grant = try await calls.call(
+      KeyControlMethods.addGrant, request, during: "granting \(printable(collection))")
+    try await calls.waitForDaemons()
+    output.emit(grant.line)
+    output.print(printable("\(grant.collection) is open to \(grant.receiver)"))
+    return .success
+  }
+}
+
+struct GrantWithdrawCommand: ToolCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "withdraw",
+    abstract: "End a grant and rotate the collection's key.",
+    discussion: """
+      The masters refuse the other site at once, and it never gets the key of new images. Files \
+      that it has fetched stay with it.
+
+      EXAMPLE
+        sfmedir grant withdraw research north
+
+      JSON: one line {"type":"grant"} with collection, site, node, granted_by, \
+      granted_at_milliseconds.
+      """)
+
+  @OptionGroup var outputOptions: OutputOptions
+  @OptionGroup var connection: ConnectionOptions
+
+  @Argument(help: "The collection: NAME or OWNER:NAME.") var collection: String
+  @Argument(help: "A site, or one user's daemon as SITE/NAME.") var receiver: String
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    let calls = try await connection.trustCalls(output)
+    let request = GrantRequest(
+      collection: calls.cluster.configuration.collection(collection), receiver: receiver)
+    let grant = try await calls.call(
+      KeyControlMethods.withdrawGrant, request, during: "withdrawing \(printable(collection))")
+    try await calls.waitForDaemons()
+    output.emit(grant.line)
+    output.print(
+      printable("\(grant.collection) is closed to \(receiver) and has a new key; make a backup now")
+    )
+    return .success
+  }
+}

@@ -1,0 +1,295 @@
+import ArgumentParser
+import Base
+import ClusterClient
+import Enrollment
+import Glibc
+import Messages
+import RPC
+import Terminal
+
+struct MemberCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "member",
+    abstract: "Add, list and revoke people and nodes.",
+    discussion: """
+      A name without SITE/ is at your own site. An officer decides alone about the readers, \
+      uploaders, auditors, owners, users and slaves of that site. Officers, operators, masters, \
+      witnesses and members of other sites take several officers.
+
+      EXAMPLE
+        sfmedir member add anna --role reader --out anna.join
+        sfmedir member revoke anna
+      """,
+    subcommands: [
+      MemberListCommand.self, MemberShowCommand.self, MemberAddCommand.self,
+      MemberRevokeCommand.self, MemberRenameCommand.self,
+    ], defaultSubcommand: MemberListCommand.self)
+}
+
+/// NAME at the caller's site, or SITE/NAME.
+struct MemberName: ExpressibleByArgument, Sendable {
+  private let parts: [String]
+
+  init?(argument: String) {
+    parts = argument.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
+    guard parts.count <= 2, parts.allSatisfy(Identity.isName) else { return nil }
+  }
+
+  /// The name in the register.
+  func resolved(_ calls: TrustCalls) -> String {
+    let (site, name) =
+      parts.count == 2 ? (parts[0], parts[1]) : (calls.cluster.person.site, parts[0])
+    return site == Identity.mainSite ? name : "\(site)/\(name)"
+  }
+
+  static var help: ArgumentHelp { "NAME or SITE/NAME, of a-z, 0-9 and hyphens." }
+}
+
+extension MemberRecord {
+  fileprivate var state: String { revokedAtMilliseconds > 0 ? "revoked" : "active" }
+
+  fileprivate var line: JSONObject {
+    [
+      "type": "member", "name": .string(name), "site": .string(Identity.site(of: name)),
+      "roles": .array(roles.split(separator: "+").map { .string(String($0)) }),
+      "state": .string(state), "key_sha256": .string(keyDigest.hex),
+      "serials": .array(serials.map { .string($0.hex) }),
+      "joined_at_milliseconds": JSONValue(joinedAtMilliseconds), "added_by": .string(addedBy),
+      "expires_at_milliseconds": JSONValue(expiresAtMilliseconds),
+      "revoked_at_milliseconds": JSONValue(revokedAtMilliseconds), "revoked_by": .string(revokedBy),
+      "former_names": .array(formerNames.map { .string($0) }),
+    ]
+  }
+}
+
+struct MemberListCommand: ToolCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "list",
+    abstract: "List all keys in the register, revoked ones too.",
+    discussion: """
+      EXAMPLE
+        sfmedir member list
+
+      JSON: a line {"type":"member"} for each key with name, site, roles, state (active, \
+      revoked), key_sha256, serials, joined_at_milliseconds, added_by, expires_at_milliseconds, \
+      revoked_at_milliseconds, revoked_by, former_names.
+      """)
+
+  @OptionGroup var outputOptions: OutputOptions
+  @OptionGroup var connection: ConnectionOptions
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    let calls = try await connection.trustCalls(output)
+    let members = try await calls.list(
+      TrustMethods.listMembers, MemberRequest(), during: "listing the members")
+    var table = Table([
+      .init("site"), .init("name"), .init("state"), .init("key"), .init("certificate until"),
+      .init("roles"),
+    ])
+    for member in members.sorted(by: {
+      (Identity.site(of: $0.name), $0.name) < (Identity.site(of: $1.name), $1.name)
+    }) {
+      output.emit(member.line)
+      table.add([
+        Identity.site(of: member.name), Files.lastComponent(of: member.name), member.state,
+        String(member.keyDigest.hex.prefix(16)),
+        member.revokedAtMilliseconds > 0
+          ? "-" : Units.time(milliseconds: member.expiresAtMilliseconds),
+        member.roles.replacing("+", with: ", "),
+      ])
+    }
+    output.print(table)
+    return .success
+  }
+}
+
+struct MemberShowCommand: ToolCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "show",
+    abstract: "Show a member's present and former keys.",
+    discussion: """
+      EXAMPLE
+        sfmedir member show north/mo-1
+
+      JSON: the lines of 'sfmedir member list'.
+      """)
+
+  @OptionGroup var outputOptions: OutputOptions
+  @OptionGroup var connection: ConnectionOptions
+
+  @Argument(help: MemberName.help) var name: MemberName
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    let calls = try await connection.trustCalls(output)
+    let name = name.resolved(calls)
+    let keys = try await calls.list(
+      TrustMethods.listMembers, MemberRequest(name: name), during: "looking up \(name)")
+    guard !keys.isEmpty else {
+      throw CommandFailure(
+        RPCError(.notFound, "the register has no such member", reason: "NoSuchMember"),
+        during: "looking up \(name)")
+    }
+    for key in keys {
+      output.emit(key.line)
+      output.print(printable("\(key.name): \(key.roles.replacing("+", with: ", ")), \(key.state)"))
+      var facts = [
+        "key        \(key.keyDigest.hex)",
+        "joined     \(Units.time(milliseconds: key.joinedAtMilliseconds)) (\(key.addedBy.isEmpty ? "with the seal key" : key.addedBy))",
+        "expires    \(Units.time(milliseconds: key.expiresAtMilliseconds))",
+      ]
+      if key.revokedAtMilliseconds > 0 {
+        facts.append(
+          "revoked    \(Units.time(milliseconds: key.revokedAtMilliseconds)) (\(key.revokedBy))")
+      }
+      facts +=
+        key.formerNames.map { "formerly   \($0)" } + key.serials.map { "serial     \($0.hex)" }
+      for fact in facts { output.print("  " + printable(fact)) }
+    }
+    return .success
+  }
+}
+
+struct MemberAddCommand: ToolCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "add",
+    abstract: "Make a one-time join file for a person or a node.",
+    discussion: """
+      A person uses the file with 'sfmedir login'; a daemon's configuration names it as \
+      join_file. To change a person's roles, revoke the person and add them again.
+
+      Roles of people: reader (searches and opens images), uploader (stores, lists and removes \
+      them), operator (maintains slaves and masters), officer (decides about keys, members and \
+      erasure), auditor (reads the audit). Roles of nodes: mo, mu, mcs, witness, scs.
+
+      EXAMPLE
+        sfmedir member add anna --role reader,uploader --out anna.join
+        sfmedir member add north/mu-1 --role mu --out mu-1.join
+
+      JSON: one line {"type":"token"} with name, path, expires_at_milliseconds.
+      """)
+
+  @OptionGroup var outputOptions: OutputOptions
+  @OptionGroup var connection: ConnectionOptions
+
+  @Argument(help: MemberName.help) var name: MemberName
+  @Option(help: "A role, or several with commas between them; repeatable.") var role: [String]
+  @Option(help: ArgumentHelp("The join file to write; it must not exist.", valueName: "file"))
+  var out: String
+  @Option(help: "Hours until the join file expires.") var hours = 24
+
+  func validate() throws { try (1...720).check(hours, of: "--hours") }
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    guard !Files.exists(out) else { throw FileError("create", out, number: EEXIST) }
+    // Open the file first, so that signatures are not used up for a token that cannot be stored.
+    let writer = try FileWriter(out, mode: 0o600)
+    let calls = try await connection.trustCalls(output)
+    let (configuration, name) = (calls.cluster.configuration, name.resolved(calls))
+    let request = CreateTokenRequest(
+      roles: role.joined(separator: ","), name: name, lifetimeSeconds: UInt64(hours) * 3600)
+    var reply = try await calls.call(TrustMethods.createToken, request, during: "adding \(name)")
+    defer { zero(&reply.token) }
+    guard reply.token.count == JoinFile.tokenBytes,
+      let authority = Certificate(der: reply.authority),
+      let identity = Identity(
+        cluster: configuration.cluster, roles: Role.parse(request.roles) ?? [], node: name)
+    else { throw EnrollmentError.malformedReply("it has no token") }
+    let settings =
+      identity.role.isPerson
+      ? configuration.sharedSettings(isOwnSite: identity.site == calls.cluster.person.site) : ""
+    try writer.write(
+      JoinFile(
+        identity: identity, token: SecretBytes(reply.token), authorityPEM: authority.pem,
+        settings: settings
+      ).encoded())
+    try writer.commit(replacing: false)
+    output.emit([
+      "type": "token", "name": .string(name), "path": .string(out),
+      "expires_at_milliseconds": JSONValue(reply.expiresAtMilliseconds),
+    ])
+    output.print(
+      "\(out) admits \(name) once, until \(Units.time(milliseconds: reply.expiresAtMilliseconds)); keep it secret"
+    )
+    output.print(
+      identity.role.isPerson
+        ? "\(identity.name) runs: sfmedir login \(Files.lastComponent(of: out))"
+        : "name it as join_file in the node's configuration")
+    return .success
+  }
+}
+
+struct MemberRevokeCommand: ToolCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "revoke",
+    abstract: "Revoke a member's key, and with it all its certificates.",
+    discussion: """
+      Every daemon refuses the key within seconds and closes its connections. The name can then \
+      be added again with a new key; a node must lose its folder 'identity' for that. \
+      cluster/runbooks/key-stolen.md has all steps.
+
+      EXAMPLE
+        sfmedir member revoke mo-1
+
+      JSON: one line {"type":"member"} with the keys of 'sfmedir member list'; then one \
+      {"type":"summary"} with daemons, seconds.
+      """)
+
+  @OptionGroup var outputOptions: OutputOptions
+  @OptionGroup var connection: ConnectionOptions
+
+  @Argument(help: MemberName.help) var name: MemberName
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    let calls = try await connection.trustCalls(output)
+    let (name, began) = (name.resolved(calls), ContinuousClock.now)
+    let member = try await calls.call(
+      TrustMethods.revokeMember, MemberRequest(name: name), during: "revoking \(name)")
+    output.emit(member.line)
+    output.print("the key \(member.keyDigest.hex.prefix(16)) of \(name) is revoked")
+    if ([member.name] + member.formerNames).contains(calls.cluster.person.node) { return .success }
+    let daemons = try await calls.waitForDaemons()
+    output.emit([
+      "type": "summary", "daemons": JSONValue(daemons), "seconds": JSONValue(began.secondsAgo),
+    ])
+    output.print("\(daemons) daemons refuse it after \(Units.fixed(began.secondsAgo, digits: 1)) s")
+    let kinds = (Role(rawValue: member.roles)?.profile.keys ?? []).filter { $0 != .identity }.map(
+      \.name)
+    if !kinds.isEmpty {
+      output.print(
+        "if it was stolen, rotate, rewrap and retire the keys it held: \(kinds.joined(separator: ", "))"
+      )
+    }
+    return .success
+  }
+}
+
+struct MemberRenameCommand: ToolCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "rename",
+    abstract: "Give a person another name at the same site.",
+    discussion: """
+      The key and the roles stay. The person's certificate has the new name after the next login \
+      or renewal.
+
+      EXAMPLE
+        sfmedir member rename anna anna-berg
+
+      JSON: one line {"type":"member"} with the keys of 'sfmedir member list'.
+      """)
+
+  @OptionGroup var outputOptions: OutputOptions
+  @OptionGroup var connection: ConnectionOptions
+
+  @Argument(help: MemberName.help) var name: MemberName
+  @Argument(help: "The new name.") var newName: MemberName
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    let calls = try await connection.trustCalls(output)
+    let request = RenameMemberRequest(name: name.resolved(calls), newName: newName.resolved(calls))
+    let member = try await calls.call(
+      TrustMethods.renameMember, request, during: "renaming \(request.name)")
+    output.emit(member.line)
+    output.print("\(request.name) is now \(request.newName)")
+    return .success
+  }
+}

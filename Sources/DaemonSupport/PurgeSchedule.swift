@@ -1,0 +1,72 @@
+import Base
+import Logging
+import Messages
+import RPC
+
+/// Removes deleted bytes from a node's files: when officers ask for it, and every four weeks.
+actor PurgeSchedule {
+  typealias Purge = @Sendable (_ logIndex: UInt64) async throws -> [String]
+
+  /// Leaves two days for the work, so that no deleted byte stays for more than 30 days.
+  static let intervalMilliseconds: UInt64 = 28 * 86_400_000
+
+  private let path: String
+  private let clock: any Clock
+  private let logger: Logger
+  private let purge: Purge
+  private var requested = PurgeRound()
+  private var result: PurgeResult
+  private var problem = ""
+
+  /// Blocks on the disk.
+  init(
+    stateDirectory: String, clock: any Clock = SystemClock(), logger: Logger, purge: @escaping Purge
+  ) {
+    let path = stateDirectory + "/last-purge"
+    self.path = path
+    self.clock = clock
+    self.logger = logger
+    self.purge = purge
+    if let stored = try? PurgeResult(
+      decoding: PrivateFile.read(path, maximumBytes: 1 << 20, secret: false))
+    {
+      result = stored
+    } else {
+      // The first interval begins with the node's first start.
+      let first = PurgeResult(atMilliseconds: clock.wallMilliseconds())
+      try? PrivateFile.write(first.encoded(), to: path)
+      result = first
+    }
+  }
+
+  var status: (PurgeResult, problem: String) { (result, problem) }
+
+  func request(_ round: PurgeRound) { requested = round }
+
+  func run() async {
+    while (try? await Task.sleep(for: .seconds(problem.isEmpty ? 0.5 : 3))) != nil {
+      await purgeIfDue()
+    }
+  }
+
+  func purgeIfDue() async {
+    let (round, now) = (requested, clock.wallMilliseconds())
+    let isRequested = round.number > result.round
+    // A time in the future comes from a wrong clock, and must not delay the purge.
+    let age = max(now, result.atMilliseconds) - min(now, result.atMilliseconds)
+    guard isRequested || age >= Self.intervalMilliseconds else { return }
+    do {
+      let remarks = try await purge(isRequested ? round.logIndex : 0)
+      let done = PurgeResult(
+        round: max(round.number, result.round), atMilliseconds: now, remarks: remarks)
+      try await offload { [path] in try PrivateFile.write(done.encoded(), to: path) }
+      (result, problem) = (done, "")
+      logger.notice("deleted bytes purged", metadata: ["left": "\(remarks)"])
+    } catch {
+      if problem != "\(error)" {
+        logger.warning("purge failed; it will be retried", metadata: ["reason": "\(error)"])
+      }
+      problem = "\(error)"
+    }
+  }
+}

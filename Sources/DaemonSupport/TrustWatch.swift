@@ -1,0 +1,144 @@
+import Base
+import Enrollment
+import Glibc
+import Logging
+import Messages
+import RPC
+
+/// Reports to the key control entity each second and applies its bulletins: revocations,
+/// authorities, alarms, new keys and purges (docs/design/trust.md).
+actor TrustWatch {
+  private let node: Node
+  private let service: any NodeService
+  private let channel: Channel
+  private let file: BulletinFile
+  private let purges: PurgeSchedule
+  /// The last bulletin, with the revocations that it has lost.
+  private var bulletin: Bulletin
+  /// The last bulletin that is applied completely. 0 at the start, so that the first one is fetched.
+  private var sequence: UInt64 = 0
+  private var keysSequence: UInt64 = 0
+  private var lastAlarm: UInt64
+  private var lostRevocations: [Revocation] = []
+  private var erasure: ErasureOrder?
+  private var problem = ""
+
+  private static let interval = Duration.seconds(1)
+  private static let returnedAtOnce = 100
+
+  /// Nil for the key control entity itself. Blocks on the disk.
+  init?(_ node: Node, _ service: any NodeService) {
+    let settings = node.settings
+    guard let address = settings.keyControl else { return nil }
+    self.node = node
+    self.service = service
+    var limits = settings.rpc.limits
+    // A revocation must arrive soon after the key control entity is back.
+    limits.maximumReconnectMilliseconds = 2000
+    (limits.keepaliveMilliseconds, limits.keepaliveTimeoutMilliseconds) = (10_000, 10_000)
+    channel = node.dialer(limits: limits).channel(
+      to: address, expecting: PeerExpectation(cluster: settings.cluster, role: .keyControl))
+    file = BulletinFile(stateDirectory: settings.stateDirectory)
+    let stored = file.load()
+    bulletin = stored
+    lastAlarm = stored.alarms.last?.atMilliseconds ?? 0
+    purges = PurgeSchedule(
+      stateDirectory: settings.stateDirectory, logger: node.logger, purge: service.purge(through:))
+    service.follow(stored)
+  }
+
+  /// Runs until the task is cancelled.
+  func run(at address: Address) async {
+    async let purging: Void = purges.run()
+    while !Task.isCancelled {
+      do {
+        let hadNews = try await report(from: address)
+        if !problem.isEmpty { node.logger.notice("bulletins arrive again") }
+        problem = ""
+        // Confirm at once, because an officer may wait for it.
+        if hadNews { _ = try await report(from: address) }
+      } catch {
+        if problem != "\(error)", !Task.isCancelled {
+          node.logger.warning(
+            "no bulletin from the key control entity", metadata: ["reason": "\(error)"])
+        }
+        problem = "\(error)"
+      }
+      try? await Task.sleep(for: Self.interval)
+    }
+    await purging
+    channel.close()
+  }
+
+  /// Returns whether the reply had a new bulletin.
+  private func report(from address: Address) async throws -> Bool {
+    let (purged, purgeProblem) = await purges.status
+    let report = NodeReport(
+      sequence: sequence,
+      certificate: Certificate(pem: node.certificates.identity.credentials.certificatePEM)?.der
+        ?? [],
+      lostRevocations: Array(lostRevocations.prefix(Self.returnedAtOnce)),
+      address: "\(address.reachable)", purge: purged,
+      purgeProblem: purgeProblem, leader: await service.leaderReport(erasure: erasure))
+    let reply = try await channel.unary(
+      TrustMethods.report, report, CallOptions(timeout: .seconds(10)))
+    lostRevocations.removeFirst(report.lostRevocations.count)
+    erasure = reply.erasure
+    guard let new = reply.bulletin else { return false }
+    try await apply(new)
+    return true
+  }
+
+  /// Revocations come first, so that no failure of a later step delays them.
+  private func apply(_ new: Bulletin) async throws {
+    let now = SystemClock().wallMilliseconds()
+    lostRevocations = bulletin.revocations(missingIn: new, at: now)
+    bulletin = bulletin.followed(by: new, at: now)
+    try node.certificates.follow(bulletin)
+    service.follow(bulletin)
+    // A full disk must not keep new keys from the node, and missing keys no bulletin from the disk.
+    async let stored: Void = store()
+    var failure: (any Error)?
+    if new.keysSequence != keysSequence {
+      do {
+        try await node.keySource.withLock { $0 }?.refresh()
+        keysSequence = new.keysSequence
+      } catch { failure = error }
+    }
+    try await stored
+    if let failure { throw failure }
+    // After the keys, so that a purge also confirms that retired keys are gone.
+    await purges.request(new.purge ?? PurgeRound())
+    sequence = new.sequence
+  }
+
+  private func store() async throws {
+    for alarm in bulletin.alarms where alarm.atMilliseconds > lastAlarm {
+      try await node.audit.record(AuditEvent(alarm))
+      lastAlarm = alarm.atMilliseconds
+    }
+    try await offload { [file, bulletin] in if file.load() != bulletin { try file.store(bulletin) }
+    }
+  }
+}
+
+extension AuditEvent {
+  public init(_ alarm: Alarm) {
+    self.init(
+      action: "emergency access", person: alarm.person,
+      detail: "since \(timeText(milliseconds: alarm.atMilliseconds)): \(alarm.reason)",
+      isAlarm: true)
+  }
+}
+
+extension Address {
+  /// The same port at this machine's name, if the host stands for all interfaces.
+  fileprivate var reachable: Address {
+    var name = [CChar](repeating: 0, count: 256)
+    guard ["0.0.0.0", "::"].contains(host), gethostname(&name, name.count - 1) == 0 else {
+      return self
+    }
+    return Address(
+      host: name.withUnsafeBufferPointer { String(cString: $0.baseAddress!) }, port: port)
+  }
+}

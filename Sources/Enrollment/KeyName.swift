@@ -1,0 +1,134 @@
+import Base
+import Messages
+import RPC
+
+/// A key, without regard to its versions.
+public struct KeyName: Hashable, Sendable, CustomStringConvertible {
+  public let kind: KeyKind
+  /// OWNER:COLLECTION for an image key, the owner for an id secret, otherwise empty.
+  public let scope: String
+
+  public init(_ kind: KeyKind, scope: String = "") { (self.kind, self.scope) = (kind, scope) }
+
+  public static let threshold = KeyName(.threshold)
+  public static let index = KeyName(.index)
+  public static let authority = KeyName(.authority)
+
+  public static func image(_ collection: CollectionName) -> KeyName {
+    KeyName(.image, scope: "\(collection)")
+  }
+
+  /// The owner's id secret.
+  public static func identity(of owner: String) -> KeyName { KeyName(.identity, scope: owner) }
+
+  /// Nil unless this is an image key.
+  public var collection: CollectionName? { kind == .image ? CollectionName(scope) : nil }
+
+  /// Nil for the keys of the whole cluster.
+  public var owner: String? { kind == .identity ? scope : collection?.owner }
+
+  public var description: String { scope.isEmpty ? kind.name : "\(kind.name) of \(scope)" }
+}
+
+/// One version of a key.
+public struct KeyID: Hashable, Sendable, CustomStringConvertible {
+  public let name: KeyName
+  public let version: UInt32
+
+  public init(_ name: KeyName, _ version: UInt32) { (self.name, self.version) = (name, version) }
+
+  /// "index/2", "image/1 of mo-1:default"
+  public var description: String {
+    "\(name.kind.name)/\(version)" + (name.scope.isEmpty ? "" : " of \(name.scope)")
+  }
+}
+
+/// Images of one owner that share a key and its grants.
+public struct CollectionName: Hashable, Sendable, CustomStringConvertible {
+  /// Every owner has this collection. It cannot be granted to other sites.
+  public static let defaultName = "default"
+
+  public let owner: String
+  public let name: String
+
+  public init(owner: String, name: String = defaultName) { (self.owner, self.name) = (owner, name) }
+
+  /// Reads OWNER:NAME.
+  public init?(_ text: String) {
+    let parts = text.split(separator: ":", omittingEmptySubsequences: false).map(String.init)
+    guard parts.count == 2, Identity.isNodeName(parts[0]), Identity.isName(parts[1]) else {
+      return nil
+    }
+    self.init(owner: parts[0], name: parts[1])
+  }
+
+  public var site: String { Identity.site(of: owner) }
+  public var description: String { "\(owner):\(name)" }
+}
+
+/// The collections that a user's daemon may open: those of its site, and those granted to it.
+public struct CollectionAccess: Sendable {
+  private let site: String
+  private let granted: Set<String>
+
+  public init(of user: Identity, grants: [Grant]) {
+    let site = user.site
+    self.site = site
+    granted = Set(
+      grants.filter { $0.site == site && ($0.node.isEmpty || $0.node == user.node) }.map(
+        \.collection))
+  }
+
+  public func opens(_ collection: CollectionName) -> Bool {
+    collection.site == site || granted.contains("\(collection)")
+  }
+
+  /// Changes with the grants; empty without any.
+  public var digest: [UInt8] {
+    granted.isEmpty ? [] : sha256(Array(granted.sorted().joined(separator: " ").utf8))
+  }
+}
+
+extension ImageRecord {
+  public var collectionName: CollectionName { CollectionName(owner: owner, name: collection) }
+}
+
+extension KnownKey {
+  public init(_ id: KeyID, fingerprint: [UInt8] = []) {
+    self.init(
+      kind: id.name.kind, version: id.version, fingerprint: fingerprint, scope: id.name.scope)
+  }
+
+  public var name: KeyName { KeyName(kind, scope: scope) }
+  public var id: KeyID { KeyID(name, version) }
+}
+
+extension [KnownKey] {
+  /// The first names for a message: "index/3, threshold/2".
+  public var names: String {
+    prefix(8).map { "\($0.id)" }.joined(separator: ", ")
+      + (count > 8 ? " and \(count - 8) more" : "")
+  }
+}
+
+extension SignedInventory {
+  /// Empty if the inventory cannot be decoded. The signature is not checked.
+  public var keys: [KnownKey] { (try? KeyInventory(decoding: inventory))?.keys ?? [] }
+
+  /// Grows with every change, because keys are only added and their states only advance.
+  public var revision: Int { keys.reduce(0) { $0 + 1 + Int($1.state.rawValue) } }
+}
+
+extension KeyKind {
+  /// The name in logs and messages.
+  public var name: String {
+    switch self {
+    case .image: "image"
+    case .threshold: "threshold"
+    case .index: "index"
+    case .identity: "identity"
+    case .authority: "authority"
+    default: "kind-\(rawValue)"
+    }
+  }
+}

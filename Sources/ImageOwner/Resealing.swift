@@ -1,0 +1,177 @@
+import Base
+import Enrollment
+import ImagePipeline
+import Logging
+import Messages
+import RPC
+
+/// Changes of stored records: another collection, a withheld patient, newer keys.
+extension ImageOwner {
+  static let attempts = 4
+  static let keepsChanging = RPCError(.aborted, "the image or its keys keep changing; try again")
+  private static let recordsAtOnce = 16
+
+  func moveImage(_ request: MoveImageRequest, _ context: CallContext) async throws -> Empty {
+    context.audit(images: [request.imageID], detail: "to \(request.collection)")
+    try await update(record(request.imageID, context), context) { record in
+      if record.collection == request.collection { return nil }
+      guard !record.withheld else {
+        throw RPCError(
+          .permissionDenied, "the patient's images are withheld", reason: "PatientWithheld")
+      }
+      return try await resealed(record, into: request.collection)
+    }
+    return Empty()
+  }
+
+  /// Safe to repeat. The masters learn it first, so that no upload slips past the listing.
+  func withholdPatient(_ request: WithholdRequest, _ context: CallContext) async throws
+    -> WithholdReply
+  {
+    guard (1...TagLimits.maximumTagBytes).contains(request.patient.utf8.count) else {
+      throw RPCError(.invalidArgument, "a patient's id has 1 to \(TagLimits.maximumTagBytes) bytes")
+    }
+    let token = try ImageNaming(owner: identity.node, keys: keys.ring).patientToken(
+      Array(request.patient.utf8))
+    context.audit(detail: "\(request.withheld ? "withheld" : "released") patient \(token.hex)")
+    _ = try await ask(
+      MasterCloudMethods.setWithheld,
+      SetWithheldRequest(patientToken: token, withheld: request.withheld), context)
+    let count = try await updateAll(.patientToken(token), within: { context }) { [self] stored in
+      context.audit(images: [stored.imageID])
+      if stored.withheld == request.withheld { return nil }
+      var record = stored
+      record.withheld = request.withheld
+      return try await resealed(record, into: record.collection)
+    }
+    return WithholdReply(images: UInt64(count))
+  }
+
+  /// Runs until the task is cancelled. Asks less and less often while nothing changes.
+  func rewrapWhenNeeded() async {
+    var (known, pause, waited): (Set<KeyID>, Int, Int) = ([], 0, 0)
+    while (try? await Task.sleep(for: .milliseconds(500))) != nil {
+      let closed = Set(
+        keys.ring.closed.map(\.id).filter { $0.name == .index || $0.name.owner == identity.node })
+      if closed != known { (known, pause) = (closed, 0) }
+      waited += 1
+      if closed.isEmpty || waited < pause { continue }
+      (pause, waited) = (min(pause + 1, 600), 0)
+      do {
+        let count = try await rewrap()
+        if count > 0 { logger.notice("records rewrapped", metadata: ["count": "\(count)"]) }
+      } catch {
+        logger.warning("rewrapping failed; it will be retried", metadata: ["reason": "\(error)"])
+      }
+    }
+  }
+
+  /// Reseals all records under closed keys, and returns their number.
+  func rewrap() async throws -> Int {
+    func context() -> CallContext {
+      CallContext(
+        method: MasterCloudMethods.resealImage.name, caller: nil,
+        deadlineNanoseconds: SystemClock().monotonicNanoseconds()
+          + Duration.seconds(120).wholeNanoseconds)
+    }
+    return try await updateAll(.outdated(Empty()), within: context) { [self] in
+      try await resealed($0, into: $0.collection)
+    }
+  }
+
+  // MARK: Steps
+
+  /// The keys, fetched again if the collection is new.
+  func ring(with name: String) async throws -> KeyRing {
+    let collection = CollectionName(owner: identity.node, name: name.shortened(toBytes: 64))
+    let need = KeyNeed.current(.image(collection))
+    guard Identity.isName(name), case let ring = try await keys.ring(meeting: [need]),
+      ring.meets(need)
+    else {
+      throw RPCError(.notFound, "there is no collection \(collection)", reason: "NoSuchCollection")
+    }
+    return ring
+  }
+
+  /// A withheld record always goes to the default collection.
+  func resealed(_ record: ImageRecord, into collection: String, keyOf stored: ImageRecord? = nil)
+    async throws -> ImageRecord
+  {
+    let target = record.withheld ? CollectionName.defaultName : collection
+    let resealer = RecordResealer(keys: try await ring(with: target), entropy: entropy)
+    return try await offload { try resealer.resealed(record, into: target, keyOf: stored) }
+  }
+
+  func record(_ id: [UInt8], _ context: CallContext) async throws -> ImageRecord {
+    let records = try await ask(
+      MasterCloudMethods.listRecords, ListRecordsRequest(selection: .imageID(id)), context
+    ).records
+    // A master must not get another image moved into a shared collection.
+    guard let record = records.first, record.imageID == id else {
+      throw RPCError(.notFound, "this owner has no such image", reason: "NoSuchImage")
+    }
+    return record
+  }
+
+  /// Replaces a record, and starts again if somebody else has changed it meanwhile.
+  ///
+  /// - Parameter change: returns the new record, or nil to keep the stored one.
+  func update(
+    _ first: ImageRecord, _ context: CallContext,
+    _ change: (ImageRecord) async throws -> ImageRecord?
+  ) async throws {
+    var stored = first
+    for _ in 0..<Self.attempts {
+      guard let new = try await change(stored) else { return }
+      do {
+        _ = try await ask(
+          MasterCloudMethods.resealImage,
+          ResealImageRequest(record: new, previousDigest: sha256(stored.wrappedDataKey)), context)
+        return
+      } catch let refusal as RPCError {
+        switch refusal.reason {
+        case "KeyClosed": try await keys.refresh()
+        case "RecordChanged": stored = try await record(stored.imageID, context)
+        // The call that withheld the patient was interrupted.
+        case "PatientWithheld": stored.withheld = true
+        default: throw refusal
+        }
+      }
+    }
+    throw Self.keepsChanging
+  }
+
+  /// Updates the selected records and returns their number. If one fails, the others are still tried.
+  private func updateAll(
+    _ selection: ListRecordsRequest.Selection, within makeContext: () -> CallContext,
+    _ change: @escaping @Sendable (ImageRecord) async throws -> ImageRecord?
+  ) async throws -> Int {
+    var request = ListRecordsRequest(selection: selection)
+    var count = 0
+    var failure: (any Error)?
+    while true {
+      let context = makeContext()
+      let page = try await ask(MasterCloudMethods.listRecords, request, context)
+      for start in stride(from: 0, to: page.records.count, by: Self.recordsAtOnce) {
+        await withThrowingTaskGroup(of: Void.self) { group in
+          for record in page.records[start...].prefix(Self.recordsAtOnce) {
+            group.addTask { try await self.update(record, context, change) }
+          }
+          while let result = await group.nextResult() {
+            if case .failure(let error) = result, RPCError(answering: error).reason != "NoSuchImage"
+            {
+              failure = error
+            }
+          }
+        }
+      }
+      count += page.records.count
+      guard page.more, let last = page.records.last,
+        request.after.lexicographicallyPrecedes(last.imageID)
+      else { break }
+      request.after = last.imageID
+    }
+    if let failure { throw failure }
+    return count
+  }
+}

@@ -1,0 +1,64 @@
+import Base
+import Enrollment
+import ImageCipher
+import Messages
+
+/// Seals a record anew under the current keys. The data key stays, and so do the shadows.
+public struct RecordResealer: Sendable {
+  private let keys: KeyRing
+  private let entropy: any Entropy
+
+  public init(keys: KeyRing, entropy: any Entropy = SystemEntropy()) {
+    (self.keys, self.entropy) = (keys, entropy)
+  }
+
+  /// - Parameters:
+  ///   - collection: the record's own, or another one of its owner.
+  ///   - stored: a record of the same file. The result gets its data key, and so opens its shadows.
+  public func resealed(
+    _ record: ImageRecord, into collection: String, keyOf stored: ImageRecord? = nil
+  ) throws(PipelineError) -> ImageRecord {
+    let opener = ImageOpener(keys: keys)
+    let opened = try opener.open(record)
+    var (new, dataKey) = (record, opened.dataKey)
+    if let stored { dataKey = try opener.open(stored).dataKey }
+    new.collection = collection
+    let name = KeyName.image(new.collectionName)
+    guard let id = ImageID(record.imageID), let (version, key) = keys.current(name) else {
+      throw .keyMissing(name, version: 0)
+    }
+    new.wrappedDataKey = DataKeyWrap.wrap(
+      dataKey, under: key, keyVersion: version, imageID: id, entropy: entropy)
+    (new.imageKeyVersion, new.imageKeyFingerprint) = (version, KeyRing.fingerprint(of: key))
+    new.sealedTags = SealedTags.seal(opened.tags.encoded(), dataKey: dataKey, entropy: entropy)
+    let descriptors = DescriptorOpener(keys)
+    for (number, picture) in record.pictures.enumerated() {
+      let place = picture.place(in: id)
+      func renewed(_ sealed: [UInt8], _ part: SealedDescriptor.Part) throws(PipelineError)
+        -> [UInt8]
+      {
+        if sealed.isEmpty { return [] }
+        let text = try ImageOpener.opening("a descriptor") { () throws(SealedRecordError) in
+          try descriptors.open(
+            sealed, part, of: place, owner: record.owner, collection: record.collection)
+        }
+        return SealedDescriptor.seal(
+          text, part, of: place, owner: record.owner, under: key, keyVersion: version,
+          entropy: entropy)
+      }
+      new.pictures[number].sealedDescriptor = try renewed(picture.sealedDescriptor, .whole)
+      new.pictures[number].sealedRegions = try renewed(picture.sealedRegions, .regions)
+      for (index, code) in picture.codes.enumerated() {
+        new.pictures[number].codes[index] = try CodeMasker(codeSpace: code.codeSpace, keys: keys)
+          .renewed(code)
+      }
+    }
+    return new
+  }
+}
+
+extension SearchablePicture {
+  func place(in image: ImageID) -> SealedDescriptor.Place {
+    .init(imageID: image, frame: frame, codeSpace: codes.first?.codeSpace ?? "")
+  }
+}

@@ -1,0 +1,18 @@
+import RPC
+
+/// Lets an owner's or user's daemon serve only the people of its own site.
+public struct SiteGate: ServerInterceptor {
+  private let daemon: Identity
+
+  public init(_ daemon: Identity) { self.daemon = daemon }
+
+  public func begins(_ context: CallContext) throws(RPCError) {
+    guard let caller = context.caller, caller.site != daemon.site else { return }
+    throw RPCError(
+      .permissionDenied,
+      "\(daemon.node) serves the site '\(daemon.site)', and \(caller.name) belongs to '\(caller.site)'",
+      reason: "OtherSite")
+  }
+
+  public func ended(_ context: CallContext, _ record: CallRecord) {}
+}

@@ -1,0 +1,82 @@
+import Base
+import Enrollment
+import ImagePipeline
+import Logging
+import Messages
+import RPC
+import Similarity
+
+/// Compares each fetched image with its record once, and reports an owner whose record does not match.
+final class RecordChecks: Sendable {
+  /// Both are keyed by the digest of a record's pictures, so a changed record is checked again.
+  private struct Results {
+    var matching: Set<[UInt8]> = []
+    var mismatching: [[UInt8]: RecordMatch] = [:]
+    /// Searches check every result of these owners.
+    var suspects: Set<String> = []
+  }
+
+  private static let maximumResults = 200_000
+
+  private let model: HashModel
+  private let computing: AdmissionGate
+  private let audit: (any AuditTrail)?
+  private let logger: Logger
+  private let results = Locked(Results())
+
+  init(model: HashModel, computing: AdmissionGate, audit: (any AuditTrail)?, logger: Logger) {
+    (self.model, self.computing, self.audit, self.logger) = (model, computing, audit, logger)
+  }
+
+  private static func digest(of record: ImageRecord) -> [UInt8] {
+    sha256(
+      ImageRecord(imageID: record.imageID, pictures: record.pictures, sealedTag: record.sealedTag)
+        .encoded())
+  }
+
+  var hasSuspects: Bool { results.withLock { !$0.suspects.isEmpty } }
+
+  func isSuspect(_ owner: String) -> Bool { results.withLock { $0.suspects.contains(owner) } }
+
+  /// Nil if the record has not been checked.
+  func result(for record: ImageRecord) -> RecordMatch? {
+    let digest = Self.digest(of: record)
+    return results.withLock { $0.matching.contains(digest) ? .matches : $0.mismatching[digest] }
+  }
+
+  func check(_ record: ImageRecord, file: [UInt8], keys: KeySource) async throws -> RecordMatch {
+    if let known = result(for: record) { return known }
+    let needs = record.pictures.flatMap(\.codes).map {
+      KeyNeed.key(.index, version: $0.indexKeyVersion)
+    }
+    let ring = try await keys.ring(meeting: Set(needs))
+    let match = try await computing.run(for: nil) {
+      try await offload { [model] in try RecordMatch(record, file: file, model: model, keys: ring) }
+    }
+    if match != .matches { try await report(record, match) }
+    let digest = Self.digest(of: record)
+    results.withLock { results in
+      if results.matching.count + results.mismatching.count >= Self.maximumResults {
+        results = Results(suspects: results.suspects)
+      }
+      if match == .matches {
+        results.matching.insert(digest)
+      } else {
+        results.mismatching[digest] = match
+        results.suspects.insert(record.owner)
+      }
+    }
+    return match
+  }
+
+  private func report(_ record: ImageRecord, _ match: RecordMatch) async throws {
+    let part = match == .otherCode ? "code" : "descriptor"
+    logger.error(
+      "a record does not match its image",
+      metadata: ["owner": "\(record.owner)", "image": "\(record.imageID.hex)", "part": "\(part)"])
+    try await audit?.record(
+      AuditEvent(
+        action: "false record", images: [record.imageID],
+        detail: "\(record.owner) stored a \(part) that does not match the image", isAlarm: true))
+  }
+}

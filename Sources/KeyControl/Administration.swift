@@ -1,0 +1,185 @@
+import Base
+import Enrollment
+import Messages
+import RPC
+
+/// How a new seal key is split among officers.
+public struct SealSplit: Sendable {
+  public static let maximumShares = SealShare.maximumCount
+
+  let shares: Int
+  let needed: Int
+  let folder: String
+  let isUnattended: Bool
+
+  /// - Parameters:
+  ///   - folder: gets the files share-1, share-2, ...
+  ///   - isUnattended: also write the whole key, so that the daemon starts without officers.
+  public init(shares: Int, needed: Int, folder: String, isUnattended: Bool) {
+    precondition(
+      needed >= 2 && needed <= shares && shares <= Self.maximumShares,
+      "\(needed) of \(shares) shares")
+    (self.shares, self.needed, self.folder, self.isUnattended) = (
+      shares, needed, folder, isUnattended
+    )
+  }
+
+  fileprivate func write(_ key: SealKey) throws {
+    do throws(PrivateFile.Failure) { try PrivateFile.makeDirectory(folder) } catch {
+      throw KeyStoreError.file(error)
+    }
+    let paths = (1...shares).map { "\(folder)/share-\($0)" }
+    if let taken = paths.first(where: PrivateFile.exists) {
+      throw KeyStoreError.file(.exists(path: taken))
+    }
+    for (share, path) in zip(key.shares(shares), paths) {
+      try share.withBytes { try writeNewFile($0, to: path) }
+    }
+  }
+}
+
+/// What the holders of the seal key do on the machine of the key control entity. The parameter
+/// `shares` has the paths of officers' shares; without any, the seal key's file is used.
+extension KeyControlConfiguration {
+  /// The new seal key while ``reseal(shares:split:)`` runs.
+  private var nextSealKeyFile: String { sealKeyFile + ".new" }
+
+  func header() throws(KeyStoreError) -> (identifier: [UInt8], neededShares: Int) {
+    try KeyStoreFormat.header(KeyStore.read(storePath), path: storePath)
+  }
+
+  /// The seal key in its file; nil if it is split and no file has it.
+  func storedSealKey() throws(KeyStoreError) -> SealKey? {
+    let (identifier, needed) = try header()
+    for path in [sealKeyFile, nextSealKeyFile] {
+      if let key = try? SealKey(path: path), key.identifier == identifier { return key }
+    }
+    return needed > 0 ? nil : try SealKey(path: sealKeyFile)
+  }
+
+  func openStore(shares paths: [String] = []) throws -> KeyStore {
+    if paths.isEmpty, let key = try storedSealKey() { return try openStore(key) }
+    let (identifier, needed) = try header()
+    let shares = try paths.map { try SealShare(path: $0, of: identifier) }
+    let given = Set(shares.map(\.index)).count
+    guard given >= needed else { throw KeyStoreError.sharesNeeded(needed: needed, given: given) }
+    guard let key = SealKey(shares: shares, needed: needed) else {
+      throw KeyStoreError.sealedKey(path: storePath)
+    }
+    return try openStore(key)
+  }
+
+  /// Throws if the store belongs to another cluster.
+  func openStore(_ key: SealKey) throws(KeyStoreError) -> KeyStore {
+    let store = try KeyStore(path: storePath, sealKey: key)
+    let cluster = store.contents.state.cluster
+    guard cluster == common.cluster else {
+      throw .wrongCluster(path: storePath, wanted: common.cluster, found: cluster)
+    }
+    return store
+  }
+
+  /// Keeps a second process from writing the store: two writers would lose each other's changes.
+  func lockState() throws(KeyStoreError) -> any DiskLock {
+    let lock: (any DiskLock)?
+    do throws(DiskError) { lock = try SystemDisk().lock("\(common.stateDirectory)/lock") } catch {
+      throw .file(.disk(error))
+    }
+    guard let lock else { throw .inUse(path: common.stateDirectory) }
+    return lock
+  }
+
+  private func asDaemon<Value>(_ body: () throws -> Value) rethrows -> Value {
+    let owner = FolderOwner.act(in: common.stateDirectory)
+    defer { owner.stop() }
+    return try body()
+  }
+
+  /// Checks as much of the key store as possible without officers, and returns a remark.
+  public func check() throws -> String {
+    guard let key = try storedSealKey() else {
+      return "sealed, \(try header().neededShares) shares open the key store"
+    }
+    _ = try openStore(key)
+    return ""
+  }
+
+  public func keys(shares: [String]) throws -> [KeySummary] {
+    try openStore(shares: shares).contents.summary(at: SystemClock().wallMilliseconds())
+  }
+
+  /// Makes the seal key, the authority and the first keys.
+  ///
+  /// Overwrites nothing: an existing key store is an error, and an existing seal key is used if
+  /// the key is to be in a file.
+  public func initialize(split: SealSplit? = nil) throws {
+    do throws(PrivateFile.Failure) { try PrivateFile.makeDirectory(common.stateDirectory) } catch {
+      throw KeyStoreError.file(error)
+    }
+    guard !PrivateFile.exists(storePath) else { throw KeyStoreError.file(.exists(path: storePath)) }
+    var key = SealKey()
+    if split?.isUnattended ?? true {
+      if !PrivateFile.exists(sealKeyFile) { try key.write(to: sealKeyFile) }
+      key = try SealKey(path: sealKeyFile)
+    }
+    key.neededShares = split?.needed ?? 0
+    try split?.write(key)
+    try asDaemon { try KeyStore.create(at: storePath, cluster: common.cluster, sealKey: key) }
+  }
+
+  /// Seals the store with a new key. The daemon must be stopped.
+  ///
+  /// The new key is durable before the store needs it, so a crash leaves a store that opens.
+  public func reseal(shares: [String], split: SealSplit?) throws {
+    let lock = try asDaemon { try lockState() }
+    defer { lock.release() }
+    let store = try openStore(shares: shares)
+    if (try? SealKey(path: nextSealKeyFile))?.identifier == (try header().identifier) {
+      try useNextSealKey()
+    }
+    if PrivateFile.exists(nextSealKeyFile) { try PrivateFile.remove(nextSealKeyFile) }
+    let (key, hasFile) = (SealKey(neededShares: split?.needed ?? 0), split?.isUnattended ?? true)
+    try split?.write(key)
+    if hasFile { try key.write(to: nextSealKeyFile) }
+    try asDaemon { try store.reseal(with: key, at: SystemClock().wallMilliseconds()) }
+    if hasFile { return try useNextSealKey() }
+    if PrivateFile.exists(sealKeyFile) { try PrivateFile.remove(sealKeyFile) }
+  }
+
+  private func useNextSealKey() throws {
+    try SystemDisk().rename(nextSealKeyFile, to: sealKeyFile)
+    try PrivateFile.synchronizeDirectory(of: sealKeyFile)
+  }
+
+  /// Gives a share to the waiting daemon.
+  ///
+  /// - Returns: how many different shares it has and needs; nil if it is unsealed now.
+  public func unseal(share path: String) async throws -> (given: Int, needed: Int)? {
+    let (identifier, needed) = try header()
+    return try await Unsealing(stateDirectory: common.stateDirectory).send(
+      SealShare(path: path, of: identifier)
+    ).map { ($0, needed) }
+  }
+
+  /// Makes a one-time token and writes the join file for a new member. Removes the token if the file
+  /// cannot be written.
+  ///
+  /// - Parameter replaces: revoke the name's present key when the token is used.
+  public func makeJoinFile(
+    _ request: CreateTokenRequest, replaces: Bool = false, shares: [String] = [], path: String
+  ) throws -> Identity {
+    let contents = try openStore(shares: shares).contents
+    if !replaces { try contents.checkIsFree(request.name) }
+    guard !PrivateFile.exists(path) else { throw KeyStoreError.file(.exists(path: path)) }
+    // The oldest one, because it also accepts a server of its successor.
+    let authority = try contents.authority(at: 0)
+    let created = try asDaemon { try tokens.create(request, origin: .sealKey(replaces: replaces)) }
+    let file = JoinFile(
+      identity: created.identity, token: created.secret, authorityPEM: authority.certificate.pem)
+    do { try writeNewFile(file.encoded(), to: path) } catch {
+      tokens.withdraw(created)
+      throw error
+    }
+    return created.identity
+  }
+}

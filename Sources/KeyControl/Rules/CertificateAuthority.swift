@@ -1,0 +1,127 @@
+import Base
+import Enrollment
+import Messages
+import RPC
+
+/// One of the cluster's certificate authorities: a P-256 key and a self-signed certificate.
+struct CertificateAuthority: Sendable {
+  /// Certificates start this much in the past, so that they are valid on machines whose clock is
+  /// behind.
+  static let backdatedMilliseconds: UInt64 = 300_000
+
+  let certificate: Certificate
+  /// The same name and key, signed by the predecessor. Nil for the first authority.
+  let endorsement: Certificate?
+  let key: SigningKey
+
+  /// Issues a certificate. All times are in milliseconds.
+  func issue(_ identity: Identity, _ publicKey: PublicKey, lifetime: UInt64, at now: UInt64)
+    throws(CertificateError) -> Certificate
+  {
+    try certificate.issue(
+      to: publicKey, name: identity.name, uri: identity.uri, signedWith: key,
+      from: now - min(now, Self.backdatedMilliseconds),
+      // A certificate that outlived its authority would become invalid before its own date.
+      to: min(now + lifetime, certificate.expiresAtMilliseconds))
+  }
+}
+
+/// The succession of authorities. A new one is trusted before it is used, and the old one until its
+/// last certificate has expired.
+extension KeyStoreContents {
+  private static let authorityLifetime = 3650 * TrustPolicy.day
+  /// A member that was away for less than this still recognizes the key control entity.
+  private static let overlap = 730 * TrustPolicy.day
+
+  /// The certificates of the trusted authorities, DER.
+  var trustedAuthorities: [[UInt8]] {
+    zip(state.authorities, UInt32(1)...).filter { secrets[KeyID(.authority, $1)] != nil }.map(
+      \.0.certificate)
+  }
+
+  /// The version of the authority in use.
+  func authorityVersion(at now: UInt64) -> UInt32 {
+    let trusted = zip(state.authorities, UInt32(1)...).filter {
+      secrets[KeyID(.authority, $1)] != nil
+    }
+    return (trusted.last { $0.0.usedFromMilliseconds <= now } ?? trusted.first)?.1 ?? 0
+  }
+
+  func authority(at now: UInt64) throws(RPCError) -> CertificateAuthority {
+    let version = authorityVersion(at: now)
+    guard let key = secrets[KeyID(.authority, version)].flatMap(SigningKey.init(secret:)),
+      let certificate = Certificate(der: state.authorities[Int(version) - 1].certificate),
+      certificate.belongs(to: key.publicKey)
+    else { throw RPCError(.dataLoss, "the authority in the key store cannot be read") }
+    return CertificateAuthority(
+      certificate: certificate,
+      endorsement: Certificate(der: state.authorities[Int(version) - 1].endorsement), key: key)
+  }
+
+  /// Whether any authority of this cluster, also a former one, has signed the bytes.
+  func hasSigned(_ bytes: [UInt8], signature: [UInt8]) -> Bool {
+    state.authorities.reversed().contains {
+      Certificate(der: $0.certificate)?.publicKey.isValid(signature, for: bytes) == true
+    }
+  }
+
+  @discardableResult
+  mutating func addAuthority(usedFrom: UInt64, at now: UInt64) throws -> KnownKey {
+    guard Int(authorityVersion(at: now)) == state.authorities.count else {
+      throw RPCError(
+        .failedPrecondition, "the last new authority is not in use yet", reason: "SuccessionPending"
+      )
+    }
+    let (key, id) = (SigningKey(), KeyID(.authority, UInt32(state.authorities.count + 1)))
+    // Each part of a name has at most 64 characters (RFC 5280), so the cluster is a part of its own.
+    let certificate = try Certificate.authority(
+      key, organization: state.cluster, name: "SFMedIR authority \(id.version)",
+      from: now - min(now, CertificateAuthority.backdatedMilliseconds),
+      to: now + Self.authorityLifetime)
+    var stored = StoredAuthority(certificate: certificate.der, usedFromMilliseconds: usedFrom)
+    if !state.authorities.isEmpty {
+      let predecessor = try authority(at: now)
+      stored.endorsement = try predecessor.certificate.endorse(
+        certificate, signedWith: predecessor.key
+      ).der
+    }
+    state.authorities.append(stored)
+    secrets[id] = key.secret
+    state.changedAtMilliseconds = now
+    return KnownKey(id)
+  }
+
+  /// Starts and ends successions when they are due, and forgets what has lapsed.
+  mutating func maintain(_ policy: TrustPolicy, at now: UInt64) throws {
+    let (version, end) = (
+      authorityVersion(at: now), try authority(at: now).certificate.expiresAtMilliseconds
+    )
+    if Int(version) == state.authorities.count, now + Self.overlap >= end {
+      // A month is enough for a backup, which must have the new key.
+      try addAuthority(usedFrom: max(now, min(end, now + 30 * TrustPolicy.day)), at: now)
+    }
+    if now > state.authorities[Int(version) - 1].usedFromMilliseconds + policy.nodeLifetime
+      + TrustPolicy.day
+    {
+      for former in 1..<version { secrets[KeyID(.authority, former)] = nil }
+    }
+    state.revocations.removeAll { $0.untilMilliseconds <= now }
+    state.decisions.removeAll { $0.expiresAtMilliseconds <= now }
+  }
+
+  /// Makes credentials for the KCE's own server. Their key never leaves this process.
+  func ownIdentity(node: String, _ policy: TrustPolicy, at now: UInt64) throws -> NodeIdentity {
+    guard let identity = Identity(cluster: state.cluster, role: .keyControl, node: node) else {
+      throw EnrollmentError.invalidName(node)
+    }
+    let (authority, key) = (try authority(at: now), SigningKey())
+    let leaf = try authority.issue(identity, key.publicKey, lifetime: policy.nodeLifetime, at: now)
+    // With the endorsement, a member that only knows the predecessor accepts the certificate.
+    let chain = [leaf, authority.endorsement].compactMap { $0?.pem }.joined(separator: "\n")
+    return NodeIdentity(
+      identity: identity,
+      credentials: Credentials(
+        certificatePEM: chain, privateKeyPEM: key.pem, authorityPEM: authority.certificate.pem),
+      certificate: leaf)
+  }
+}

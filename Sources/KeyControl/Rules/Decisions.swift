@@ -1,0 +1,103 @@
+import Base
+import Enrollment
+import Messages
+import RPC
+
+/// Something that an officer wants to do.
+struct Proposal: Sendable {
+  /// Names everything that the signatures permit.
+  var statement: String
+  /// One of the signing officers must be of this site, if it has any.
+  var site = ""
+  /// False: the officer decides alone.
+  var needsSignatures = true
+  /// A member whose signature cannot be expected, because the decision revokes it.
+  var opponent = ""
+
+  /// An officer alone decides about the members of their own site, unless they have power over the
+  /// whole cluster.
+  static func needsSignatures(for roles: Set<Role>, at site: String, by officer: Identity) -> Bool {
+    site != officer.site || !roles.isDisjoint(with: [.master, .witness, .officer, .operator])
+  }
+}
+
+/// Decisions that take the signatures of several officers.
+extension KeyStoreContents {
+  enum Verdict<Value: Sendable>: Sendable {
+    case done(Value, Decision)
+    case pending(Decision)
+  }
+
+  private static let maximumDecisionsOfOfficer = 16
+
+  private var officers: [MemberRecord] {
+    state.members.filter { $0.isActive && $0.roleSet.contains(.officer) }
+  }
+
+  /// Carries a proposal out if it has its signatures, which are used up then. Otherwise opens a
+  /// decision for it.
+  mutating func decide<Value>(
+    _ proposal: Proposal, by caller: Identity, _ policy: TrustPolicy, at now: UInt64,
+    _ act: (inout KeyStoreContents, Decision) throws -> Value
+  ) throws -> Verdict<Value> {
+    let requester = try officer(caller)
+    state.decisions.removeAll { $0.expiresAtMilliseconds <= now }
+    var decision =
+      state.decisions.first { $0.statement == proposal.statement }
+      ?? Decision(
+        id: SystemEntropy().bytes(4), statement: proposal.statement, requestedBy: requester.name,
+        expiresAtMilliseconds: now + TrustPolicy.day)
+    state.decisions.removeAll { $0.statement == proposal.statement }
+    let officers = officers
+    decision.signatures.removeAll { signature in
+      !officers.contains { $0.keyDigest == signature.keyDigest }
+    }
+    decision.site = officers.contains { $0.site == proposal.site } ? proposal.site : ""
+    decision.needed = UInt32(policy.officersNeeded)
+    if officers.contains(where: { $0.name == proposal.opponent }) {
+      decision.needed = min(decision.needed, UInt32(max(1, officers.count - 1)))
+    }
+    // Act on a copy first, so that nobody is asked to sign what would fail.
+    var changed = self
+    let value = try act(&changed, decision)
+    guard proposal.needsSignatures, !decision.isComplete else {
+      self = changed
+      return .done(value, decision)
+    }
+    let others = state.decisions.filter { $0.requestedBy == decision.requestedBy }
+    if others.count >= Self.maximumDecisionsOfOfficer {
+      state.decisions.removeAll { $0.id == others[0].id }
+    }
+    state.decisions.append(decision)
+    return .pending(decision)
+  }
+
+  mutating func sign(_ request: SignDecisionRequest, by caller: Identity, at now: UInt64) throws
+    -> Decision
+  {
+    let member = try officer(caller)
+    guard
+      let place = state.decisions.firstIndex(where: {
+        $0.id == request.id && $0.expiresAtMilliseconds > now
+      })
+    else {
+      throw RPCError(.notFound, "there is no such open decision", reason: "NoSuchDecision")
+    }
+    var decision = state.decisions[place]
+    guard
+      Certificate(der: member.certificate)?.publicKey.isValid(
+        request.signature, for: decision.signedBytes) == true
+    else {
+      throw RPCError(
+        .permissionDenied, "the signature is not that of \(member.name)'s registered key",
+        reason: "BadSignature")
+    }
+    // Count keys, not names: a renamed officer is still one officer.
+    decision.signatures.removeAll { $0.keyDigest == member.keyDigest }
+    decision.signatures.append(
+      OfficerSignature(
+        officer: member.name, keyDigest: member.keyDigest, signature: request.signature))
+    state.decisions[place] = decision
+    return decision
+  }
+}

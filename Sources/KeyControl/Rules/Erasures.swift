@@ -1,0 +1,133 @@
+import Base
+import Enrollment
+import Messages
+import RPC
+
+/// An erasure has three steps: the leader deletes records and shadows, every daemon purges its
+/// files, and the authority signs a receipt.
+extension KeyStoreContents {
+  static let maximumErasedIDs = 1000
+  private static let maximumOpenErasures = 32
+  private static let keptReceipts = 100
+
+  /// The oldest order whose records still exist.
+  var openErasure: ErasureOrder? { state.erasures.first { $0.outcome == nil }?.order }
+
+  /// Takes an order. An owner is revoked and its keys are destroyed at once.
+  mutating func order(_ request: ErasureOrder, _ decision: Decision, at now: UInt64) throws
+    -> ErasureOrder
+  {
+    guard state.erasures.count(where: { $0.outcome == nil }) < Self.maximumOpenErasures else {
+      throw RPCError(
+        .resourceExhausted, "\(Self.maximumOpenErasures) erasures wait for the masters already")
+    }
+    var order = request
+    // The time keeps numbers unique even if an older copy of the store is restored.
+    order.number = max(now, (state.erasures.last?.order?.number ?? 0) + 1)
+    if !order.owner.isEmpty {
+      let keys = liveKeys.filter { $0.name.owner == order.owner }
+      guard !keys.isEmpty else {
+        throw RPCError(.notFound, "there is no owner '\(order.owner)'", reason: "NoSuchMember")
+      }
+      advance(keys, to: .retired)
+      state.grants.removeAll { CollectionName($0.collection)?.owner == order.owner }
+      if member(named: order.owner)?.roleSet == [.imageOwner] {
+        try revoke(order.owner, by: decision.signers, at: now)
+      }
+    }
+    state.erasures.append(Erasure(order: order, decision: decision))
+    if state.erasures.count > Self.keptReceipts, state.erasures[0].receipt != nil {
+      state.erasures.removeFirst()
+    }
+    return order
+  }
+
+  mutating func startPurge(through logIndex: UInt64, at now: UInt64) {
+    state.purge = PurgeRound(number: max(now, (state.purge?.number ?? 0) + 1), logIndex: logIndex)
+  }
+
+  /// Takes the voters and the progress of an erasure from the leader, and revokes replaced voters.
+  mutating func follow(_ leader: LeaderReport, of caller: Identity, at now: UInt64) throws {
+    state.voters = leader.voters
+    for name in replacedVoters(in: leader) {
+      try revoke(name, by: "replaced, says \(caller.node)", at: now)
+    }
+    if let outcome = leader.erasure, outcome.awaitedSlaves.isEmpty,
+      let place = state.erasures.firstIndex(where: {
+        $0.order?.number == outcome.number && $0.outcome == nil
+      })
+    {
+      startPurge(through: leader.appliedIndex, at: now)
+      let ids = Set(outcome.unknownIDs)
+      state.erasures[place].outcome = ErasureOutcome(
+        number: outcome.number, erasedImages: outcome.erasedImages,
+        unknownIDs: state.erasures[place].order?.imageIDs.filter(ids.contains) ?? [])
+      state.erasures[place].purgeRound = state.purge?.number ?? 0
+    }
+    // Masters that were restored from a backup would never reach the entry.
+    if let purge = state.purge, purge.logIndex > leader.appliedIndex {
+      state.purge?.logIndex = leader.appliedIndex
+    }
+  }
+
+  /// Signs the receipts of the erasures that wait for nobody, and returns these erasures.
+  mutating func finishErasures(_ reports: NodeReports, at now: UInt64) throws -> [Erasure] {
+    var finished: [Erasure] = []
+    for (place, erasure) in state.erasures.enumerated()
+    where erasure.receipt == nil && erasure.outcome != nil
+      && reports.awaited(forPurge: erasure.purgeRound, self).isEmpty
+    {
+      let (text, authority) = (receiptText(erasure, reports, at: now), try authority(at: now))
+      state.erasures[place].receipt = Receipt(
+        text: text, signature: authority.key.signature(for: Array(text.utf8)),
+        authority: authority.certificate.der)
+      finished.append(state.erasures[place])
+    }
+    return finished
+  }
+
+  private func receiptText(_ erasure: Erasure, _ reports: NodeReports, at now: UInt64) -> String {
+    let (order, outcome) = (erasure.order ?? ErasureOrder(), erasure.outcome ?? ErasureOutcome())
+    var lines = [
+      "SFMedIR erasure receipt \(order.number)", "",
+      "Cluster:    \(state.cluster)",
+      "Site:       \(order.site)",
+      "Signed by:  \(erasure.decision?.signers ?? "")",
+      "Ordered:    \(timeText(milliseconds: order.number))",
+      "Finished:   \(timeText(milliseconds: now))",
+    ]
+    func add(_ title: String, _ items: [String]) {
+      if !items.isEmpty { lines += ["", title] + items.map { "  " + $0 } }
+    }
+    let unknown = Set(outcome.unknownIDs)
+    add(
+      "Erased records, wrapped keys, descriptors and shadows of:",
+      order.owner.isEmpty
+        ? order.imageIDs.filter { !unknown.contains($0) }.map(\.hex)
+        : ["all \(outcome.erasedImages) images of \(order.owner), and all its keys"])
+    add("Not erased, because the site had no such image:", outcome.unknownIDs.map(\.hex))
+    let purged = reports.purgingNodes(self)
+    add("Nodes that confirmed the purge of their files:", purged)
+    let disks = state.members.filter {
+      !$0.roleSet.isDisjoint(with: [.master, .witness, .slave, .imageUser])
+        && (!$0.isActive || !purged.contains($0.name))
+    }
+    add(
+      "Not reached:",
+      [
+        "backups made before \(timeText(milliseconds: now))",
+        "copies that people have fetched; 'sfmedir audit --image ID' names them",
+        "free blocks of the nodes' file systems",
+        "the ids of the images, which stay in audit journals and in the masters' history",
+      ]
+        + disks.suffix(500).map {
+          "the disk of \($0.name), "
+            + ($0.isActive
+              ? "which is lost or not in use"
+              : "revoked \(timeText(milliseconds: $0.revokedAtMilliseconds))")
+        }
+        + purged.flatMap { node in reports.remarks(of: node).map { "\(node) says: \($0)" } }.prefix(
+          500))
+    return lines.joined(separator: "\n") + "\n"
+  }
+}

@@ -1,0 +1,151 @@
+import Base
+import Enrollment
+import Messages
+import RPC
+
+/// Collections and grants. Only the officers of an owner's site decide about them.
+extension KeyStoreContents {
+  private static let maximumCollectionsOfSite = 64
+  private static let maximumGrantsOfSite = 512
+  private static let maximumGrantsBytes = 200 << 10
+
+  private var collections: [CollectionName] {
+    currentKeys.keys.compactMap(\.collection).sorted { "\($0)" < "\($1)" }
+  }
+
+  /// Reads OWNER:NAME, or NAME if the caller's site has one owner. The collection need not exist.
+  func collection(_ text: String, of caller: Identity) throws(RPCError) -> CollectionName {
+    let owners = Set(collections.filter { $0.site == caller.site }.map(\.owner)).sorted()
+    if Identity.isName(text), owners.count == 1 {
+      return CollectionName(owner: owners[0], name: text)
+    }
+    guard let collection = CollectionName(text) else {
+      throw RPCError(
+        .invalidArgument,
+        "name the collection as OWNER:NAME with a-z, 0-9 and hyphens; your site's owners: \(owners.joined(separator: ", "))"
+      )
+    }
+    guard collection.site == caller.site else {
+      throw RPCError(
+        .permissionDenied,
+        "only officers of the site '\(collection.site)' decide about \(collection)",
+        reason: "OtherSite")
+    }
+    guard owners.contains(collection.owner) else {
+      throw RPCError(.notFound, "there is no owner '\(collection.owner)'", reason: "NoSuchMember")
+    }
+    return collection
+  }
+
+  mutating func addCollection(_ text: String, by caller: Identity, at now: UInt64) throws
+    -> KnownKey
+  {
+    let collection = try collection(text, of: caller)
+    if let key = currentKey(.image(collection)) { return key }
+    guard collections.count(where: { $0.site == caller.site }) < Self.maximumCollectionsOfSite
+    else {
+      throw RPCError(
+        .failedPrecondition, "a site has at most \(Self.maximumCollectionsOfSite) collections",
+        reason: "TooManyKeys")
+    }
+    return try addKey(.image(collection), at: now)
+  }
+
+  mutating func addGrant(_ request: GrantRequest, by caller: Identity, at now: UInt64) throws
+    -> Grant
+  {
+    let collection = try collection(request.collection, of: caller)
+    let versions = liveKeys.count { $0.name == .image(collection) }
+    guard versions > 0 else {
+      throw RPCError(.notFound, "there is no collection \(collection)", reason: "NoSuchCollection")
+    }
+    guard collection.name != CollectionName.defaultName else {
+      throw RPCError(
+        .invalidArgument,
+        "new and withheld images go to \(collection), so no other site may open it",
+        reason: "DefaultCollection")
+    }
+    var grant = try receiver(request.receiver)
+    guard grant.site != collection.site else {
+      throw RPCError(
+        .invalidArgument, "the site '\(grant.site)' needs no grant for its own collections")
+    }
+    (grant.collection, grant.grantedBy, grant.grantedAtMilliseconds) = (
+      "\(collection)", caller.node, now
+    )
+    if let present = state.grants.first(where: {
+      ($0.collection, $0.site, $0.node) == (grant.collection, grant.site, grant.node)
+    }) {
+      return present
+    }
+    // Each withdrawal adds a version.
+    guard versions <= Self.maximumLiveVersions else {
+      throw RPCError(
+        .failedPrecondition, "\(collection) has \(versions) keys; rewrap and retire old ones first",
+        reason: "TooManyVersions")
+    }
+    guard
+      state.grants.count(where: { Identity.site(of: $0.grantedBy) == caller.site })
+        < Self.maximumGrantsOfSite,
+      ListGrantsReply(grants: state.grants).encoded().count < Self.maximumGrantsBytes
+    else {
+      throw RPCError(
+        .failedPrecondition, "there are too many grants; withdraw some first", reason: "TooManyKeys"
+      )
+    }
+    state.grants.append(grant)
+    state.changedAtMilliseconds = now
+    return grant
+  }
+
+  private func receiver(_ name: String) throws(RPCError) -> Grant {
+    // A site wins. Otherwise a user's daemon of the main site could take the name of a site.
+    if state.members.contains(where: { $0.site == name }) { return Grant(site: name) }
+    guard let user = member(named: name), user.roleSet == [.imageUser] else {
+      throw RPCError(
+        .notFound, "'\(name.shortened(toBytes: 127))' is neither a site nor a user's daemon",
+        reason: "NoSuchMember")
+    }
+    return Grant(site: user.site, node: user.name)
+  }
+
+  /// Ends a grant and rotates the key, so that new images stay closed. Naming a site also ends the
+  /// grants to its single nodes.
+  mutating func withdrawGrant(_ request: GrantRequest, by caller: Identity, at now: UInt64) throws
+    -> Grant
+  {
+    let collection = try collection(request.collection, of: caller)
+    func isMeant(_ grant: Grant) -> Bool {
+      grant.collection == "\(collection)" && !request.receiver.isEmpty
+        && [grant.site, grant.node].contains(request.receiver)
+    }
+    guard let grant = state.grants.first(where: isMeant) else {
+      throw RPCError(
+        .notFound, "\(collection) is not granted to '\(request.receiver.shortened(toBytes: 127))'",
+        reason: "NoSuchCollection")
+    }
+    state.grants.removeAll(where: isMeant)
+    guard
+      !state.grants.contains(where: {
+        ($0.collection, $0.site, $0.node) == (grant.collection, grant.site, "")
+      })
+    else {
+      throw RPCError(
+        .invalidArgument,
+        "\(collection) is also granted to the whole site '\(grant.site)'; withdraw that grant")
+    }
+    try addKey(.image(collection), isUrgent: true, at: now)
+    return grant
+  }
+
+  /// What a site has granted, and what is granted to it.
+  func grants(seenFrom site: String) -> ListGrantsReply {
+    let grants = state.grants.filter {
+      $0.site == site || CollectionName($0.collection)?.site == site
+    }
+    let granted = Set(grants.map(\.collection))
+    return ListGrantsReply(
+      collections: collections.filter { $0.site == site || granted.contains("\($0)") }.map(
+        \.description), grants: grants)
+  }
+}

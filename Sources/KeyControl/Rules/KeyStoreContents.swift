@@ -1,0 +1,40 @@
+import Base
+import Enrollment
+import Messages
+import RPC
+
+/// Everything that the key control entity knows. It is secret and must not be lost.
+///
+/// Its extensions hold the rules. They read no clock and no disk, so tests can run them for decades.
+/// All times are in milliseconds since 1970.
+struct KeyStoreContents: Equatable, Sendable {
+  var state: KeyStoreState
+  /// Invariant: has every key of `state` that is not retired, and those of the trusted authorities.
+  var secrets: [KeyID: SecretBytes] = [:]
+}
+
+extension KeyStoreContents {
+  /// A new cluster: an authority and the keys that belong to no owner.
+  init(cluster: String, at now: UInt64) throws {
+    state = KeyStoreState(cluster: cluster)
+    try addAuthority(usedFrom: 0, at: now)
+    for name in [KeyName.threshold, .index] { try addKey(name, at: now) }
+  }
+}
+
+/// The settings that the rules depend on.
+public struct TrustPolicy: Equatable, Sendable {
+  /// The signatures that a decision takes.
+  public var officersNeeded = 2
+  /// The lifetime of a node's certificate.
+  public var certificateDays = 7
+
+  public init() {}
+
+  static let hour: UInt64 = 3_600_000
+  static let day = 24 * hour
+
+  var nodeLifetime: UInt64 { UInt64(certificateDays) * Self.day }
+
+  func lifetime(of role: Role) -> UInt64 { role.isPerson ? 12 * Self.hour : nodeLifetime }
+}

@@ -1,0 +1,175 @@
+import Base
+import Enrollment
+import Messages
+import RPC
+
+/// The versions of keys, from their creation to their destruction.
+extension KeyStoreContents {
+  /// A search sends a code for each version of K_IDX. The limit also keeps one officer from filling
+  /// the inventory: only several together can retire a version.
+  static let maximumLiveVersions = 16
+  /// Inventory, grants and keys must fit one message.
+  static let maximumInventoryBytes = 300 << 10
+  private static let inventoryLabel = Array("sfmedir-key-inventory-1\n".utf8)
+
+  var inventory: KeyInventory { KeyInventory(cluster: state.cluster, keys: state.keys) }
+
+  var liveKeys: [KnownKey] { state.keys.filter { $0.state != .retired } }
+
+  /// The newest version of each key.
+  var currentKeys: [KeyName: KnownKey] {
+    Dictionary(liveKeys.map { ($0.name, $0) }) { $0.version > $1.version ? $0 : $1 }
+  }
+
+  func currentKey(_ name: KeyName) -> KnownKey? { currentKeys[name] }
+
+  func signedInventory(at now: UInt64) throws -> SignedInventory {
+    let bytes = inventory.encoded()
+    return SignedInventory(
+      inventory: bytes,
+      signature: try authority(at: now).key.signature(for: Self.inventoryLabel + bytes))
+  }
+
+  func hasSigned(_ signed: SignedInventory) -> Bool {
+    hasSigned(Self.inventoryLabel + signed.inventory, signature: signed.signature)
+  }
+
+  /// The keys that a node receives.
+  func keys(for node: Identity) -> [KeyID: SecretBytes] {
+    let (kinds, access) = (node.role.profile.keys, CollectionAccess(of: node, grants: state.grants))
+    return secrets.filter { id, _ in
+      guard kinds.contains(id.name.kind) else { return false }
+      if id.name.scope.isEmpty { return true }
+      return node.role == .imageUser
+        ? id.name.collection.map(access.opens) == true : id.name.owner == node.node
+    }
+  }
+
+  /// All keys and authorities, ordered by kind, scope and version.
+  func summary(at now: UInt64) -> [KeySummary] {
+    let current = currentKeys
+    let keys = state.keys.sorted {
+      ($0.kind.rawValue, $0.scope, $0.version) < ($1.kind.rawValue, $1.scope, $1.version)
+    }
+    let authorities = zip(state.authorities, UInt32(1)...).map { stored, version in
+      let key = KnownKey(
+        kind: .authority, version: version,
+        fingerprint: Array(sha256(stored.certificate).prefix(KeyRing.fingerprintBytes)),
+        state: secrets[KeyID(.authority, version)] == nil ? .retired : .open,
+        createdAtMilliseconds: (Certificate(der: stored.certificate)?.startsAtMilliseconds ?? 0)
+          + CertificateAuthority.backdatedMilliseconds)
+      return KeySummary(key: key, current: version == authorityVersion(at: now))
+    }
+    return keys.map { KeySummary(key: $0, current: current[$0.name] == $0) } + authorities
+  }
+
+  /// Adds the next version of a key.
+  ///
+  /// - Parameter isUrgent: use the room that is kept for the withdrawal of grants.
+  @discardableResult
+  mutating func addKey(_ name: KeyName, isUrgent: Bool = false, at now: UInt64) throws(RPCError)
+    -> KnownKey
+  {
+    let versions = state.keys.filter { $0.name == name }
+    guard isUrgent || versions.count(where: { $0.state != .retired }) < Self.maximumLiveVersions
+    else {
+      throw RPCError(
+        .failedPrecondition,
+        "the key \(name) has \(Self.maximumLiveVersions) versions; rewrap and retire old ones first",
+        reason: "TooManyVersions")
+    }
+    guard inventory.encoded().count < Self.maximumInventoryBytes * (isUrgent ? 4 : 3) / 4 else {
+      throw RPCError(
+        .failedPrecondition, "the key store is full: it lists \(state.keys.count) keys",
+        reason: "TooManyKeys")
+    }
+    let id = KeyID(name, (versions.map(\.version).max() ?? 0) + 1)
+    let secret = SecretBytes(randomCount: KeyRing.keyBytes, entropy: SystemEntropy())
+    var key = KnownKey(id, fingerprint: KeyRing.fingerprint(of: secret))
+    key.createdAtMilliseconds = now
+    state.keys.append(key)
+    secrets[id] = secret
+    state.changedAtMilliseconds = now
+    return key
+  }
+
+  /// The versions that a request selects, except retired ones.
+  func selected(by request: KeysRequest, of caller: Identity) throws(RPCError) -> [KnownKey] {
+    guard request.kind != .identity else {
+      throw RPCError(
+        .failedPrecondition,
+        "an id secret is never rotated: stored images, patients and studies are named with it",
+        reason: "NeverRotated")
+    }
+    var keys = liveKeys.filter {
+      $0.kind != .identity && [.unspecified, $0.kind].contains(request.kind)
+    }
+    if !request.collection.isEmpty {
+      let name = KeyName.image(try collection(request.collection, of: caller))
+      keys.removeAll { $0.name != name }
+    }
+    guard !keys.isEmpty else {
+      throw RPCError(.notFound, "the cluster has no such key", reason: "NoSuchKey")
+    }
+    return keys
+  }
+
+  mutating func rotate(_ keys: [KnownKey], at now: UInt64) throws -> [KnownKey] {
+    let current = currentKeys
+    return try keys.filter { current[$0.name] == $0 }.map { try addKey($0.name, at: now) }
+  }
+
+  /// Closes those versions that have a successor, and returns them.
+  mutating func close(_ keys: [KnownKey]) -> [KnownKey] {
+    let current = currentKeys
+    return advance(keys.filter { current[$0.name] != $0 }, to: .closed)
+  }
+
+  /// Moves keys to a later state. Retiring destroys their values.
+  @discardableResult
+  mutating func advance(_ keys: [KnownKey], to later: KeyState) -> [KnownKey] {
+    let fingerprints = Dictionary(keys.map { ($0.id, $0.fingerprint) }) { first, _ in first }
+    return state.keys.indices.compactMap { place in
+      let key = state.keys[place]
+      guard fingerprints[key.id] == key.fingerprint, key.state.rawValue <= later.rawValue else {
+        return nil
+      }
+      state.keys[place].state = later
+      if later == .retired { secrets[key.id] = nil }
+      return state.keys[place]
+    }
+  }
+
+  /// Destroys versions that no record needs.
+  ///
+  /// - Parameter leader: a fresh report. Masters refuse new records under a closed version, so a
+  ///   count of 0 stays 0.
+  mutating func retire(_ keys: [KnownKey], leader: LeaderReport, at now: UInt64) throws
+    -> [KnownKey]
+  {
+    for key in keys {
+      guard key.state == .closed, let usage = leader.usage.first(where: { $0.key?.id == key.id })
+      else {
+        throw RPCError(
+          .failedPrecondition, "the records under \(key.id) are not rewrapped yet",
+          reason: "KeyInUse")
+      }
+      guard usage.records == 0 else {
+        throw RPCError(
+          .failedPrecondition, "\(usage.records) records still need \(key.id)", reason: "KeyInUse")
+      }
+    }
+    startPurge(through: leader.appliedIndex, at: now)
+    return advance(keys, to: .retired)
+  }
+
+  /// Repeats what a signed inventory shows and an older copy of the store has forgotten: that
+  /// versions were closed or destroyed.
+  mutating func adoptStates(of keys: [KnownKey]) {
+    let ids = Set(state.keys.map(\.id))
+    let retired = keys.filter { $0.state == .retired }
+    state.keys += retired.filter { !ids.contains($0.id) }
+    advance(retired, to: .retired)
+    advance(keys.filter { $0.state == .closed }, to: .closed)
+  }
+}

@@ -1,0 +1,277 @@
+import Base
+import Enrollment
+import Messages
+import RPC
+
+extension MemberRecord {
+  var isActive: Bool { revokedAtMilliseconds == 0 }
+  var site: String { Identity.site(of: name) }
+  var roleSet: Set<Role> { Role.parse(roles) ?? [] }
+
+  /// A former name stays with its member, because certificates and audit entries have it.
+  func answers(to other: String) -> Bool {
+    isActive && (name == other || formerNames.contains(other))
+  }
+}
+
+extension Revocation {
+  fileprivate var signedBytes: [UInt8] {
+    Array("sfmedir-revocation-1\n\(keyDigest.hex)\n\(untilMilliseconds)".utf8)
+  }
+}
+
+/// The register of members. Invariant: each name has at most one active key.
+extension KeyStoreContents {
+  private static let maximumMembers = 20_000
+  private static let maximumMembersOfSite = 2000
+  private static let keptSerials = 16
+  private static let maximumFormerNames = 8
+  private static let keptAlarms = 256
+  /// A revocation is published for this long after the key's last certificate has expired.
+  private static let revocationMargin = 30 * TrustPolicy.day
+
+  func member(named name: String) -> MemberRecord? { state.members.first { $0.answers(to: name) } }
+
+  func place(ofMember name: String) throws(RPCError) -> Int {
+    guard let place = state.members.firstIndex(where: { $0.answers(to: name) }) else {
+      throw RPCError(
+        .notFound, "the register has no active member '\(name.shortened(toBytes: 127))'",
+        reason: "NoSuchMember")
+    }
+    return place
+  }
+
+  /// The entry of an officer who calls.
+  func officer(_ caller: Identity) throws(RPCError) -> MemberRecord {
+    guard let member = member(named: caller.node), member.roleSet.contains(.officer) else {
+      throw RPCError(
+        .permissionDenied, "\(caller.node) is not a registered officer", reason: "NotRegistered")
+    }
+    return member
+  }
+
+  func checkIsFree(_ name: String) throws(RPCError) {
+    guard member(named: name) == nil else {
+      throw RPCError(
+        .alreadyExists,
+        "the name '\(name)' has a valid key; revoke it first, or choose another name",
+        reason: "NameTaken")
+    }
+    guard !state.erasures.contains(where: { $0.order?.owner == name && $0.outcome == nil }) else {
+      throw RPCError(
+        .alreadyExists, "the images of '\(name)' are being erased", reason: "NameTaken")
+    }
+  }
+
+  /// Registers a key and issues its first certificate. A new owner gets its keys.
+  mutating func admit(
+    _ identity: Identity, _ key: PublicKey, addedBy: String, _ policy: TrustPolicy, at now: UInt64
+  ) throws -> Certificate {
+    try register(identity, key, addedBy: addedBy, at: now)
+    if identity.role == .imageOwner {
+      for name in [
+        KeyName.identity(of: identity.node), .image(CollectionName(owner: identity.node)),
+      ] where currentKey(name) == nil {
+        try addKey(name, at: now)
+      }
+    }
+    return try issue(identity, key, to: state.members.count - 1, policy, at: now)
+  }
+
+  private mutating func register(
+    _ identity: Identity, _ key: PublicKey, addedBy: String, at now: UInt64
+  ) throws {
+    try checkIsFree(identity.node)
+    let digest = key.digest
+    guard !state.members.contains(where: { $0.keyDigest == digest }), !isRevoked(digest) else {
+      throw RPCError(
+        .permissionDenied, "this key was registered before; make a new one", reason: "KeyUsed")
+    }
+    if isFull(identity.site) {
+      state.members.removeAll {
+        !$0.isActive && $0.site == identity.site
+          && $0.expiresAtMilliseconds + Self.revocationMargin < now
+      }
+    }
+    guard !isFull(identity.site) else {
+      throw RPCError(
+        .resourceExhausted,
+        "the register takes \(Self.maximumMembersOfSite) keys of a site and \(Self.maximumMembers) in all",
+        reason: "RegisterFull")
+    }
+    state.members.append(
+      MemberRecord(
+        name: identity.node, roles: identity.roleNames, keyDigest: digest,
+        joinedAtMilliseconds: now, addedBy: addedBy))
+  }
+
+  private func isFull(_ site: String) -> Bool {
+    state.members.count >= Self.maximumMembers
+      || state.members.count { $0.site == site } >= Self.maximumMembersOfSite
+  }
+
+  private func isRevoked(_ digest: [UInt8]) -> Bool {
+    state.revocations.contains { $0.keyDigest == digest }
+  }
+
+  private mutating func issue(
+    _ identity: Identity, _ key: PublicKey, to place: Int, _ policy: TrustPolicy, at now: UInt64
+  ) throws -> Certificate {
+    let certificate = try authority(at: now).issue(
+      identity, key, lifetime: policy.lifetime(of: identity.role), at: now)
+    state.members[place].certificate = certificate.der
+    note(certificate, of: place)
+    return certificate
+  }
+
+  private mutating func note(_ certificate: Certificate, of place: Int) {
+    var member = state.members[place]
+    member.serials = (member.serials + [certificate.serial]).suffix(Self.keptSerials)
+    member.expiresAtMilliseconds = max(
+      member.expiresAtMilliseconds, certificate.expiresAtMilliseconds)
+    state.members[place] = member
+  }
+
+  /// Issues a certificate for a registered key. Before the last third of the present one's life it
+  /// returns that one, so that a lost reply locks nobody out.
+  mutating func renew(_ key: PublicKey, _ policy: TrustPolicy, at now: UInt64) throws -> Certificate
+  {
+    let digest = key.digest
+    guard let place = state.members.firstIndex(where: { $0.keyDigest == digest }) else {
+      throw RPCError(.permissionDenied, "this key is not in the register", reason: "NotRegistered")
+    }
+    let member = state.members[place]
+    guard member.isActive,
+      let identity = Identity(cluster: state.cluster, roles: member.roleSet, node: member.name)
+    else {
+      throw RPCError(.permissionDenied, "this key of \(member.name) was revoked", reason: "Revoked")
+    }
+    if let present = Certificate(der: member.certificate), !present.isDue(at: now),
+      present.identity == identity
+    {
+      return present
+    }
+    return try issue(identity, key, to: place, policy, at: now)
+  }
+
+  @discardableResult
+  mutating func revoke(_ name: String, by: String, at now: UInt64) throws -> MemberRecord {
+    let place = try place(ofMember: name)
+    let member = state.members[place]
+    var revocation = Revocation(
+      keyDigest: member.keyDigest,
+      untilMilliseconds: max(now, member.expiresAtMilliseconds) + Self.revocationMargin)
+    revocation.signature = try authority(at: now).key.signature(for: revocation.signedBytes)
+    add(revocation, by: by, at: now)
+    return state.members[place]
+  }
+
+  private mutating func add(_ revocation: Revocation, by: String, at now: UInt64) {
+    state.revocations.append(revocation)
+    guard
+      let place = state.members.firstIndex(where: {
+        $0.keyDigest == revocation.keyDigest && $0.isActive
+      })
+    else { return }
+    let member = state.members[place]
+    state.decisions.removeAll { member.answers(to: $0.requestedBy) }
+    state.members[place].revokedAtMilliseconds = now
+    state.members[place].revokedBy = by
+    state.members[place].certificate = []
+  }
+
+  /// Renames a person within a site. Records and placements have the names of nodes, so these stay.
+  mutating func rename(_ name: String, to newName: String) throws -> MemberRecord {
+    let place = try place(ofMember: name)
+    var member = state.members[place]
+    guard member.roleSet.isSubset(of: Role.people) else {
+      throw RPCError(
+        .invalidArgument,
+        "\(name) is a node, and stored records have its name; only people can be renamed")
+    }
+    guard Identity.isNodeName(newName) else {
+      throw EnrollmentError.invalidName(newName.shortened(toBytes: 127))
+    }
+    guard Identity.site(of: newName) == member.site, newName != member.name else {
+      throw RPCError(
+        .invalidArgument, "the new name must be another name at the site '\(member.site)'")
+    }
+    if !member.answers(to: newName) { try checkIsFree(newName) }
+    member.formerNames = member.formerNames.filter { $0 != newName } + [member.name]
+    guard member.formerNames.count <= Self.maximumFormerNames else {
+      throw RPCError(
+        .invalidArgument, "\(name) has had \(Self.maximumFormerNames) other names already")
+    }
+    member.name = newName
+    state.members[place] = member
+    return member
+  }
+
+  /// Issues a certificate with the role reader for one hour, and raises an alarm.
+  mutating func takeEmergencyAccess(_ caller: Identity, reason: String, at now: UInt64) throws -> (
+    Certificate, Alarm
+  ) {
+    let member = try officer(caller)
+    guard (1...200).contains(reason.utf8.count), !reason.allSatisfy(\.isWhitespace) else {
+      throw RPCError(.invalidArgument, "an emergency access needs a reason of at most 200 bytes")
+    }
+    guard
+      let identity = Identity(
+        cluster: state.cluster, roles: member.roleSet.union([.reader]), node: member.name),
+      let key = Certificate(der: member.certificate)?.publicKey
+    else { throw RPCError(.dataLoss, "the register's entry of \(member.name) cannot be read") }
+    // Otherwise an officer could push an alarm out of the bulletin before a daemon has it.
+    guard
+      state.alarms.count(where: {
+        $0.person == identity.uri && $0.atMilliseconds + TrustPolicy.hour > now
+      }) < 3
+    else {
+      throw RPCError(
+        .resourceExhausted, "\(member.name) has taken emergency access three times in this hour")
+    }
+    let certificate = try authority(at: now).issue(
+      identity, key, lifetime: TrustPolicy.hour, at: now)
+    note(certificate, of: try place(ofMember: member.name))
+    let alarm = Alarm(
+      atMilliseconds: max(now, (state.alarms.last?.atMilliseconds ?? 0) + 1), person: identity.uri,
+      reason: reason)
+    state.alarms = (state.alarms + [alarm]).suffix(Self.keptAlarms)
+    return (certificate, alarm)
+  }
+
+  /// Takes back what an older copy of the register lacks: revocations and the caller's own entry.
+  /// The authority has signed both.
+  mutating func restore(from report: NodeReport, of caller: Identity, at now: UInt64) throws {
+    for revocation in report.lostRevocations.prefix(100)
+    where revocation.untilMilliseconds > now && !isRevoked(revocation.keyDigest)
+      && hasSigned(revocation.signedBytes, signature: revocation.signature)
+    {
+      add(revocation, by: "restored from \(caller.node)", at: now)
+    }
+    // The certificate of an emergency access must not make its role permanent.
+    guard member(named: caller.node) == nil, let certificate = Certificate(der: report.certificate),
+      certificate.identity == caller, certificate.isValid(at: now),
+      certificate.expiresAtMilliseconds - certificate.startsAtMilliseconds > 2 * TrustPolicy.hour,
+      trustedAuthorities.compactMap({ Certificate(der: $0) }).contains(
+        where: certificate.isSigned(by:))
+    else { return }
+    try register(caller, certificate.publicKey, addedBy: "restored from its certificate", at: now)
+    state.members[state.members.count - 1].certificate = certificate.der
+    note(certificate, of: state.members.count - 1)
+  }
+
+  /// Whether a master may report for the log: it is a voter, or no voting master has a valid key.
+  func mayLead(_ caller: Identity) -> Bool {
+    caller.role == .master
+      && (state.voters.contains(caller.node)
+        || !state.voters.contains { member(named: $0)?.roleSet == [.master] })
+  }
+
+  /// The former voters that still have a valid key.
+  func replacedVoters(in report: LeaderReport) -> [String] {
+    let names = Set(report.formerVoters).subtracting(report.voters)
+    return state.members.filter {
+      $0.isActive && names.contains($0.name) && $0.roleSet.isSubset(of: [.master, .witness])
+    }.map(\.name)
+  }
+}

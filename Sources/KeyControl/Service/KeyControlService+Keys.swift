@@ -1,0 +1,113 @@
+import Base
+import Enrollment
+import Messages
+import RPC
+
+/// Keys, collections and grants.
+extension KeyControlService {
+  func registerKeyMethods(on router: inout Router) {
+    router.unary(KeyControlMethods.fetchKeys) { [self] in try await fetchKeys($0, $1) }
+    router.unary(KeyControlMethods.returnKeys) { [self] in try await returnKeys($0, $1) }
+    router.unary(KeyControlMethods.listKeys) { [self] _, _ in
+      ListKeysReply(keys: store.contents.summary(at: now))
+    }
+    router.streaming(KeyControlMethods.copyKeyStore) { [self] in try await copyKeyStore($0) }
+    router.unary(KeyControlMethods.rotateKeys) { [self] in try await rotate($0, $1) }
+    router.unary(KeyControlMethods.rewrapKeys) { [self] request, context in
+      let keys = try await change(context) { contents, _ in
+        contents.close(try contents.selected(by: request, of: context.identity))
+      }
+      context.audit(detail: keys.names)
+      return ChangedKeys(keys: keys)
+    }
+    router.unary(KeyControlMethods.retireKeys) { [self] in try await retire($0, $1) }
+    router.unary(KeyControlMethods.addCollection) { [self] request, context in
+      try checkMayAddKeys()
+      context.audit(detail: request.collection)
+      return try await change(context) {
+        try $0.addCollection(request.collection, by: context.identity, at: $1)
+      }
+    }
+    router.unary(KeyControlMethods.addGrant) { [self] request, context in
+      context.audit(detail: "\(request.collection) to \(request.receiver)")
+      return try await change(context) { try $0.addGrant(request, by: context.identity, at: $1) }
+    }
+    router.unary(KeyControlMethods.withdrawGrant) { [self] request, context in
+      try checkMayAddKeys()
+      context.audit(detail: "\(request.collection) from \(request.receiver)")
+      return try await change(context) {
+        try $0.withdrawGrant(request, by: context.identity, at: $1)
+      }
+    }
+    router.unary(KeyControlMethods.listGrants) { [self] _, context in
+      store.contents.grants(seenFrom: context.identity.site)
+    }
+  }
+
+  /// Only masters know all earlier keys. A new key with the version of a lost one would hide that it
+  /// is lost.
+  private func checkMayAddKeys() throws(RPCError) {
+    try checkNoKeyIsLost()
+    guard isConfirmed.withLock({ $0 }) else {
+      throw RPCError(
+        .failedPrecondition,
+        "no master has confirmed the key store since the key control entity started",
+        reason: "StoreNotConfirmed")
+    }
+  }
+
+  private func copyKeyStore(_ call: ServerCall<Empty, KeyStoreHeader>) async throws {
+    _ = try await call.receiveMessage()
+    try checkNoKeyIsLost()
+    let sealed = try await offload { [self] in
+      let sealed = try store.sealedCopy()
+      try PrivateFile.write([], to: configuration.backupMarkPath)
+      return sealed
+    }
+    try await call.send(KeyStoreHeader(sizeBytes: UInt64(sealed.count)))
+    try await call.send(bulk: sealed)
+  }
+
+  private func rotate(_ request: KeysRequest, _ context: CallContext) async throws -> ChangedKeys {
+    guard request.kind != .unspecified else {
+      throw RPCError(.invalidArgument, "the request names no kind of key")
+    }
+    try checkMayAddKeys()
+    if request.kind == .authority {
+      return try await decide(Proposal(statement: "start the succession of the authority"), context)
+      { contents, _, now in
+        ChangedKeys(keys: [try contents.addAuthority(usedFrom: now + TrustPolicy.day, at: now)])
+      }
+    }
+    let keys = try await change(context) {
+      try $0.rotate($0.selected(by: request, of: context.identity), at: $1)
+    }
+    context.audit(detail: keys.names)
+    return ChangedKeys(keys: keys)
+  }
+
+  private func retire(_ request: KeysRequest, _ context: CallContext) async throws -> ChangedKeys {
+    try checkNoKeyIsLost()
+    let contents = store.contents
+    let all = try contents.selected(by: request, of: context.identity).filter {
+      $0.kind == request.kind && $0.version == request.version
+    }
+    // A collection that is younger than the rotation still uses this number.
+    let current = contents.currentKeys
+    let keys = all.filter { current[$0.name] != $0 }
+    let name = "\(request.kind.name)/\(request.version)"
+    guard !all.isEmpty else {
+      throw RPCError(.notFound, "there is no key \(name), or it is retired", reason: "NoSuchKey")
+    }
+    guard !keys.isEmpty else {
+      throw RPCError(.failedPrecondition, "\(name) is the current version", reason: "KeyIsCurrent")
+    }
+    guard let leader = reports.leader else {
+      throw RPCError(.unavailable, "no leading master has reported which keys its records need")
+    }
+    let proposal = Proposal(statement: "destroy " + keys.map { "\($0.id)" }.joined(separator: ", "))
+    return try await decide(proposal, context) { contents, _, now in
+      ChangedKeys(keys: try contents.retire(keys, leader: leader, at: now))
+    }
+  }
+}

@@ -1,0 +1,164 @@
+import Base
+import DaemonSupport
+import Enrollment
+import Messages
+import RPC
+
+/// Joining, renewing, revoking, and the officers' decisions.
+extension KeyControlService {
+  func registerMemberMethods(on router: inout Router) {
+    router.unary(KeyControlMethods.join) { [self] in try await join($0, $1) }
+    router.unary(KeyControlMethods.renew) { [self] in try await renew($0, $1) }
+    router.unary(TrustMethods.createToken) { [self] in try await createToken($0, $1) }
+    router.unary(TrustMethods.revokeMember) { [self] in try await revoke($0, $1) }
+    router.unary(TrustMethods.renameMember) { [self] in try await rename($0, $1) }
+    router.streaming(TrustMethods.listMembers) { [self] call in
+      let name = try await call.receiveMessage().name
+      for member in store.contents.state.members
+      where name.isEmpty || member.name == name || member.formerNames.contains(name) {
+        try await call.send(member)
+      }
+    }
+    router.streaming(TrustMethods.listDecisions) { [self] call in
+      _ = try await call.receiveMessage()
+      for decision in store.contents.state.decisions where decision.expiresAtMilliseconds > now {
+        try await call.send(decision)
+      }
+    }
+    router.unary(TrustMethods.signDecision) { [self] request, context in
+      let decision = try await change(context) {
+        try $0.sign(request, by: context.identity, at: $1)
+      }
+      context.audit(detail: "\(decision.id.hex): \(decision.statement.shortened(toBytes: 300))")
+      return decision
+    }
+    router.unary(TrustMethods.takeEmergencyAccess) { [self] request, context in
+      let (certificate, alarm) = try await change(context) {
+        try $0.takeEmergencyAccess(context.identity, reason: request.reason, at: $1)
+      }
+      try await audit.record(AuditEvent(alarm))
+      context.audit(detail: "serial \(certificate.serial.hex)")
+      return EmergencyReply(certificate: certificate.der)
+    }
+  }
+
+  /// Issues a certificate to a caller that may have none. The audit entry has the true reason of a
+  /// refusal, which the reply may hide.
+  private func issuing(_ context: CallContext, _ issue: () async throws -> Certificate) async throws
+    -> JoinReply
+  {
+    let source = context.caller?.uri ?? context.network
+    guard limiter.isOpen(to: source) else {
+      throw RPCError(
+        .resourceExhausted, "too many failed joins from this network; try again in a few seconds",
+        reason: "TooManyFailedJoins")
+    }
+    do {
+      let certificate = try await issue()
+      context.audit(detail: "\(certificate.uri ?? ""), serial \(certificate.serial.hex)")
+      var bulletin = bulletin
+      // Anybody who has seen a certificate request can repeat it.
+      bulletin.alarms = []
+      return JoinReply(certificate: certificate.der, bulletin: bulletin)
+    } catch {
+      limiter.recordFailure(from: source)
+      context.audit(detail: "\(error)")
+      throw error
+    }
+  }
+
+  private func join(_ request: JoinRequest, _ context: CallContext) async throws -> JoinReply {
+    try await issuing(context) {
+      let token = try await offload { [self] in try tokens.record(of: request.token, clock: clock) }
+      let identity = token.identity
+      let key = try CertificateRequest(der: request.certificateRequest, allowing: identity)
+        .publicKey
+      if identity.role == .imageOwner { try checkNoKeyIsLost() }
+      return try await change(context) { [self] contents, now in
+        var addedBy = ""
+        switch token.origin {
+        case .sealKey(let replaces):
+          if replaces, contents.member(named: identity.node) != nil {
+            try contents.revoke(identity.node, by: "replaced by a new key", at: now)
+          }
+        case .officer(let digest):
+          guard
+            let officer = contents.state.members.first(where: {
+              $0.keyDigest == digest && $0.isActive
+            })
+          else { throw JoinTokenError.orphaned }
+          addedBy = officer.name
+        }
+        let certificate = try contents.admit(identity, key, addedBy: addedBy, policy, at: now)
+        // Use the token last, so that a refused request does not waste it.
+        try tokens.claim(request.token)
+        return certificate
+      }
+    }
+  }
+
+  private func renew(_ request: RenewRequest, _ context: CallContext) async throws -> JoinReply {
+    try await issuing(context) {
+      let key = try await offload {
+        try CertificateRequest(der: request.certificateRequest).publicKey
+      }
+      return try await change(context) { [policy] in try $0.renew(key, policy, at: $1) }
+    }
+  }
+
+  private func createToken(_ request: CreateTokenRequest, _ context: CallContext) async throws
+    -> CreateTokenReply
+  {
+    let (caller, identity) = (context.identity, try tokens.check(request))
+    // The statement names the receiver of the token. Otherwise one thief could sign and take it.
+    let proposal = Proposal(
+      statement: "let \(caller.node) add \(identity.node) as \(identity.roleNames)",
+      site: identity.site,
+      needsSignatures: Proposal.needsSignatures(
+        for: Set(identity.roles), at: identity.site, by: caller))
+    let officer = try await decide(proposal, context) { contents, _, _ in
+      try contents.checkIsFree(identity.node)
+      return try contents.officer(caller)
+    }
+    return try await offload { [self] in
+      let created = try tokens.create(
+        request, origin: .officer(keyDigest: officer.keyDigest), clock: clock)
+      return CreateTokenReply(
+        token: created.secret.withBytes { $0 },
+        expiresAtMilliseconds: created.expiresAtMilliseconds,
+        authority: store.contents.trustedAuthorities[0])
+    }
+  }
+
+  private func revoke(_ request: MemberRequest, _ context: CallContext) async throws -> MemberRecord
+  {
+    let (caller, contents) = (context.identity, store.contents)
+    let member = contents.state.members[try contents.place(ofMember: request.name)]
+    let proposal = Proposal(
+      statement: "revoke \(member.name) (\(member.roles), key \(member.keyDigest.hex.prefix(16)))",
+      needsSignatures: !member.answers(to: caller.node)
+        && Proposal.needsSignatures(for: member.roleSet, at: member.site, by: caller),
+      opponent: member.name)
+    return try await decide(proposal, context) { contents, decision, now in
+      guard contents.member(named: member.name)?.keyDigest == member.keyDigest else {
+        throw RPCError(.aborted, "\(member.name) was changed a moment ago")
+      }
+      return try contents.revoke(
+        member.name, by: proposal.needsSignatures ? decision.signers : caller.node, at: now)
+    }
+  }
+
+  private func rename(_ request: RenameMemberRequest, _ context: CallContext) async throws
+    -> MemberRecord
+  {
+    let contents = store.contents
+    let member = contents.state.members[try contents.place(ofMember: request.name)]
+    let proposal = Proposal(
+      statement: "rename \(member.name) to \(request.newName)", site: member.site,
+      needsSignatures: Proposal.needsSignatures(
+        for: member.roleSet, at: member.site, by: context.identity))
+    return try await decide(proposal, context) { contents, _, _ in
+      try contents.rename(member.name, to: request.newName)
+    }
+  }
+}

@@ -1,0 +1,114 @@
+import Base
+import Enrollment
+import Logging
+import Messages
+import RPC
+
+/// The daemons' reports, and the erasures that depend on them.
+extension KeyControlService {
+  private static let maximumVoters = 32
+
+  func registerReportMethods(on router: inout Router) {
+    router.unary(TrustMethods.report) { [self] in try await report($0, $1) }
+    router.unary(TrustMethods.progress) { [self] _, _ in
+      reports.progress(store.contents, sequence: bulletin.sequence)
+    }
+    router.unary(TrustMethods.orderErasure) { [self] in try await orderErasure($0, $1) }
+    router.streaming(TrustMethods.listErasures) { [self] call in
+      let number = try await call.receiveMessage().number
+      let (contents, reports) = (store.contents, reports)
+      for var erasure in contents.state.erasures
+      where number == 0 || erasure.order?.number == number {
+        erasure.awaited = reports.awaited(for: erasure, contents)
+        try await call.send(erasure)
+      }
+    }
+  }
+
+  private func report(_ report: NodeReport, _ context: CallContext) async throws -> ReportReply {
+    let caller = context.identity
+    var reply = ReportReply()
+    if !caller.role.isPerson { withReports { $0.take(report, from: caller.node) } }
+    do {
+      if store.contents.member(named: caller.node) == nil || !report.lostRevocations.isEmpty {
+        try await restore(from: report, context)
+      }
+      if let leader = report.leader, store.contents.mayLead(caller) {
+        try await follow(leader, context)
+        reply.erasure = store.contents.openErasure
+      }
+    } catch {
+      // The caller needs the bulletin even if the store cannot be written.
+      if limiter.isOpen(to: caller.uri) {
+        logger.warning("report not taken", metadata: ["node": "\(caller)", "reason": "\(error)"])
+      }
+      limiter.recordFailure(from: caller.uri)
+    }
+    let bulletin = bulletin
+    if bulletin.sequence != report.sequence { reply.bulletin = bulletin }
+    if caller.role.isPerson { reply.bulletin?.alarms = [] }
+    return reply
+  }
+
+  private func restore(from report: NodeReport, _ context: CallContext) async throws {
+    // Checking signatures holds up all other changes.
+    let source = "restore \(context.identity)"
+    guard limiter.isOpen(to: source) else { return }
+    limiter.recordFailure(from: source)
+    let isChanged = try await change(context) { contents, now in
+      let before = contents
+      try contents.restore(from: report, of: context.identity, at: now)
+      return contents != before
+    }
+    guard isChanged else { return }
+    try await audit.record(
+      AuditEvent(
+        action: "repaired the register",
+        detail: "it is an older copy, as \(context.identity.node) showed", isAlarm: true))
+  }
+
+  private func follow(_ leader: LeaderReport, _ context: CallContext) async throws {
+    guard leader.voters.count <= Self.maximumVoters, leader.voters.contains(context.identity.node),
+      (leader.voters + (leader.erasure?.awaitedSlaves ?? [])).allSatisfy(Identity.isNodeName)
+    else { throw RPCError(.invalidArgument, "the leader's report has invalid names") }
+    withReports { $0.take(leader) }
+    let (revoked, finished) = try await change(context) { [reports] contents, now in
+      let revoked = contents.replacedVoters(in: leader)
+      try contents.follow(leader, of: context.identity, at: now)
+      return (revoked, try contents.finishErasures(reports, at: now))
+    }
+    for name in revoked {
+      try await audit.record(AuditEvent(action: "revoked a replaced voter", detail: name))
+    }
+    for erasure in finished {
+      let digest = sha256(Array((erasure.receipt?.text ?? "").utf8))
+      try await audit.record(
+        AuditEvent(
+          action: "signed a receipt", images: erasure.order?.imageIDs ?? [],
+          detail: "erasure \(erasure.order?.number ?? 0), SHA-256 \(digest.hex)"))
+    }
+  }
+
+  private func orderErasure(_ request: ErasureOrder, _ context: CallContext) async throws
+    -> ErasureOrder
+  {
+    let ids = Set(request.imageIDs).sorted { $0.lexicographicallyPrecedes($1) }
+    guard ids.isEmpty ? Identity.isNodeName(request.owner) : request.owner.isEmpty,
+      ids.count <= KeyStoreContents.maximumErasedIDs, ids.allSatisfy({ ImageID($0) != nil })
+    else {
+      throw RPCError(
+        .invalidArgument,
+        "an erasure names an owner, or 1 to \(KeyStoreContents.maximumErasedIDs) image ids")
+    }
+    let site = ids.isEmpty ? Identity.site(of: request.owner) : context.identity.site
+    let order = ErasureOrder(site: site, imageIDs: ids, owner: request.owner)
+    let statement =
+      ids.isEmpty
+      ? "erase the owner \(order.owner) with ALL its images and keys"
+      : "erase \(ids.count) of the images of site \(site): \(ids.map(\.hex).joined(separator: " "))"
+    context.audit(images: ids)
+    return try await decide(Proposal(statement: statement, site: site), context) {
+      try $0.order(order, $1, at: $2)
+    }
+  }
+}

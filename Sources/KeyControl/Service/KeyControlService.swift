@@ -1,0 +1,146 @@
+import Base
+import Enrollment
+import Logging
+import Messages
+import RPC
+
+/// The services of the KCE: certificates and keys (Protos/kce.proto); members, decisions and
+/// erasures (Protos/trust.proto). `PermissionTable.cluster` has the roles that may call a method.
+final class KeyControlService: Sendable {
+  /// The burst and the rate of failed joins and renewals that one network may make.
+  static let failedJoins = 20
+  static let failedJoinsPerSecond = 1.0
+  /// The newest ones. More do not fit a message.
+  private static let publishedRevocations = 6000
+
+  private struct Published {
+    var bulletin = Bulletin()
+    var keys: [KnownKey] = []
+    var grants: [Grant] = []
+  }
+
+  let configuration: KeyControlConfiguration
+  let store: KeyStore
+  let clock: any Clock
+  let limiter: FailureLimiter
+  let lost = Locked<LostKeys?>(nil)
+  let givenUpFingerprints: Set<[UInt8]>
+  /// Whether a master has compared its inventory with the key store since the start.
+  ///
+  /// Masters have the inventory of all keys in their log, so they detect an older copy of the key
+  /// store even after a restart of the whole cluster.
+  let isConfirmed = Locked(false)
+  let audit: any AuditTrail
+  let logger: Logger
+  private let certificates: CertificateKeeper
+  private let published = Locked(Published())
+  private let nodeReports = Locked(NodeReports())
+
+  /// - Parameter certificates: those of this daemon's server, which follows its own bulletins.
+  init(
+    _ configuration: KeyControlConfiguration, store: KeyStore, certificates: CertificateKeeper,
+    audit: any AuditTrail, clock: any Clock, logger: Logger
+  ) throws {
+    self.configuration = configuration
+    self.store = store
+    self.certificates = certificates
+    self.audit = audit
+    self.clock = clock
+    self.logger = logger
+    givenUpFingerprints = Set(try configuration.givenUp.load().map(\.fingerprint))
+    limiter = FailureLimiter(
+      capacity: Self.failedJoins, perSecond: Self.failedJoinsPerSecond, clock: clock)
+    try publish()
+  }
+
+  func register(on router: inout Router) {
+    registerMemberMethods(on: &router)
+    registerKeyMethods(on: &router)
+    registerReportMethods(on: &router)
+  }
+
+  var now: UInt64 { clock.wallMilliseconds() }
+  var policy: TrustPolicy { configuration.policy }
+  var tokens: JoinTokens { configuration.tokens }
+  var bulletin: Bulletin { published.withLock { $0.bulletin } }
+  var reports: NodeReports { withReports { $0 } }
+
+  func withReports<Value>(_ body: (inout NodeReports) -> Value) -> Value {
+    nodeReports.withLock { reports in
+      reports.nowNanoseconds = clock.monotonicNanoseconds()
+      return body(&reports)
+    }
+  }
+
+  /// Changes the store durably and publishes the result.
+  func change<Value: Sendable>(
+    _ context: CallContext?,
+    _ body: @escaping @Sendable (inout KeyStoreContents, _ now: UInt64) throws -> Value
+  ) async throws -> Value {
+    let value = try await store.change(for: context?.caller) { [self] in try body(&$0, now) }
+    try publish()
+    return value
+  }
+
+  /// Makes a change for an officer. Throws FAILED_PRECONDITION with the id of a ``Decision`` while
+  /// signatures are missing.
+  func decide<Value: Sendable>(
+    _ proposal: Proposal, _ context: CallContext,
+    _ act: @escaping @Sendable (inout KeyStoreContents, Decision, _ now: UInt64) throws -> Value
+  ) async throws -> Value {
+    context.audit(detail: proposal.statement.shortened(toBytes: 300))
+    let verdict = try await change(context) { [policy] contents, now in
+      try contents.decide(proposal, by: context.identity, policy, at: now) { try act(&$0, $1, now) }
+    }
+    switch verdict {
+    case .done(let value, let decision):
+      if proposal.needsSignatures { context.audit(detail: "signed by \(decision.signers)") }
+      return value
+    case .pending(let decision):
+      throw RPCError(
+        .failedPrecondition,
+        "decision \(decision.id.hex) has \(decision.signatures.count) of \(decision.needed) signatures",
+        reason: "SignaturesNeeded"
+      )
+      .with(Decision(id: decision.id))
+    }
+  }
+
+  /// Sequences start from the time, so that every node takes the first bulletin after a start.
+  private func publish() throws {
+    try published.withLock { published in
+      let (contents, old) = (store.contents, published.bulletin)
+      let state = contents.state
+      var new = Bulletin(
+        sequence: old.sequence, keysSequence: old.keysSequence,
+        authorities: contents.trustedAuthorities,
+        revocations: state.revocations.suffix(Self.publishedRevocations), alarms: state.alarms,
+        voters: state.voters, purge: state.purge)
+      if state.keys != published.keys || state.grants != published.grants {
+        new.keysSequence = max(now, old.keysSequence + 1)
+      }
+      guard new != old else { return }
+      new.sequence = max(now, old.sequence + 1)
+      try certificates.follow(new)
+      published = Published(bulletin: new, keys: state.keys, grants: state.grants)
+    }
+  }
+
+  /// Runs the succession of authorities until the task is cancelled.
+  func maintain() async {
+    repeat {
+      do {
+        let before = bulletin.authorities
+        try await change(nil) { [policy] in try $0.maintain(policy, at: $1) }
+        if bulletin.authorities != before {
+          try await audit.record(
+            AuditEvent(
+              action: "changed the authorities", detail: "\(bulletin.authorities.count) are trusted"
+            ))
+        }
+      } catch {
+        logger.error("the key store cannot be maintained", metadata: ["reason": "\(error)"])
+      }
+    } while (try? await Task.sleep(for: .seconds(600))) != nil
+  }
+}

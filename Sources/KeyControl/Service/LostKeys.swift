@@ -1,0 +1,127 @@
+import Base
+import Enrollment
+import Logging
+import Messages
+import RPC
+
+/// Keys that the key store has lost because an older copy of it was restored.
+///
+/// A signed inventory proves which keys existed. While keys are missing, none are delivered or
+/// made: a new key with the version of a lost one would make images unreadable. Nodes that still
+/// hold the keys return them.
+struct LostKeys: Sendable {
+  let recipient: KeyDelivery.Recipient
+  var keys: [KnownKey]
+}
+
+/// Delivers keys, and detects and repairs an older copy of the key store.
+extension KeyControlService {
+  /// The keys that a node has shown to exist and that the store still lacks.
+  private var missingKeys: [KnownKey] {
+    guard let keys = lost.withLock({ $0?.keys }) else { return [] }
+    let present = Set(store.contents.state.keys.map(\.id))
+    return keys.filter { !present.contains($0.id) }
+  }
+
+  func checkNoKeyIsLost() throws(RPCError) {
+    let missing = missingKeys
+    guard !missing.isEmpty else { return }
+    throw RPCError(
+      .failedPrecondition,
+      "the key store is an older copy and lacks \(missing.names): restore the newest copy first",
+      reason: "KeyStoreBehind")
+  }
+
+  func fetchKeys(_ request: FetchKeysRequest, _ context: CallContext) async throws -> FetchKeysReply
+  {
+    let identity = context.identity
+    guard request.recipientKey.count == KeyDelivery.recipientKeyBytes else {
+      throw RPCError(.invalidArgument, "a recipient key has \(KeyDelivery.recipientKeyBytes) bytes")
+    }
+    if let signed = request.inventory {
+      try await compare(signed, context)
+      if identity.role == .master { isConfirmed.withLock { $0 = true } }
+    }
+    if !missingKeys.isEmpty, let recipient = lost.withLock({ $0?.recipient }) {
+      return FetchKeysReply(returnKey: recipient.publicKey)
+    }
+    let contents = store.contents
+    let keys = contents.keys(for: identity)
+    context.audit(detail: contents.state.keys.filter { keys[$0.id] != nil }.names)
+    return try await offload { [self] in
+      guard let sealed = try? KeyDelivery.seal(keys, to: request.recipientKey, identity: identity)
+      else {
+        throw RPCError(.invalidArgument, "the recipient key is not an X-Wing public key")
+      }
+      return FetchKeysReply(
+        keys: sealed, codeSpaces: configuration.codeSpaces,
+        inventory: try contents.signedInventory(at: now),
+        grants: identity.role == .master ? contents.state.grants : [])
+    }
+  }
+
+  private func compare(_ signed: SignedInventory, _ context: CallContext) async throws {
+    guard store.contents.hasSigned(signed) else {
+      throw RPCError(.invalidArgument, "this cluster's authority did not sign the inventory")
+    }
+    let keys = signed.keys.filter { !givenUpFingerprints.contains($0.fingerprint) }
+    let own = try await change(context) { contents, _ in
+      contents.adoptStates(of: keys)
+      return Dictionary(contents.state.keys.map { ($0.id, $0.fingerprint) }) { first, _ in first }
+    }
+    // Only a person can decide which key is right. Continue to serve nodes without such keys.
+    let contradictions = keys.filter { own[$0.id] != nil && own[$0.id] != $0.fingerprint }
+    guard contradictions.isEmpty else {
+      try configuration.givenUp.note(missing: contradictions)
+      throw RPCError(
+        .failedPrecondition,
+        "the key store's \(contradictions.names) differ from the keys that this node was given",
+        reason: "OtherKey")
+    }
+    let missing = keys.filter { own[$0.id] == nil }
+    guard missing.count > missingKeys.count else { return }
+    let recipient = try KeyDelivery.Recipient()
+    lost.withLock { $0 = LostKeys(recipient: $0?.recipient ?? recipient, keys: missing) }
+    logger.critical(
+      "the key store is an older copy",
+      metadata: ["missing": "\(missing.names)", "seen_by": "\(context.identity)"])
+    removeTokens()
+    try configuration.givenUp.note(missing: missing)
+  }
+
+  /// Removes all tokens, because the older copy may have restored used ones.
+  private func removeTokens() {
+    do {
+      let count = try tokens.removeAll()
+      logger.warning("removed all join tokens", metadata: ["count": "\(count)"])
+    } catch {
+      logger.error(
+        "cannot remove the join tokens, and used ones may be valid again: delete their folder",
+        metadata: ["folder": "\(tokens.directory)", "reason": "\(error)"])
+    }
+  }
+
+  /// Takes the missing keys whose fingerprints are right, and ignores all others.
+  func returnKeys(_ request: SealedKeys, _ context: CallContext) async throws -> Empty {
+    guard !missingKeys.isEmpty, let lost = lost.withLock({ $0 }) else { return Empty() }
+    let identity = context.identity
+    let taken = try await change(context) { contents, now in
+      let returned = (try? lost.recipient.open(request, identity: identity)) ?? [:]
+      let present = Set(contents.state.keys.map(\.id))
+      let taken = lost.keys.filter {
+        !present.contains($0.id) && returned[$0.id].map(KeyRing.fingerprint(of:)) == $0.fingerprint
+      }
+      for key in taken {
+        contents.state.keys.append(key)
+        contents.secrets[key.id] = returned[key.id]
+        contents.state.changedAtMilliseconds = now
+      }
+      return taken
+    }
+    guard !taken.isEmpty else { return Empty() }
+    context.audit(detail: taken.names)
+    try configuration.givenUp.note(missing: missingKeys)
+    if missingKeys.isEmpty { logger.notice("the key store has all keys again") }
+    return Empty()
+  }
+}

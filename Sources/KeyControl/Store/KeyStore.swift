@@ -1,0 +1,91 @@
+import Base
+import RPC
+
+/// The KCE's keys and its register of members, in memory and in a sealed file.
+///
+/// Readers see a change only after it is durable.
+final class KeyStore: Sendable {
+  let path: String
+  private let sealKey: SealKey
+  private let current: Locked<KeyStoreContents>
+  /// One change runs at a time; readers do not wait.
+  private let changes = AdmissionGate(
+    name: "changes of the key store", places: 1, bytes: 1, queueLimit: 4096)
+
+  init(path: String, sealKey: SealKey) throws(KeyStoreError) {
+    let bytes = try Self.read(path)
+    var sealKey = sealKey
+    sealKey.neededShares = try KeyStoreFormat.header(bytes, path: path).neededShares
+    self.path = path
+    self.sealKey = sealKey
+    current = Locked(try KeyStoreFormat.open(bytes, sealKey: sealKey, path: path))
+  }
+
+  /// Writes a key store for a new cluster. Throws if the file exists.
+  static func create(
+    at path: String, cluster: String, sealKey: SealKey, clock: any Clock = SystemClock()
+  ) throws {
+    let contents = try KeyStoreContents(cluster: cluster, at: clock.wallMilliseconds())
+    try writeNewFile(
+      KeyStoreFormat.seal(contents, sealKey: sealKey, entropy: SystemEntropy()), to: path)
+  }
+
+  static func read(_ path: String) throws(KeyStoreError) -> [UInt8] {
+    do { return try PrivateFile.read(path, maximumBytes: KeyStoreFormat.maximumFileBytes) } catch {
+      throw .file(error)
+    }
+  }
+
+  var contents: KeyStoreContents { current.withLock { $0 } }
+
+  /// Returns the file's content after checking that it can be opened. It stays sealed. Blocks.
+  func sealedCopy() throws(KeyStoreError) -> [UInt8] {
+    let bytes = try Self.read(path)
+    _ = try KeyStoreFormat.open(bytes, sealKey: sealKey, path: path)
+    return bytes
+  }
+
+  /// Changes a copy of the contents, writes it, and only then shows it to readers. If `body` throws,
+  /// nothing changes.
+  func change<Value: Sendable>(
+    for caller: Identity? = nil,
+    _ body: @escaping @Sendable (inout KeyStoreContents) throws -> Value
+  ) async throws -> Value {
+    try await changes.run(for: caller) {
+      try await offload { [self] in
+        let before = contents
+        var changed = before
+        let value = try body(&changed)
+        guard changed != before else { return value }
+        // A destroyed key must not live on in the previous file.
+        try write(
+          changed, sealKey,
+          keepsPrevious: before.secrets.keys.allSatisfy { changed.secrets[$0] != nil })
+        current.withLock { [changed] in $0 = changed }
+        return value
+      }
+    }
+  }
+
+  /// Seals the file with another key. This object must not be used afterwards.
+  func reseal(with new: SealKey, at now: UInt64) throws(KeyStoreError) {
+    var contents = contents
+    contents.state.changedAtMilliseconds = now
+    try write(contents, new, keepsPrevious: false)
+  }
+
+  private func write(_ contents: KeyStoreContents, _ sealKey: SealKey, keepsPrevious: Bool)
+    throws(KeyStoreError)
+  {
+    let bytes = KeyStoreFormat.seal(contents, sealKey: sealKey, entropy: SystemEntropy())
+    // Leave room, because encoding has a limit of its own.
+    guard bytes.count <= KeyStoreFormat.maximumFileBytes / 2 else {
+      throw .file(.tooLarge(path: path, maximumBytes: KeyStoreFormat.maximumFileBytes / 2))
+    }
+    let previous = "\(path).previous"
+    do {
+      if !keepsPrevious, PrivateFile.exists(previous) { try PrivateFile.remove(previous) }
+      try PrivateFile.write(bytes, to: path, keepingPrevious: keepsPrevious ? previous : nil)
+    } catch { throw .file(error) }
+  }
+}

@@ -1,0 +1,160 @@
+import Base
+import Consensus
+import Enrollment
+import Logging
+import Messages
+import RPC
+import Raft
+import Shadows
+
+/// The officers' order that the leader works on.
+struct ErasureWork: Sendable {
+  var order: ErasureOrder?
+  /// Set once the order's records are erased.
+  var outcome: ErasureOutcome?
+  var audit: (any AuditTrail)?
+}
+
+/// The leader's part in erasures and in the retirement of keys (docs/design/trust.md).
+extension MasterService {
+  private static let commandsAtOnce = 64
+
+  public func recordErasures(in audit: any AuditTrail) { erasing.withLock { $0.audit = audit } }
+
+  /// Nil unless this master leads with a sound state.
+  public func leaderReport(erasure order: ErasureOrder?) async -> LeaderReport? {
+    let outcome = erasing.withLock { work in
+      if work.order != order { (work.order, work.outcome) = (order, nil) }
+      return work.outcome
+    }
+    let status = await voter.driver.status()
+    guard status.leadership.role == .leader, restores.isSound, (try? await log.readBarrier()) != nil
+    else { return nil }
+    let (closed, configured) = (keys.ring.closed, configuration.slaves)
+    return try? await state.read { machine in
+      // Only committed changes of the voters may revoke anybody.
+      let (base, roster) = (try machine.base(), try machine.roster())
+      return LeaderReport(
+        voters: base.membership.everyone.map(\.id.name).sorted(),
+        formerVoters: base.membership.removed.map(\.name),
+        slaves: roster.inUse + roster.unrecorded(of: configured).map(\.node),
+        appliedIndex: base.position.index, usage: try machine.usage(of: closed), erasure: outcome)
+    }
+  }
+
+  /// Repeats a step each second while this master leads with a sound state.
+  func repeatWhileLeading(_ work: String, _ step: () async throws -> Void) async {
+    await Self.waitUntilCurrent(log)
+    while !Task.isCancelled {
+      do { if restores.isSound { try await step() } } catch {
+        if Task.isCancelled { return }
+        logger.warning(
+          "background work interrupted", metadata: ["work": "\(work)", "reason": "\(error)"])
+        try? await Task.sleep(for: .seconds(5))
+      }
+      try? await Task.sleep(for: .seconds(1))
+    }
+  }
+
+  /// Erases the images whose removal can no longer be undone.
+  func eraseExpired(at now: UInt64) async throws {
+    let until = now - min(now, UInt64(configuration.undoDays) * 86_400_000)
+    while case let ids = try await state.read({
+      try $0.removedImages(until: until, limit: Self.commandsAtOnce)
+    }), !ids.isEmpty {
+      try await erase(
+        ids.map { EraseImage(imageID: $0, removedUntilMilliseconds: until) },
+        because: "removed more than \(configuration.undoDays) days ago")
+    }
+  }
+
+  func carryOutOrder() async throws {
+    let work = erasing.withLock { $0 }
+    guard let order = work.order else { return }
+    if work.outcome == nil { try await eraseRecords(of: order) }
+    let outcome = try await state.read { try $0.outcome(of: order) }
+    erasing.withLock { if $0.order == order { $0.outcome = outcome } }
+  }
+
+  private func eraseRecords(of order: ErasureOrder) async throws {
+    try await log.readBarrier()
+    let reason = "order \(order.number)"
+    var commands: [EraseImage] = []
+    for id in order.imageIDs {
+      guard let owner = try await state.read({ try $0.owner(of: id) }),
+        Identity.site(of: owner) == order.site
+      else { continue }
+      commands.append(EraseImage(imageID: id, owner: owner, erasure: order.number))
+    }
+    try await erase(commands, because: reason)
+    guard !order.owner.isEmpty else { return }
+    // Close the owner's keys first, so that no upload in progress commits behind the listing.
+    try await keys.refresh()
+    try await storeInventory()
+    var (after, more): ([UInt8], Bool) = ([], true)
+    while more {
+      let page = try await state.records(
+        after: after, limit: Self.maximumListed, RecordSelection(owner: order.owner) { _ in true })
+      try await erase(
+        page.records.map {
+          EraseImage(imageID: $0.imageID, owner: order.owner, erasure: order.number)
+        }, because: reason)
+      (after, more) = (page.records.last?.imageID ?? [], page.more)
+    }
+  }
+
+  private func erase(_ commands: [EraseImage], because reason: String) async throws {
+    if commands.isEmpty { return }
+    try await erasing.withLock { $0.audit }?.record(
+      AuditEvent(action: "erased", images: commands.map(\.imageID), detail: reason))
+    try await propose(commands.map { .eraseImage($0) })
+  }
+
+  /// Proposes commands concurrently, so that they share their flushes.
+  private func propose(_ commands: [LogCommand.Command]) async throws {
+    for start in stride(from: 0, to: commands.count, by: Self.commandsAtOnce) {
+      try Task.checkCancellation()
+      try await withThrowingTaskGroup(of: Void.self) { [log] group in
+        for command in commands[start...].prefix(Self.commandsAtOnce) {
+          group.addTask { try await log.propose(command).check() }
+        }
+        try await group.waitForAll()
+      }
+    }
+  }
+
+  /// Encrypts the thresholds under closed versions of K_rEK with the current one.
+  func rewrapThresholds() async throws {
+    let outdated = try await state.read { try $0.outdatedKeys(of: nil) }.filter {
+      $0.name == .threshold
+    }.map(\.version)
+    guard !outdated.isEmpty, let (version, key) = keys.ring.current(.threshold),
+      !outdated.contains(version)
+    else { return }
+    var after: [UInt8] = []
+    var failure: RPCError?
+    while case let ids = try await state.imageIDs(after: after, limit: Self.maximumListed),
+      let last = ids.last
+    {
+      after = last
+      var commands: [LogCommand.Command] = []
+      for sharing in try await state.sharings(of: ids)
+      where outdated.contains(UInt32(bigEndian: sharing.encryptedThreshold, at: 0) ?? 0) {
+        do throws(RPCError) {
+          let id = try RecordRules.imageID(sharing.imageID)
+          let (threshold, tagKey) = try await OpenedSharing.open(
+            sharing.encryptedThreshold, of: id, epoch: sharing.epoch, keys: keys)
+          let new = EncryptedThreshold(
+            threshold: threshold, tagKey: tagKey, key: key, keyVersion: version, imageID: id,
+            epoch: sharing.epoch, entropy: SystemEntropy())
+          commands.append(
+            .resealThreshold(
+              ResealThreshold(
+                imageID: id.bytes, epoch: sharing.epoch, encryptedThreshold: new.bytes)))
+        } catch { failure = error }
+      }
+      try await propose(commands)
+    }
+    if let failure { throw failure }
+  }
+}

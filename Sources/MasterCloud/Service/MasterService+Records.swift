@@ -1,0 +1,95 @@
+import Base
+import Enrollment
+import Messages
+import RPC
+
+/// What an owner does with its stored records: remove, restore, reseal, withhold.
+extension MasterService {
+  func registerRecordMethods(on router: inout Router) {
+    router.unary(MasterCloudMethods.deleteImage) { [self] request, context in
+      let (id, owner) = (request.imageID, context.identity.node)
+      return try await change(
+        request, context,
+        by: configuration.undoDays > 0
+          ? .deleteImage(DeleteImage(imageID: id, owner: owner))
+          : .eraseImage(EraseImage(imageID: id, owner: owner)))
+    }
+    router.unary(MasterCloudMethods.restoreImage) { [self] request, context in
+      try await change(
+        request, context,
+        by: .restoreImage(RestoreImage(imageID: request.imageID, owner: context.identity.node)))
+    }
+    router.unary(MasterCloudMethods.listRecords) { try await self.listRecords($0, $1) }
+    router.unary(MasterCloudMethods.resealImage) { try await self.resealImage($0, $1) }
+    router.unary(MasterCloudMethods.setWithheld) { [self] request, context in
+      guard request.patientToken.count == RecordRules.patientTokenBytes else {
+        throw RPCError(
+          .invalidArgument, "a patient token has \(RecordRules.patientTokenBytes) bytes")
+      }
+      context.audit(detail: request.withheld ? "withheld" : "released")
+      let set = SetWithheld(
+        owner: context.identity.node, patientToken: request.patientToken, withheld: request.withheld
+      )
+      try await log.propose(.setWithheld(set)).check()
+      return Empty()
+    }
+  }
+
+  private func change(
+    _ request: DeleteImageRequest, _ context: CallContext, by command: LogCommand.Command
+  ) async throws -> DeleteImageReply {
+    context.audit(images: [try RecordRules.imageID(request.imageID).bytes])
+    guard request.client.isEmpty || request.client.count == 16 else {
+      throw RPCError(.invalidArgument, "a client id has 16 bytes, not \(request.client.count)")
+    }
+    let outcome = try await log.propose(command, client: request.client, sequence: request.sequence)
+    try outcome.check()
+    if !outcome.existed { context.audit(detail: "no such image") }
+    return DeleteImageReply(existed: outcome.existed, undoDays: UInt32(configuration.undoDays))
+  }
+
+  private func listRecords(_ request: ListRecordsRequest, _ context: CallContext) async throws
+    -> ListImagesReply
+  {
+    try await log.readBarrier()
+    let owner = context.identity.node
+    return try await queries.run(for: context.caller) {
+      var selection = RecordSelection(owner: owner, withRegions: true)
+      switch request.selection {
+      case .imageID(let id):
+        let record = try await state.read { try $0.row(id)?.record }
+        return ListImagesReply(records: [record].compactMap { $0?.owner == owner ? $0 : nil })
+      case .patientToken(let token): selection.includes = { $0.patientToken == token }
+      case .outdated:
+        let keys = try await state.read { try $0.outdatedKeys(of: owner) }.filter {
+          $0.name != .threshold
+        }
+        if keys.isEmpty { return ListImagesReply() }
+        selection.includes = { !$0.keys.isDisjoint(with: keys) }
+      case nil: throw RPCError(.invalidArgument, "the request selects no records")
+      }
+      let (records, more) = try await state.records(
+        after: request.after, limit: Self.maximumListed, selection)
+      return ListImagesReply(records: records, more: more)
+    }
+  }
+
+  private func resealImage(_ request: ResealImageRequest, _ context: CallContext) async throws
+    -> Empty
+  {
+    guard var record = request.record, request.previousDigest.count == 32 else {
+      throw RPCError(.invalidArgument, "the request needs a record and a digest of 32 bytes")
+    }
+    let id = try RecordRules.check(record, configuration)
+    record.owner = context.identity.node
+    context.audit(
+      images: [id.bytes],
+      detail: "under \(KeyID(.image(record.collectionName), record.imageKeyVersion))")
+    try await RecordRules.check(RecordRules.needs(of: record), against: keys)
+    try RecordRules.checkFingerprint(record, against: keys.ring)
+    try await log.propose(
+      .resealImage(ResealImage(record: record, previousDigest: request.previousDigest))
+    ).check()
+    return Empty()
+  }
+}

@@ -1,0 +1,60 @@
+import Enrollment
+import Messages
+
+extension KeyID {
+  /// Kind, scope and version, as in the tables.
+  var values: [DatabaseValue] {
+    [.integer(Int64(name.kind.rawValue)), .text(name.scope), .integer(Int64(version))]
+  }
+}
+
+/// Which keys the records need. A version is closed before it is destroyed, and from then on the
+/// number of its records only falls.
+extension StateMachine {
+  func apply(_ keep: KeepInventory) throws(DatabaseError) {
+    guard let new = keep.inventory else { return }
+    if new.revision > (try inventory()?.revision ?? 0) {
+      try database.setConsensus("key_inventory", new.encoded())
+    }
+    for key in new.keys where key.state != .open {
+      try database.query("INSERT OR IGNORE INTO closed_keys VALUES (?, ?, ?)", key.id.values)
+    }
+  }
+
+  func isClosed(_ key: KeyID) throws(DatabaseError) -> Bool {
+    try database.hasRow("closed_keys WHERE kind = ? AND scope = ? AND version = ?", key.values)
+  }
+
+  /// Counts the records under those of the keys that are closed here.
+  func usage(of keys: [KnownKey]) throws(DatabaseError) -> [KeyUsage] {
+    var usage: [KeyUsage] = []
+    for key in keys where try isClosed(key.id) {
+      try database.query(
+        """
+        SELECT coalesce(sum(records), 0), min(owner) FROM key_usage
+        WHERE kind = ? AND scope = ? AND version = ? AND records > 0
+        """, key.id.values
+      ) { (row) throws(DatabaseError) in
+        usage.append(KeyUsage(key: key, records: UInt64(row.integer(0)), owner: row.text(1)))
+      }
+    }
+    return usage
+  }
+
+  /// The closed keys that records of this owner, or of any owner, still need.
+  func outdatedKeys(of owner: String?) throws(DatabaseError) -> Set<KeyID> {
+    var keys: Set<KeyID> = []
+    try database.query(
+      """
+      SELECT kind, scope, version FROM closed_keys JOIN key_usage USING (kind, scope, version)
+      WHERE records > 0 AND ?1 IN ('', owner)
+      """, [.text(owner ?? "")]
+    ) { (row) throws(DatabaseError) in
+      keys.insert(
+        KeyID(
+          KeyName(KeyKind(rawValue: UInt32(row.integer(0))), scope: row.text(1)),
+          UInt32(row.integer(2))))
+    }
+    return keys
+  }
+}

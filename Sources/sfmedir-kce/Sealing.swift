@@ -1,0 +1,130 @@
+import ArgumentParser
+import Base
+import DaemonSupport
+import KeyControl
+
+/// Opens a key store whose seal key is split.
+struct ShareOptions: ParsableArguments {
+  @Option(
+    name: .long,
+    help: ArgumentHelp("An officer's share of the present seal key; repeatable.", valueName: "file")
+  )
+  var share: [String] = []
+}
+
+/// Splits a new seal key.
+struct SplitOptions: ParsableArguments {
+  @Option(name: .long, help: "Split the new seal key among this many officers.")
+  var shares: Int?
+  @Option(name: .long, help: "How many of the shares unseal the key store.")
+  var needed: Int?
+  @Option(
+    name: .long,
+    help: ArgumentHelp("The folder for the shares (default: ./seal-shares).", valueName: "folder"))
+  var out: String?
+  @Flag(
+    name: .long, help: "Also write the whole key to seal_key_file, for starts without officers.")
+  var unattended = false
+
+  func validate() throws {
+    if shares == nil, needed == nil, out == nil, !unattended { return }
+    guard let shares, let needed else {
+      throw ValidationError("To split the seal key, give both --shares and --needed.")
+    }
+    guard needed >= 2, needed <= shares, shares <= SealSplit.maximumShares else {
+      throw ValidationError(
+        "--needed must be 2 to --shares, and --shares at most \(SealSplit.maximumShares).")
+    }
+  }
+
+  private var folder: String { out ?? "./seal-shares" }
+
+  var split: SealSplit? {
+    guard let shares, let needed else { return nil }
+    return SealSplit(shares: shares, needed: needed, folder: folder, isUnattended: unattended)
+  }
+
+  /// Says where the new seal key is.
+  func report(_ what: String, _ settings: KeyControlConfiguration) {
+    let file = split == nil || unattended ? ", sealed with \(settings.sealKeyFile)" : ""
+    print("\(what) the key store \(settings.storePath)\(file)")
+    guard let shares, let needed else { return }
+    print("any \(needed) of the \(shares) shares in \(folder) open it")
+    print("give each share to another officer, then delete the folder")
+  }
+}
+
+struct Initialize: ParsableCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "init",
+    abstract: "Make the seal key, the certificate authority and the first keys.",
+    discussion: """
+      Never overwrites a key store. Keep the seal key apart from copies of the key store: together \
+      they reveal all keys, and without the seal key the store is lost. If the key is split, no \
+      single person has it, and the daemon waits for 'sfmedir-kce unseal' at each start.
+
+      Example:
+        sfmedir-kce init --config /etc/sfmedir/kce.toml
+        sfmedir-kce init --config /etc/sfmedir/kce.toml --shares 5 --needed 3 --out /run/shares
+      """)
+
+  @OptionGroup var options: ConfigurationOption
+  @OptionGroup var new: SplitOptions
+
+  func run() throws {
+    let settings = try options.load()
+    try reporting { try settings.initialize(split: new.split) }
+    new.report("created", settings)
+  }
+}
+
+struct Reseal: ParsableCommand {
+  static let configuration = CommandConfiguration(
+    abstract: "Change the seal key, for example when an officer leaves. Stop the daemon first.",
+    discussion: """
+      Older backups still need the old seal key, and its file is replaced or deleted. So make a \
+      new backup afterwards.
+
+      Example:
+        sfmedir-kce reseal --config kce.toml --share a --share b --share c --shares 5 --needed 3
+      """)
+
+  @OptionGroup var options: ConfigurationOption
+  @OptionGroup var present: ShareOptions
+  @OptionGroup var new: SplitOptions
+
+  func run() throws {
+    let settings = try options.load()
+    try reporting { try settings.reseal(shares: present.share, split: new.split) }
+    new.report("resealed", settings)
+    print("start the daemon and make a new backup: older ones need the old seal key")
+  }
+}
+
+struct Unseal: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
+    abstract: "Give an officer's share to the daemon that waits for its seal key.",
+    discussion: """
+      Officers may come one after another. The daemon serves once it has enough shares.
+
+      Example: sfmedir-kce unseal --config /etc/sfmedir/kce.toml /media/stick/share-2
+      """)
+
+  @OptionGroup var options: ConfigurationOption
+  @Argument(help: "The files with the shares.") var shares: [String]
+
+  func run() async throws {
+    let settings = try options.load()
+    do {
+      for share in shares {
+        guard let (given, needed) = try await settings.unseal(share: share) else {
+          return print("unsealed")
+        }
+        print(
+          given < needed
+            ? "still sealed: \(given) of \(needed) shares"
+            : "still sealed: one of the \(given) shares is forged; add another")
+      }
+    } catch { throw ExitCode(ExitStatus.report(error).rawValue) }
+  }
+}
