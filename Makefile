@@ -15,6 +15,8 @@ CHAOS_PROGRAMS = [ -n "$$SFMEDIR_BIN" ] || for product in sfmedir sfmedir-simula
 # from the tests that make such calls, and of those only a few run at the same time.
 CALL_TESTS = KeyControlTests|SlaveCloudTests|EnrollmentTests|MasterCloudTests|MonitoringTests|ImageOwnerTests|ImageUserTests|ClusterTests|InteropTests
 FEW_TESTS = SWT_EXPERIMENTAL_MAXIMUM_PARALLELIZATION_WIDTH=6
+# Tests of the audit export need a receiver. Debian starts it at once, so only tests install it.
+TEST_PACKAGES = rsyslog rsyslog-openssl
 define RUN_TESTS
 	$(FEW_TESTS) swift test --skip-build $(1) --filter '$(CALL_TESTS)'
 	$(FEW_TESTS) swift test --skip-build $(1) --filter RPCTests
@@ -29,14 +31,14 @@ demo: ## run a whole cluster on this machine; IMAGES=DIR uses your images
 	@cluster/demo.sh
 
 test: ## run all tests
-	@cluster/install-dependencies.sh
+	@cluster/install-dependencies.sh $(TEST_PACKAGES)
 	swift build --build-tests $(BUILD_OPTIONS)
 	$(call RUN_TESTS)
 
 # Each process needs its own file: merging at exit corrupts the counters of inlined functions.
 coverage: export LLVM_PROFILE_FILE = $(CURDIR)/.build-coverage/profiles/%p-%m.profraw
 coverage: ## run all tests, compare each module with .ci/coverage.txt; ARGUMENTS=--update
-	@cluster/install-dependencies.sh
+	@cluster/install-dependencies.sh $(TEST_PACKAGES)
 	swift build --build-tests --enable-code-coverage --scratch-path .build-coverage
 	@rm -rf .build-coverage/profiles
 	$(call RUN_TESTS,--scratch-path .build-coverage)

@@ -338,8 +338,8 @@ let package = Package(
     .testTarget(
       name: "KeyControlTests",
       dependencies: [
-        "Base", "DaemonSupport", "Enrollment", "KeyControl", "Messages", "RPC", "TestSupport",
-        logging,
+        "Audit", "Base", "DaemonSupport", "Enrollment", "KeyControl", "Messages", "RPC",
+        "TestSupport", logging,
       ],
       resources: [.copy("Resources")], swiftSettings: house),
     .testTarget(
@@ -353,14 +353,14 @@ let package = Package(
       name: "ImageOwnerTests",
       dependencies: [
         "Base", "Enrollment", "ImageCipher", "ImageOwner", "ImagePipeline", "ImageTestSupport",
-        "Imaging", "Messages", "RPC",
+        "Imaging", "Messages", "RPC", "Similarity",
       ],
       swiftSettings: house),
     .testTarget(
       name: "ImageUserTests",
       dependencies: [
-        "Base", "Enrollment", "ImagePipeline", "ImageTestSupport", "ImageUser", "Imaging",
-        "Messages", "RPC", "TestSupport",
+        "Base", "Enrollment", "ImageCipher", "ImagePipeline", "ImageTestSupport", "ImageUser",
+        "Imaging", "Messages", "RPC", "TestSupport",
       ],
       swiftSettings: house),
     .testTarget(
@@ -388,8 +388,8 @@ let package = Package(
     .testTarget(
       name: "ClusterTests",
       dependencies: [
-        "Base", "Enrollment", "ImageCipher", "Imaging", "KeyControl", "Messages", "RPC",
-        "Similarity", "TestSupport",
+        "Base", "Enrollment", "ImageCipher", "ImagePipeline", "Imaging", "KeyControl", "Messages",
+        "RPC", "Similarity", "TestSupport", logging,
       ],
       swiftSettings: house),
   ],

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Demonstrates SFMedIR with a cluster of real daemons on this machine: stores images while a slave
-# and the leading master crash, finds similar images, compares every original, and deletes an image.
+# and the leading master crash, finds similar images, compares every original, and erases an image.
 #
 # Usage: cluster/demo.sh             with synthetic pictures
 #        IMAGES=DIR cluster/demo.sh  with the images in DIR
@@ -200,14 +200,18 @@ bring_back() {
 }
 
 remove_one() {
-  step 'Deleting one image'
+  step 'Removing one image, and asking who has used it'
   local id status=0
   id=$(stored_files | head -n 1 | text image_id)
   "$sfmedir" rm "$id"
-  "$sfmedir" get "$id" -o deleted || status=$?
-  [ "$status" -eq 66 ] || fail "the deleted image can still be fetched (exit code $status)"
-  if "$sfmedir" ls --json | grep -q "$id"; then fail 'the deleted image is still listed'; fi
-  printf 'the image is deleted\n'
+  "$sfmedir" get "$id" -o removed || status=$?
+  [ "$status" -eq 66 ] || fail "the removed image can still be fetched (exit code $status)"
+  if "$sfmedir" ls --json | grep -q "$id"; then fail 'the removed image is still listed'; fi
+  # The audit and the erasure need all nodes.
+  "$sfmedir" dev restart --dir "$work/cluster" "$victim"
+  "$sfmedir" audit --image "$id"
+  step 'Erasing it from all disks'
+  "$sfmedir" rm --erase --receipt receipt.txt "$id"
 }
 
 victim=scs-3
@@ -222,7 +226,7 @@ get_all
 bring_back
 remove_one
 step 'Status of the cluster'
-# The exit status is 1, because a slave is down.
+# The exit status is 1 while shadows are repaired.
 "$sfmedir" status || true
 step 'Stopping the cluster'
 "$sfmedir" dev down --dir "$work/cluster" --wipe
@@ -234,5 +238,5 @@ printf 'slave %s was killed %s\n' "$victim" "$victim_moment"
 printf 'leading master %s was killed %s; the other master took over\n' "$master" "$master_moment"
 printf '%s queries were answered\n' "$answered"
 printf 'all %s originals are identical to their files (SHA-256)\n' "$identical"
-printf 'one image was deleted\n'
+printf 'one image was erased, with a signed receipt\n'
 printf 'montage: %s\n' "$work/montage-1.png"

@@ -9,7 +9,6 @@ packages=(
   libsqlite3-dev libpng-dev libjpeg62-turbo-dev libdcmtk-dev zlib1g-dev
   python3 python3-protobuf protobuf-compiler # for Tests/Interop
   openssl # for tests of certificates
-  rsyslog rsyslog-openssl # for tests of the audit export
   "$@"
 )
 swift_major=6

@@ -149,12 +149,12 @@ struct DicomMessage {
 
 /// The kinds of messages of PS3.15 A.5.3.
 enum DicomEvent {
-  case query, read, deleted, sent, received, auditUsed, security
+  case query, read, updated, deleted, sent, received, auditUsed, security
 
   var id: (code: String, meaning: String) {
     switch self {
     case .query: ("110112", "Query")
-    case .read, .deleted: ("110103", "DICOM Instances Accessed")
+    case .read, .updated, .deleted: ("110103", "DICOM Instances Accessed")
     case .sent, .received: ("110104", "DICOM Instances Transferred")
     case .auditUsed: ("110101", "Audit Log Used")
     case .security: ("110113", "Security Alert")
@@ -166,6 +166,7 @@ enum DicomEvent {
     case .query, .security: "E"
     case .read, .sent, .auditUsed: "R"
     case .received: "C"
+    case .updated: "U"
     case .deleted: "D"
     }
   }

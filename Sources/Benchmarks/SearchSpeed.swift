@@ -28,13 +28,14 @@ struct SearchSpeed {
         values + place.imageID.bytes, .whole, of: place, owner: "mo-1", under: key, keyVersion: 1,
         entropy: SystemEntropy())
     }
-    let opener = DescriptorOpener { _ in key }
+    let opener = DescriptorOpener { _, _, _ in key }
     var table = DescriptorTable()
     let begin = Self.processorSeconds()
     for number in 0..<Self.pictures {
       let at = number % Self.sealed
       guard
-        let text = try? opener.open(texts[at], .whole, of: places[at], owner: "mo-1"),
+        let text = try? opener.open(
+          texts[at], .whole, of: places[at], owner: "mo-1", collection: "default"),
         let descriptor = Descriptor(bytes: text),
         let patient = UInt64(bigEndian: text, at: Descriptor.byteCount)
       else { preconditionFailure("a sealed descriptor cannot be opened") }

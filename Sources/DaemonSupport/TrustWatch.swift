@@ -22,8 +22,10 @@ actor TrustWatch {
   private var lostRevocations: [Revocation] = []
   private var erasure: ErasureOrder?
   private var problem = ""
+  private var isRevoked = false
 
   private static let interval = Duration.seconds(1)
+  private static let intervalWhenRevoked = Duration.seconds(30)
   private static let returnedAtOnce = 100
 
   /// Nil for the key control entity itself. Blocks on the disk.
@@ -54,7 +56,7 @@ actor TrustWatch {
       do {
         let hadNews = try await report(from: address)
         if !problem.isEmpty { node.logger.notice("bulletins arrive again") }
-        problem = ""
+        (problem, isRevoked) = ("", false)
         // Confirm at once, because an officer may wait for it.
         if hadNews { _ = try await report(from: address) }
       } catch {
@@ -63,11 +65,26 @@ actor TrustWatch {
             "no bulletin from the key control entity", metadata: ["reason": "\(error)"])
         }
         problem = "\(error)"
+        if RPCError(answering: error).isCallerRevoked { refuseOwnKey() }
       }
-      try? await Task.sleep(for: Self.interval)
+      try? await Task.sleep(for: isRevoked ? Self.intervalWhenRevoked : Self.interval)
     }
     await purging
     channel.close()
+  }
+
+  private var certificate: Certificate? {
+    Certificate(pem: node.certificates.identity.credentials.certificatePEM)
+  }
+
+  /// A revoked node gets no bulletin any more, but must not serve its own thief.
+  private func refuseOwnKey() {
+    guard !isRevoked, let key = certificate?.publicKey else { return }
+    isRevoked = true
+    node.logger.critical("this node's key was revoked; see the runbook key-stolen")
+    var own = bulletin
+    own.revocations.append(Revocation(keyDigest: key.digest))
+    try? node.certificates.follow(own)
   }
 
   /// Returns whether the reply had a new bulletin.
@@ -75,7 +92,7 @@ actor TrustWatch {
     let (purged, purgeProblem) = await purges.status
     let report = NodeReport(
       sequence: sequence,
-      certificate: Certificate(pem: node.certificates.identity.credentials.certificatePEM)?.der
+      certificate: certificate?.der
         ?? [],
       lostRevocations: Array(lostRevocations.prefix(Self.returnedAtOnce)),
       address: "\(address.reachable)", purge: purged,

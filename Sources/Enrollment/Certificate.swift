@@ -1,4 +1,5 @@
 import COpenSSL
+import RPC
 
 /// OpenSSL could not make a certificate: X.509 cannot express a date, or memory is missing.
 public struct CertificateError: Error, Equatable, Sendable, CustomStringConvertible {

@@ -106,6 +106,13 @@ public final class KeyRing: Sendable {
     return (later.with(keys, inventory), contradictions.sorted())
   }
 
+  /// Whether the other ring holds a key that this one lists as retired.
+  func hasRetired(anyOf other: KeyRing) -> Bool {
+    other.held.keys.contains {
+      known[$0]?.state == .retired && known[$0]?.fingerprint == other.known[$0]?.fingerprint
+    }
+  }
+
   /// Each delivery signs the inventory again, so the signatures may differ.
   func hasSameContent(as other: KeyRing) -> Bool {
     held == other.held && codeSpaces == other.codeSpaces && grants == other.grants

@@ -58,6 +58,8 @@ public final class SealedKeyFile: Sendable {
     guard isFree else { return }
     defer { isWriting.withLock { $0 = false } }
     let known = stored.withLock { $0 }
+    // A delivery that a later one has overtaken must not bring a retired key back.
+    if let known, known.hasRetired(anyOf: delivery) { return }
     let merged = known?.merged(with: delivery).ring ?? delivery
     if let known, known.hasSameContent(as: merged) { return }
     do {

@@ -37,7 +37,7 @@ extension ImageOwner {
     _ = try await ask(
       MasterCloudMethods.setWithheld,
       SetWithheldRequest(patientToken: token, withheld: request.withheld), context)
-    let count = try await updateAll(.patientToken(token), within: { context }) { [self] stored in
+    let count = try await updateAll(.patientToken(token), within: context) { [self] stored in
       context.audit(images: [stored.imageID])
       if stored.withheld == request.withheld { return nil }
       var record = stored
@@ -74,7 +74,7 @@ extension ImageOwner {
         deadlineNanoseconds: SystemClock().monotonicNanoseconds()
           + Duration.seconds(120).wholeNanoseconds)
     }
-    return try await updateAll(.outdated(Empty()), within: context) { [self] in
+    return try await updateAll(.outdated(Empty()), within: context()) { [self] in
       try await resealed($0, into: $0.collection)
     }
   }
@@ -141,9 +141,9 @@ extension ImageOwner {
     throw Self.keepsChanging
   }
 
-  /// Updates the selected records and returns their number. If one fails, the others are still tried.
+  /// Updates the selected records and returns their number. A failure does not stop the others.
   private func updateAll(
-    _ selection: ListRecordsRequest.Selection, within makeContext: () -> CallContext,
+    _ selection: ListRecordsRequest.Selection, within makeContext: @autoclosure () -> CallContext,
     _ change: @escaping @Sendable (ImageRecord) async throws -> ImageRecord?
   ) async throws -> Int {
     var request = ListRecordsRequest(selection: selection)

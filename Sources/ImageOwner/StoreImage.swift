@@ -69,14 +69,18 @@ extension ImageOwner {
 
   /// Restores a removed image with the tags and the collection of its new upload.
   private func restore(as new: ImageRecord, _ context: CallContext) async throws {
-    try await update(record(new.imageID, context), context) {
-      try await resealed(new, into: new.collection, keyOf: $0)
+    try await update(record(new.imageID, context), context) { stored in
+      var record = new
+      // An upload that names no patient must not end a withholding.
+      if record.patientToken.isEmpty {
+        (record.patientToken, record.withheld) = (stored.patientToken, stored.withheld)
+      }
+      return try await resealed(record, into: record.collection, keyOf: stored)
     }
     _ = try await change(new.imageID, by: MasterCloudMethods.restoreImage, context)
-    guard try await record(new.imageID, context).removedAtMilliseconds == 0 else {
-      throw Self.keepsChanging
-    }
-    context.audit(detail: "restored in \(new.collection)")
+    let restored = try await record(new.imageID, context)
+    guard restored.removedAtMilliseconds == 0 else { throw Self.keepsChanging }
+    context.audit(detail: "restored in \(restored.collection)")
   }
 
   /// Sends the image to the leader. Retries with the same bytes until the deadline.

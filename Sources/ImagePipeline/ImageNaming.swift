@@ -4,8 +4,8 @@ import ImageCipher
 import Messages
 
 /// Derives image identifiers. The same file of the same owner always gets the same identifier, so
-/// uploads can be repeated. Only the owner has its id secret, so nobody else can see whether it has a
-/// given file or patient.
+/// uploads can be repeated. Only the owner has its id secret, so nobody else can see whether it has
+/// a given file or patient.
 ///
 /// id = first 16 bytes of HMAC-SHA256(key, owner || 0 || SHA-256 of the file), where key =
 /// HKDF-SHA256(id secret, "SFMedIR/image-id/1"). The id secret is never rotated, so identifiers of
@@ -25,7 +25,7 @@ public struct ImageNaming: Sendable {
     tokenKey = root.derived(for: "SFMedIR/subject-token/1")
   }
 
-  /// The 16 bytes by which a patient is withheld. The issuer is ignored, so that no image is missed.
+  /// The 16 bytes by which a patient is withheld. The issuer is ignored, so no image is missed.
   public func patientToken(_ patientID: [UInt8]) -> [UInt8] {
     token([[7], patientID], byteCount: 16)
   }

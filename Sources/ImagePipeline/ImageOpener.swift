@@ -20,7 +20,7 @@ public struct ImageOpener: Sendable {
 
   /// Decrypts the tags of an image. This is fast enough for an event loop.
   ///
-  /// The wrapped key is bound to the identifier and the owner's collection, and the tags to that key.
+  /// The wrapped key is bound to the id and the owner's collection, and the tags to that key.
   /// So a master can neither exchange records nor assign an image to another owner.
   public func open(_ record: ImageRecord) throws(PipelineError) -> OpenedRecord {
     guard let imageID = ImageID(record.imageID) else {

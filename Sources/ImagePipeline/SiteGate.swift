@@ -10,7 +10,8 @@ public struct SiteGate: ServerInterceptor {
     guard let caller = context.caller, caller.site != daemon.site else { return }
     throw RPCError(
       .permissionDenied,
-      "\(daemon.node) serves the site '\(daemon.site)', and \(caller.name) belongs to '\(caller.site)'",
+      "\(daemon.node) serves the site '\(daemon.site)',"
+        + " and \(caller.name) belongs to '\(caller.site)'",
       reason: "OtherSite")
   }
 

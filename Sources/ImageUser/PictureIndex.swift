@@ -57,7 +57,7 @@ actor PictureIndex {
   private var mustListAgain = false
   /// How often the file was replaced for ``mustListAgain``.
   private var replacements = 0
-  /// Keys that descriptors needed and this node lacked. When one arrives, the index is listed again.
+  /// Keys that descriptors needed and this node lacked. If one arrives, the index is listed again.
   private var missingKeys: Set<KeyID> = []
   private var nextListingNanoseconds: UInt64 = 0
   private static let listingInterval = Duration.seconds(600)

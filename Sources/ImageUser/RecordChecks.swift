@@ -6,7 +6,7 @@ import Messages
 import RPC
 import Similarity
 
-/// Compares each fetched image with its record once, and reports an owner whose record does not match.
+/// Compares each fetched image with its record once, and reports the owner of a false record.
 final class RecordChecks: Sendable {
   /// Both are keyed by the digest of a record's pictures, so a changed record is checked again.
   private struct Results {

@@ -78,8 +78,8 @@ struct ResultRelay: Sendable {
     }
   }
 
-  /// Nil if the image was removed, or ranked by a false record. If it cannot be fetched or decrypted,
-  /// the result contains the problem.
+  /// Nil if the image was removed, or ranked by a false record. If it cannot be fetched or
+  /// decrypted, the result contains the problem.
   private func fetch(
     _ candidate: Ranking.Candidate, _ turn: Turn
   ) async throws -> Fetched? {

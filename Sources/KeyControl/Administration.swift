@@ -161,8 +161,8 @@ extension KeyControlConfiguration {
     ).map { ($0, needed) }
   }
 
-  /// Makes a one-time token and writes the join file for a new member. Removes the token if the file
-  /// cannot be written.
+  /// Makes a one-time token and writes the join file for a new member. Removes the token if the
+  /// file cannot be written.
   ///
   /// - Parameter replaces: revoke the name's present key when the token is used.
   public func makeJoinFile(

@@ -2,8 +2,8 @@ import Base
 import Messages
 import RPC
 
-/// Accepts deletions only from members of the masters' log, and at a bounded rate. A stolen master's
-/// key then destroys little before officers revoke it.
+/// Accepts deletions only from members of the masters' log, and at a bounded rate. A stolen
+/// master's key then destroys little before officers revoke it.
 public final class DeletionGate: ServerInterceptor {
   public static let defaultPerSecond = 100
   /// The most names of one call.

@@ -294,6 +294,6 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
 
   override func peerRefusal() -> TransportError? {
     guard isEstablished, tls.peerWasRevoked() else { return nil }
-    return TransportError(.certificateRevoked, "the key of this connection was revoked")
+    return TransportError(.certificateRevoked, "the peer's key was revoked")
   }
 }

@@ -70,8 +70,10 @@ struct MessageGenerator {
       let member = String(cString: field.name)
       let label = lowerCamel(member)
       enums.append("  case \(label)(\(try swiftType(field).name))")
+      let mark =
+        [PROTOBUF_C_TYPE_MESSAGE, PROTOBUF_C_TYPE_STRING].contains(field.type) ? "try " : ""
       decoding.append(
-        "  case \(field.id): \(name) = .\(label)(try .init(wire: c.\(member), in: a))")
+        "  case \(field.id): \(name) = .\(label)(\(mark).init(wire: c.\(member), in: a))")
       encoding.append("  case .\(label)(let v):")
       encoding.append("    c.\(source)_case.rawValue = \(field.id)")
       encoding.append("    c.\(member) = v.wire(in: a)")

@@ -1,4 +1,5 @@
 import Base
+import Enrollment
 import Foundation
 import Imaging
 import Messages
@@ -85,19 +86,16 @@ import Testing
   private static func checkKeys(
     _ store: KeyStore, _ cluster: TestCluster, _ curious: [Haystack]
   ) throws {
-    var checked = 0
-    for kind in [KeyKind.image, .index, .threshold, .identity] {
-      for stored in store.keys(kind) {
-        stored.key.withBytes { bytes in
-          for haystack in curious {
-            #expect(!haystack.contains(bytes))
-            #expect(!haystack.contains(Array(bytes.hex.utf8)))
-          }
+    let secrets = store.contents.secrets
+    #expect(secrets.count == 5)
+    for key in secrets.values {
+      key.withBytes { bytes in
+        for haystack in curious {
+          #expect(!haystack.contains(bytes))
+          #expect(!haystack.contains(Array(bytes.hex.utf8)))
         }
-        checked += 1
       }
     }
-    #expect(checked == 4)
     // No node stores another node's private key.
     var privateKeys = 0
     for node in ["mo-1", "mu-1"] {
@@ -116,8 +114,7 @@ import Testing
     _ store: KeyStore, _ cluster: TestCluster, _ paths: [String], _ curious: [Haystack]
   ) throws {
     let plain = try PlainCodes(paths: paths, modelPath: TestCluster.modelPath)
-    let newest = try #require(store.keys(.index).last)
-    let (version, key) = (newest.version, newest.key)
+    let (version, key) = (UInt32(1), try #require(store.contents.secrets[KeyID(.index, 1)]))
     // A blurred picture can be computed from a descriptor, so the user's index must encrypt them
     // too.
     let user = try Haystack(folder: cluster.state("mu-1"))
@@ -156,7 +153,8 @@ struct Haystack {
       guard FileManager.default.fileExists(atPath: path, isDirectory: &isFolder),
         !isFolder.boolValue
       else { continue }
-      contents.append(try Data(contentsOf: URL(fileURLWithPath: path)))
+      // A running daemon may remove a temporary file.
+      if let data = FileManager.default.contents(atPath: path) { contents.append(data) }
     }
     self.contents = contents
   }

@@ -11,20 +11,23 @@ final class NewNode {
   private var daemon: Process?
 
   /// Writes the token, and a configuration that lists no slaves and only the given masters.
-  init(_ name: String, knowing masters: String..., in cluster: TestCluster) async throws {
+  init(_ node: String, knowing masters: String..., in cluster: TestCluster) async throws {
     self.cluster = cluster
+    let name = String(node.split(separator: "/").last ?? "")
     role = String(name.prefix { $0 != "-" })
     address = "127.0.0.1:\(try Self.freePort())"
     file = cluster.directory.path("dev/config/\(name).toml")
     let token = cluster.directory.path("dev/join/\(name).join")
+    let model = "model = \"\(TestCluster.modelPath)\""
+    let settings = ["scs": "reserve_free_mib = 64", "mo": model, "mu": model]
     var text = """
       cluster = "dev"
-      node = "\(name)"
+      node = "\(node)"
       listen = "\(address)"
       state_directory = "\(cluster.state(name))"
       key_control = "\(try cluster.address("kce-1"))"
       join_file = "\(token)"
-      \(role == "scs" ? "reserve_free_mib = 64" : "spare_slaves = 0")
+      \(settings[role] ?? "spare_slaves = 0")
 
       """
     for master in masters {
@@ -32,14 +35,14 @@ final class NewNode {
     }
     try cluster.directory.write("dev/config/\(name).toml", text: text)
     try await cluster.require([
-      "sfmedir-kce token --config /etc/sfmedir/kce.toml --role \(role) --node \(name)"
+      "sfmedir-kce token --config /etc/sfmedir/kce.toml --role \(role) --node \(node)"
         + " --out '\(token)'"
     ])
   }
 
   func start() throws {
     daemon = try cluster.start(
-      program: role == "scs" ? "sfmedir-scs" : "sfmedir-mcs",
+      program: role == "witness" ? "sfmedir-mcs" : "sfmedir-\(role)",
       ["--config", file] + (role == "witness" ? ["--witness"] : []))
   }
 

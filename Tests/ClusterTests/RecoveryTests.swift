@@ -62,18 +62,12 @@ import Testing
       while try await cluster.run(["keys", "rotate", "image"]).status != 0 {
         try await Task.sleep(for: .milliseconds(100))
       }
-      // Daemons fetch new keys when they start, or within a minute.
-      for node in ["mo-1", "mu-1", "mcs-1", "mcs-2"] { try await restart(node, of: cluster) }
       ids.merge(try await cluster.upload(try await cluster.phantoms(2, seed: 2))) { $1 }
       try await cluster.require(try Runbook("backup").commands("Steps"))
 
       for node in ["mo-1", "mu-1", "kce-1"] { try await cluster.kill(node) }
       try older.write(to: store)
-      try await restart("kce-1", of: cluster)
-      // A master that starts compares its keys with the key store. It reports a problem.
-      _ = try await cluster.run([
-        "dev", "restart", "--dir", cluster.directory.path("dev"), "--wait", "5", "mcs-1",
-      ])
+      try await cluster.restart("kce-1")
       var refusal = ""
       while !refusal.contains("older copy") {
         let outcome = try await cluster.run(["keys", "rotate", "image"])
@@ -85,18 +79,9 @@ import Testing
 
       try await cluster.kill("kce-1")
       try await cluster.require(try Runbook("key-store-old").commands("Restore a backup"))
-      // Running masters would notice it within a minute.
-      for node in ["kce-1", "mcs-1", "mcs-2"] { try await restart(node, of: cluster) }
       try await cluster.up()
       for (path, id) in ids { #expect(try await cluster.get(id, like: path).isIdentical) }
     }
-  }
-
-  private func restart(_ node: String, of cluster: TestCluster) async throws {
-    let outcome = try await cluster.run([
-      "dev", "restart", "--dir", cluster.directory.path("dev"), node,
-    ])
-    #expect(outcome.status == 0, "\(outcome.errors)")
   }
 
   private func images(_ cluster: TestCluster) async throws -> Int {

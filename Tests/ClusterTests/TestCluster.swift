@@ -35,10 +35,11 @@ final class TestCluster: Sendable {
     self.arguments = arguments
   }
 
-  /// Programs are next to the test bundle, in the folder of the build products.
+  /// Programs are next to the test bundle, unless SFMEDIR_BIN names another folder.
   static func program(_ name: String) throws -> String {
     try #require(
-      productsFolder(), "the programs are not built: run 'swift build --build-tests' first")
+      ProcessInfo.processInfo.environment["SFMEDIR_BIN"] ?? productsFolder(),
+      "the programs are not built: run 'swift build --build-tests' first")
       + "/" + name
   }
 
@@ -158,6 +159,10 @@ final class TestCluster: Sendable {
 
   func kill(_ node: String) async throws {
     try await lines(of: ["dev", "kill", "--dir", directory.path("dev"), node])
+  }
+
+  func restart(_ node: String) async throws {
+    try await lines(of: ["dev", "restart", "--dir", directory.path("dev"), node])
   }
 
   /// Polls the condition, because the daemons send no notification.

@@ -71,7 +71,7 @@ import Testing
     let lines = help.split(separator: "\n").filter { $0.contains("--role <role>") }
     // The usage line may contain it too. The options come last.
     let line = try #require(lines.last)
-    for role in Role.allCases where role != .operator {
+    for role in Role.allCases where !role.isPerson {
       #expect(line.contains(role.rawValue), "\(role)")
       let list = try parse("rpc list --address h:1 --role \(role)", RPCListCommand.self)
       #expect(list.daemon.role == role.rawValue)
@@ -161,7 +161,13 @@ import Testing
     "get 00112233445566778899aabbccddeeff -o - --json", "dev up --slaves 2",
     "dev up --threshold 3", "dev up --threshold 3 --shadows 3", "dev up --threshold 3 --shadows 6",
     "dev up --threshold 9 --shadows 10 --slaves 10", "keys rotate master", "nonsense",
-    "ls --timeout 0",
+    "ls --timeout 0", "ls --all --removed", "rm --erase", "rm --owner mo-1",
+    "rm --undo --erase 00112233445566778899aabbccddeeff",
+    "rm --wait 00112233445566778899aabbccddeeff",
+    "rm --erase --owner mo-1 00112233445566778899aabbccddeeff", "keys retire image",
+    "keys retire authority 1", "keys rotate identity",
+    "member add anna --role reader --out f --hours 0",
+    "emergency", "study withhold", "grant add research", "rpc list --address h:1 --role reader",
     "rpc call", "rpc call A/B --metadata x", "rpc call A/B --metadata =x", "rpc describe",
     "rpc list --node a --address h:1 --role mcs", "rpc list --address h:1", "rpc list --role mcs",
     "rpc list --address h --role mcs", "rpc list --address h:1 --role operator",
@@ -176,6 +182,15 @@ import Testing
     "bench model --net tiny", "dev logs mcs-1 -n 0",
   ]) func usageErrorsExitWith64(_ line: String) { #expect(exitCode(line) == 64) }
 
+  @Test(arguments: [
+    "collection add research", "study withhold --patient 4711", "decision sign 5f0c91ab",
+    "erasure receipt 1798171200000 --receipt f", "grant add mo-1:research north/mu-2",
+    "grant withdraw research north", "keys rewrap --wait", "keys retire image 1", "login",
+    "login anna.join", "logout", "emergency --reason stroke",
+    "member add anna --role reader,uploader --out f", "member rename anna anna-berg",
+    "rm --erase --wait --owner mo-1",
+  ]) func trustCommandsAreParsed(_ line: String) { #expect(exitCode(line) == nil) }
+
   private func commands(
     below type: any ParsableCommand.Type
   ) -> [any ParsableCommand.Type] {
@@ -186,7 +201,7 @@ import Testing
 
   @Test func allCommandsHaveJSONAndAnExample() {
     let all = commands(below: SFMedIR.self)
-    #expect(all.count == 58)
+    #expect(all.count == 80)
     for command in all {
       let help = command.helpMessage(columns: 100)
       #expect(help.contains("--json"), "\(command)")

@@ -99,7 +99,8 @@ import Testing
       try decoder.decode([], as: "sfmedir.v1.ImageRecord").line
         == #"{"imageId":"","owner":"","pictures":[],"wrappedDataKey":"","imageKeyVersion":0,"#
         + #""sealedTags":"","sealedBytes":"0","sealedTag":"","storedAtMilliseconds":"0","#
-        + #""imageKeyFingerprint":""}"#
+        + #""imageKeyFingerprint":"","collection":"","patientToken":"","withheld":false,"#
+        + #""removedAtMilliseconds":"0"}"#
     )
     #expect(
       try decoder.decode([], as: "grpc.health.v1.HealthCheckResponse").line

@@ -37,7 +37,7 @@ import Testing
     let root = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
       .deletingLastPathComponent().deletingLastPathComponent()
     let path = root.appendingPathComponent("cluster/config/cli.toml").path
-    #expect(try ClientConfiguration.load(option: path).node == "operator-1")
+    #expect(try ClientConfiguration.load(option: path).cluster == "hospital")
   }
 
   /// In a shared folder, someone else could have written the file to receive the images.
@@ -60,7 +60,6 @@ import Testing
 
   private let valid = """
     cluster = "dev"
-    node = "operator-1"
     state_directory = "/s"
     key_control = "127.0.0.1:7400"
     image_owner = "127.0.0.1:7401"
@@ -81,7 +80,7 @@ import Testing
   @Test func configurationErrorsExitWith78() throws {
     try folder.write("right.toml", text: valid)
     let configuration = try ClientConfiguration.load(option: folder.path("right.toml"))
-    #expect(configuration.node == "operator-1")
+    #expect(configuration.cluster == "dev")
     #expect("\(configuration.keyControl)" == "127.0.0.1:7400")
     #expect(configuration.imageUser == nil)
     for (name, text) in [

@@ -87,6 +87,7 @@ import Testing
     let keyControl = try ConfigurationFile(path: folder.configuration("kce-1"))
     _ = try CommonConfiguration(keyControl, needsKeyControl: false)
     #expect(try keyControl.absolutePath("seal_key_file") == folder.sealKeyFile)
+    #expect(try keyControl.integer("officers_needed", default: 2, in: 1...9) == 1)
     try keyControl.finish()
 
     let user = try ConfigurationFile(path: folder.configuration("mu-1"))

@@ -48,7 +48,7 @@ import Testing
       if let entry = context.metadata.first { reply.stored.append(entry.key == "k") }
       return reply
     }
-    router.unary(KeyControlMethods.rotateKey) { request, _ in
+    router.unary(KeyControlMethods.rotateKeys) { request, _ in
       throw RPCError(.failedPrecondition, "kind \(request.kind.rawValue)", reason: "Testing")
     }
     // Counts the messages and bytes of the request in any order.
@@ -170,7 +170,7 @@ import Testing
   }
 
   @Test func errorsOfTheMethodAreReported() async throws {
-    let refused = await failure("RotateKey", #"{"kind":"KEY_KIND_IMAGE"}"#)
+    let refused = await failure("RotateKeys", #"{"kind":"KEY_KIND_IMAGE"}"#)
     #expect(refused?.code == "FAILED_PRECONDITION")
     #expect(refused?.reason == "Testing")
     // The server ends the call while raw bytes are still being sent.

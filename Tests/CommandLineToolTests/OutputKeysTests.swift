@@ -89,7 +89,10 @@ import Testing
     var image = OwnImage(tags: tags())
     #expect(
       ListCommand.line(of: image).keys
-        == ["type", "image_id", "owner"] + tagKeys + ["sealed_bytes", "stored_at_milliseconds"])
+        == ["type", "image_id", "owner"] + tagKeys + [
+          "sealed_bytes", "stored_at_milliseconds", "collection", "withheld",
+          "removed_at_milliseconds",
+        ])
     image.problem = "wrong key"
     #expect(ListCommand.line(of: image).string("error") == "wrong key")
   }

@@ -14,10 +14,10 @@ import Testing
     let ids = (1...3).map { String(repeating: "\($0)", count: 32) }
     let command = try #require(try SFMedIR.parseAsRoot(["rm"] + ids) as? RemoveCommand)
     var tried = 0
-    let status = try await command.removeEach(Output(json: true)) { _ in
+    let status = try await ImageBatch.remove.run(command.ids, Output(json: true)) { _ in
       defer { tried += 1 }
       let answer = tried < answers.count ? answers[tried] : nil
-      return answer.map { CommandFailure(RPCError($0, "why"), during: "removing") }
+      if let answer { throw RPCError(answer, "why") }
     }
     return (tried, status)
   }

@@ -145,12 +145,10 @@ import Testing
     #expect(try one.masters(isRequired: true).map { "\($0.address)" } == ["mcs:1"])
   }
 
-  @Test func theTablesRPCAndTLSAreRead() throws {
+  @Test func theTableRPCIsRead() throws {
     let common = try load(
       text + """
 
-        [tls]
-        revocation_list = "/etc/sfmedir/revoked.pem"
         [rpc]
         maximum_connections = 7
         maximum_handshakes = 6
@@ -165,7 +163,6 @@ import Testing
         event_loops = 2
         busy_poll_microseconds = 0
         """)
-    #expect(common.revocationList == "/etc/sfmedir/revoked.pem")
     #expect(common.rpc.eventLoops == 2 && common.rpc.busyPollMicroseconds == 0)
     let server = common.serverConfiguration(logger: CapturedLog().logger)
     #expect(server.address == common.listen && server.cluster == "hospital")
@@ -186,7 +183,7 @@ import Testing
     let common = try load(text)
     let own = ServerConfiguration(address: common.listen, cluster: common.cluster)
     let server = common.serverConfiguration(logger: CapturedLog().logger)
-    #expect(common.revocationList == nil && common.rpc.eventLoops == nil)
+    #expect(common.rpc.eventLoops == nil)
     #expect(common.rpc.busyPollMicroseconds == Int(EventLoopGroup.defaultBusyPollMicroseconds))
     #expect(server.maximumConnections == own.maximumConnections)
     #expect(server.maximumHandshakes == own.maximumHandshakes)
@@ -216,17 +213,16 @@ import Testing
   ) throws {
     let example = try String(contentsOfFile: Self.example(role), encoding: .utf8)
     let lines = example.split(separator: "\n").map(String.init)
-    let start = try #require(lines.firstIndex(of: "#[tls]"))
+    let start = try #require(lines.firstIndex(of: "#[rpc]"))
     // "#key = value" is a default, "# Text" is an explanation.
     let shown = lines[start...].filter { $0.hasPrefix("#") && !$0.hasPrefix("# ") }
     let uncommented = shown.map { String($0.dropFirst()) }.joined(separator: "\n")
     let common = try load(text + "\n" + uncommented)
-    #expect(common.revocationList == "/etc/sfmedir/revoked.pem")
     var expected = RPCSettings()
     expected.eventLoops = 2
     #expect(common.rpc == expected)
     #expect(common.metrics == Address(host: "127.0.0.1", port: 9464))
-    #expect(shown.count == 26)
+    #expect(shown.count == 24)
     var audit = common.audit
     #expect(audit.syslog.take()?.serverName == "audit.example")
     #expect(try audit == load(text).audit)
@@ -235,7 +231,10 @@ import Testing
   @Test func mistakesInTheTablesAreNamed() throws {
     let cases: [(String, String)] = [
       ("[rpc]\nmax_connections = 1", "/etc/c.toml:15: there is no setting 'rpc.max_connections'"),
-      ("[tls]\ncertificate = \"/x\"", "/etc/c.toml:15: there is no setting 'tls.certificate'"),
+      (
+        "[metrics]\ncertificate = \"/x\"",
+        "/etc/c.toml:15: there is no setting 'metrics.certificate'"
+      ),
       (
         "[rpc]\nmaximum_connections = 0",
         "/etc/c.toml:15: 'rpc.maximum_connections' is 0; allowed is 1 to 1000000"
@@ -251,10 +250,6 @@ import Testing
       (
         "[rpc]\nevent_loops = \"two\"",
         "/etc/c.toml:15: 'rpc.event_loops' must be an integer, not a text"
-      ),
-      (
-        "[tls]\nrevocation_list = \"revoked.pem\"",
-        "/etc/c.toml:15: 'tls.revocation_list' is 'revoked.pem'; the path must begin with /"
       ),
     ]
     for (added, expected) in cases {

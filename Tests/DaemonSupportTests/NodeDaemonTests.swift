@@ -134,16 +134,7 @@ private struct CallRecorder: ServerInterceptor {
     }
   }
 
-  @Test func aCheckReadsTheRevocationListAndDoesNotStartTheService() async throws {
-    #expect(await check(settings) == .success)
-    var settings = settings
-    settings.revocationList = folder.path("revoked.pem")
-    #expect(await check(settings) == .configuration)
-    try folder.write("revoked.pem", text: authority.revocationList())
-    #expect(await check(settings) == .success)
-    try folder.write("revoked.pem", text: TestAuthority().revocationList())
-    #expect(await check(settings) == .configuration)
-  }
+  @Test func aCheckDoesNotStartTheService() async { #expect(await check(settings) == .success) }
 
   @Test func anErrorDeterminesTheExitStatus() async {
     let status = await NodeDaemon.main("scs.toml", check: false) {

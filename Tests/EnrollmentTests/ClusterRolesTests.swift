@@ -13,18 +13,6 @@ import Testing
       })
   }
 
-  @Test func everyRoleMayCheckHealthAndOnlyOperatorsMayUseReflection() throws {
-    for method in [HealthMethods.check.name, HealthMethods.watch.name] {
-      #expect(try mayCall(method) == Set(Role.allCases))
-    }
-    for method in [
-      ReflectionMethods.listMethods.name, ReflectionMethods.describeTypes.name,
-      ReflectionMethods.methodMetrics.name,
-    ] {
-      #expect(try mayCall(method) == [.operator])
-    }
-  }
-
   @Test func rolesStartAfterTheRolesThatTheyCall() throws {
     #expect(Role.startOrder.first == [.keyControl])
     let order: [Role] = [.keyControl, .slave, .witness, .master, .imageOwner]
@@ -32,18 +20,58 @@ import Testing
       try #require(Role.startOrder.firstIndex { $0.contains(role) })
     }
     #expect(places == places.sorted() && Set(places).count == order.count)
-    #expect(Role.startOrder.joined().count == Role.allCases.count - 1)
+    #expect(Role.startOrder.joined().count == Role.allCases.count - Role.people.count)
     #expect(!Role.daemons.contains(.operator))
   }
 
-  @Test func onlyRolesWithKeysFetchKeys() throws {
-    for method in [KeyControlMethods.fetchKeys.name, KeyControlMethods.returnKeys.name] {
-      let callers = try mayCall(method)
-      #expect(callers.isSuperset(of: [.imageOwner, .master, .imageUser]))
-      #expect(callers.isDisjoint(with: [.keyControl, .witness, .slave, .operator]))
+  /// The roles, and the methods that exactly these roles may call.
+  private static let expected = """
+    kce mo mcs witness scs mu reader uploader operator officer auditor: Check Watch Join Renew
+    mo mcs witness scs mu reader uploader operator officer auditor: Report
+    mo: PutImage HasImages DeleteImage MasterCloud/RestoreImage ListRecords ResealImage SetWithheld
+    mo mcs mu: FetchKeys ReturnKeys
+    mo mu: MasterCloud/ListImages
+    mo mu operator: ListMasters
+    mo mu operator auditor: ClusterStatus
+    mcs: CheckJoin InstallSnapshot PutShadow GetShadow DeleteShadows ListShadows KeepMark
+    mcs witness: Exchange
+    mcs witness operator auditor: ConsensusStatus
+    mcs operator: ListStateMarks ListBadShadows StartScrub SlaveStatus
+    mu: SearchImages FetchImage StreamChanges FetchRegions
+    reader: QueryImages GetImage ImageUser/ListImages
+    reader operator: UserStatus
+    uploader: StoreImage CheckImages RemoveImage ImageOwner/RestoreImage MoveImage ListOwnImages
+    uploader operator: OwnerStatus
+    uploader officer: WithholdPatient
+    uploader officer auditor: ListGrants
+    operator: ListMethods DescribeTypes MethodMetrics Version CopyKeyStore MasterStatus
+    operator: ExplainImage ListEndangered SetSlaveCondition AddSlave RemoveSlave SetQuota
+    operator: AcceptState CopyState ListOwners UpgradeCluster TransferLeadership ChangeVoters
+    operator officer auditor: ListKeys
+    officer: RotateKeys RewrapKeys RetireKeys AddCollection AddGrant WithdrawGrant CreateToken
+    officer: RevokeMember RenameMember SignDecision TakeEmergencyAccess OrderErasure
+    officer auditor: Progress ListMembers ListDecisions ListErasures
+    auditor: SearchAudit CopyAudit
+    """
+
+  @Test func everyRoleMayCallExactlyItsMethods() throws {
+    let table = PermissionTable.cluster
+    let rows = Self.expected.split(separator: "\n").map { line in
+      line.split(separator: ":").map { $0.split(separator: " ").map(String.init) }
     }
-    #expect(
-      try mayCall(KeyControlMethods.renew.name) == Set(Role.allCases).subtracting([.keyControl]))
+    let person = Identity(cluster: "test", roles: [.reader, .auditor], node: "n")
+    for method in table.methods {
+      let row = rows.first { row in
+        row[1].contains { method.hasSuffix("/\($0)") || method.hasSuffix(".\($0)") }
+      }
+      let roles = Set(try #require(row, "\(method)")[0].compactMap { Role(rawValue: $0) })
+      #expect(try mayCall(method) == roles, "\(method)")
+      let isRefused = table.refusal(of: method, to: person) != nil
+      #expect(isRefused == roles.isDisjoint(with: [.reader, .auditor]), "\(method)")
+    }
+    let open = table.methods.filter { table.refusal(of: $0, to: nil) == nil }
+    #expect(open == [KeyControlMethods.join.name, KeyControlMethods.renew.name])
+    print("permissions: \(table.methods.count * Role.allCases.count) pairs of role and method")
   }
 
   /// No daemon serves the service Echo.

@@ -94,4 +94,12 @@ import Testing
       try JoinFile.load(folder.path("no"))
     }
   }
+
+  @Test func aPersonsFileHasSeveralRolesAndSettings() throws {
+    let node = try sample()
+    let file = JoinFile(
+      identity: try #require(Identity(uri: "sfmedir://test/north/reader+officer/eva")),
+      token: node.token, authorityPEM: node.authorityPEM, settings: "cluster = 'test'\n")
+    #expect(try JoinFile.parse(file.encoded()) == file)
+  }
 }

@@ -8,21 +8,22 @@ import Testing
 
 @Suite struct KeyDeliveryTests {
   private let user: Identity
-  private let key = SecretBytes([UInt8](100..<132))
+  private static let images = KeyName.image(CollectionName(owner: "mo-1"))
+  private let keys = [KeyID(Self.images, 3): SecretBytes([UInt8](100..<132))]
 
   init() throws { user = try #require(Identity(cluster: "test", role: .imageUser, node: "mu-1")) }
 
-  private func seal(_ recipient: KeyDelivery.Recipient) throws -> SealedKey {
+  private func seal(_ recipient: KeyDelivery.Recipient) throws -> SealedKeys {
     try KeyDelivery.seal(
-      kind: .image, version: 3, key: key, to: recipient.publicKey, identity: user)
+      keys, to: recipient.publicKey, identity: user)
   }
 
   @Test func theRecipientOpensASealedKey() throws {
     let recipient = try KeyDelivery.Recipient()
     let sealed = try seal(recipient)
     #expect(sealed.encapsulatedKey.count == 1120)
-    #expect(sealed.sealed.count == 48)
-    #expect(try recipient.open(sealed, identity: user) == key)
+    #expect(sealed.sealed.count == 70)
+    #expect(try recipient.open(sealed, identity: user) == keys)
   }
 
   @Test func noOtherKeyPairOrIdentityOpensIt() throws {
@@ -42,10 +43,10 @@ import Testing
     }
   }
 
-  @Test func aChangedKindVersionOrByteIsRefused() throws {
+  @Test func aChangedByteIsRefused() throws {
     let recipient = try KeyDelivery.Recipient()
     let sealed = try seal(recipient)
-    var changes: [(inout SealedKey) -> Void] = [{ $0.version = 4 }, { $0.kind = .index }]
+    var changes: [(inout SealedKeys) -> Void] = [{ $0.sealed.removeLast() }]
     changes += sealed.sealed.indices.map { index in { $0.sealed[index] ^= 1 } }
     changes += stride(from: 0, to: sealed.encapsulatedKey.count, by: 97).map { index in
       { $0.encapsulatedKey[index] ^= 1 }
@@ -58,8 +59,8 @@ import Testing
       }
     }
     var changed = sealed
-    changed.sealed.removeLast()
-    #expect(throws: EnrollmentError.keyDelivery("kind 1, version 3 has the wrong size")) {
+    changed.encapsulatedKey.removeLast()
+    #expect(throws: EnrollmentError.keyDelivery("the sealed keys have the wrong size")) {
       try recipient.open(changed, identity: user)
     }
   }
@@ -67,7 +68,7 @@ import Testing
   @Test func aHostileRecipientKeyIsAnError() throws {
     for bytes in [[], [UInt8](repeating: 255, count: 1216), [UInt8](repeating: 1, count: 1215)] {
       #expect(throws: EnrollmentError.self, "\(bytes.count)") {
-        try KeyDelivery.seal(kind: .image, version: 1, key: key, to: bytes, identity: user)
+        try KeyDelivery.seal(keys, to: bytes, identity: user)
       }
     }
   }
@@ -78,60 +79,52 @@ import Testing
 
   @Test func invalidDeliveriesAreRefused() throws {
     let recipient = try KeyDelivery.Recipient()
-    func sealed(_ kind: KeyKind, _ version: UInt32, _ fill: UInt8) throws -> SealedKey {
-      try KeyDelivery.seal(
-        kind: kind, version: version, key: SecretBytes([UInt8](repeating: fill, count: 32)),
-        to: recipient.publicKey, identity: user)
+    func open(_ more: [KeyName] = [.index], _ change: (inout FetchKeysReply) -> Void = { _ in })
+      throws -> KeyRing
+    {
+      var all = keys
+      for name in more { all[KeyID(name, 1)] = SecretBytes([UInt8](0..<32)) }
+      var reply = FetchKeysReply(
+        keys: try KeyDelivery.seal(all, to: recipient.publicKey, identity: user),
+        codeSpaces: ["radiology-1", "eyes-2"],
+        inventory: Self.inventory([KnownKey(kind: .threshold, version: 7)]))
+      change(&reply)
+      return try KeyDelivery.open(reply, recipient, user)
     }
-    let known = KnownKey(kind: .threshold, version: 7)
-    let keys = try [
-      sealed(.image, 1, 1), sealed(.index, 1, 2), sealed(.image, 2, 3), sealed(.identity, 1, 4),
-    ]
-    let reply = FetchKeysReply(
-      keys: keys, codeSpaces: ["radiology-1", "eyes-2"], inventory: Self.inventory([known]))
-    let ring = try KeyDelivery.open(reply, recipient, user)
-    #expect(ring.versions(.image) == [1, 2])
-    #expect(ring.current(.image)?.version == 2)
-    #expect(ring.current(.image)?.key == SecretBytes([UInt8](repeating: 3, count: 32)))
-    #expect(ring.key(.image, version: 1) == SecretBytes([UInt8](repeating: 1, count: 32)))
-    #expect(ring.key(.image, version: 3) == nil)
-    #expect(ring.current(.threshold) == nil)
+    let ring = try open([.index, Self.images])
+    #expect(ring.versions(Self.images) == [1, 3])
+    #expect(ring.current(Self.images)?.key == keys.first?.value)
+    #expect(ring.key(Self.images, version: 2) == nil && ring.current(.threshold) == nil)
     #expect(ring.codeSpaces == ["radiology-1", "eyes-2"])
-    #expect(ring.knows(.threshold, version: 7) && ring.knows(.image, version: 2))
-    #expect(!ring.knows(.threshold, version: 1) && !ring.knows(.image, version: 3))
-
-    let threshold = try sealed(.threshold, 1, 4)
-    let deliveryErrors: [(String, (inout FetchKeysReply) -> Void)] = [
-      ("kind 2 is not for role mu", { $0.keys.append(threshold) }),
-      ("kind 1, version 1 is repeated or 0", { $0.keys.append($0.keys[0]) }),
-      ("a key of kind 3 is missing", { $0.keys = [$0.keys[0]] }),
-    ]
-    for (problem, change) in deliveryErrors {
-      var wrong = reply
-      change(&wrong)
-      #expect(throws: EnrollmentError.keyDelivery(problem)) {
-        try KeyDelivery.open(wrong, recipient, user)
+    #expect(ring.meets(.version(.threshold, 7)) && !ring.meets(.version(.threshold, 1)))
+    for name in [KeyName.threshold, .identity(of: "mo-1")] {
+      #expect(throws: EnrollmentError.keyDelivery("\(KeyID(name, 1)) is not for role mu")) {
+        try open([.index, name])
       }
     }
-    var wrong = reply
+    #expect(throws: EnrollmentError.keyDelivery("the index key is missing")) { try open([]) }
     for codeSpaces in [[], ["No Name"], (0...16).map { "space-\($0)" }] {
-      wrong.codeSpaces = codeSpaces
-      #expect(throws: EnrollmentError.self, "\(codeSpaces)") {
-        try KeyDelivery.open(wrong, recipient, user)
-      }
+      #expect(throws: EnrollmentError.self) { try open { $0.codeSpaces = codeSpaces } }
     }
-    wrong = reply
-    wrong.inventory = Self.inventory(Array(repeating: known, count: 1025))
-    #expect(throws: EnrollmentError.malformedReply("its inventory has 1025 keys, too many")) {
-      try KeyDelivery.open(wrong, recipient, user)
-    }
+    #expect(throws: EnrollmentError.self) { try open { $0.inventory = nil } }
+  }
+
+  @Test func truncatedBundlesAndRepeatedKeysAreRefused() {
+    let bytes = KeyBundle.encode(keys)
+    for count in 0..<bytes.count { #expect(KeyBundle.decode(Array(bytes[..<count])) == nil) }
+    let entry = Array(bytes[4...])
+    let repeated: [UInt8] = [0, 0, 0, 2] + entry + entry
+    #expect(KeyBundle.decode(repeated) == nil)
+    var versionZero = bytes
+    versionZero[8] = 0
+    #expect(KeyBundle.decode(versionZero) == nil)
   }
 
   @Test func eachRoleGetsOnlyItsOwnKeys() {
     #expect(Role.imageOwner.profile.keys == [.image, .index, .identity])
-    #expect(Role.imageUser.profile.keys == [.image, .index, .identity])
+    #expect(Role.imageUser.profile.keys == [.image, .index])
     #expect(Role.master.profile.keys == [.threshold])
-    for role in [Role.slave, .witness, .keyControl, .operator] {
+    for role in Role.people.union([.slave, .witness, .keyControl]) {
       #expect(role.profile.keys.isEmpty)
     }
   }
@@ -140,9 +133,9 @@ import Testing
   @Test func goldenBytesOpen() throws {
     let recipient = try KeyDelivery.Recipient(seed: [UInt8](0..<32))
     #expect(sha256(recipient.publicKey).hex == Golden.publicKeyDigest)
-    let sealed = SealedKey(
-      kind: .image, version: 3, encapsulatedKey: try #require([UInt8](hex: Golden.encapsulatedKey)),
+    let sealed = SealedKeys(
+      encapsulatedKey: try #require([UInt8](hex: Golden.encapsulatedKey)),
       sealed: try #require([UInt8](hex: Golden.sealed)))
-    #expect(try recipient.open(sealed, identity: user) == key)
+    #expect(try recipient.open(sealed, identity: user) == keys)
   }
 }

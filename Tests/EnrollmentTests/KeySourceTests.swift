@@ -24,35 +24,37 @@ import Testing
     var callCount: Int { calls.withLock { $0 } }
   }
 
-  private static func ring(imageVersions: UInt32, codeSpaces: [String] = ["a"]) -> KeyRing {
-    KeyRing(
-      keys: (1...imageVersions).map { (.image, $0, SecretBytes([UInt8](repeating: 1, count: 32))) },
-      codeSpaces: codeSpaces)
+  private static func ring(versions: UInt32, fill: UInt8 = 1) -> KeyRing {
+    var keys: [KeyID: SecretBytes] = [:]
+    for version in 1...versions {
+      keys[KeyID(.threshold, version)] = SecretBytes([UInt8](repeating: fill, count: 32))
+    }
+    return KeyRing(keys: keys, codeSpaces: ["a"])
   }
 
   private static func source(_ control: KeyControl, _ clock: ManualClock) -> KeySource {
-    KeySource(ring(imageVersions: 1), clock: clock) { _ in try control.fetch() }
+    KeySource(ring(versions: 1), clock: clock) { _ in try control.fetch() }
   }
 
   @Test func aMissingVersionIsFetchedButNotTooOften() async throws {
     let clock = ManualClock()
-    let control = KeyControl(Self.ring(imageVersions: 1))
+    let control = KeyControl(Self.ring(versions: 1))
     let source = Self.source(control, clock)
-    _ = await source.ring(holding: .image, version: 1)
+    _ = await source.ring(holding: .threshold, version: 1)
     #expect(control.callCount == 0)
-    for _ in 0..<5 { _ = await source.ring(holding: .image, version: 2) }
+    for _ in 0..<5 { _ = await source.ring(holding: .threshold, version: 2) }
     #expect(control.callCount == 1, "an invented version causes one call")
-    control.reply.withLock { $0 = Self.ring(imageVersions: 2) }
+    control.reply.withLock { $0 = Self.ring(versions: 2) }
     clock.advance(seconds: 10)
-    let ring = await source.ring(holding: .image, version: 2)
-    #expect(ring.key(.image, version: 2) != nil)
-    #expect(source.ring.current(.image)?.version == 2)
+    let ring = await source.ring(holding: .threshold, version: 2)
+    #expect(ring.key(.threshold, version: 2) != nil)
+    #expect(source.ring.current(.threshold)?.version == 2)
     #expect(control.callCount == 2)
   }
 
   @Test func keysStayWhileTheKeyControlEntityIsUnreachable() async {
     let source = Self.source(KeyControl(nil), ManualClock())
-    #expect(await source.ring(holding: .image, version: 9).key(.image, version: 1) != nil)
+    #expect(await source.ring(holding: .threshold, version: 9).key(.threshold, version: 1) != nil)
     await #expect(throws: RPCError.self) { try await source.refresh() }
   }
 
@@ -72,13 +74,13 @@ import Testing
     #expect(await reason(.codeSpace("a")) == nil)
     #expect(await reason(.codeSpace("b")) == "KeyControlUnreachable")
     #expect(await reason(.codeSpace("b")) == "KeysNotFresh")
-    control.reply.withLock { $0 = Self.ring(imageVersions: 2) }
+    control.reply.withLock { $0 = Self.ring(versions: 2) }
     clock.advance(seconds: 10)
     #expect(await reason(.codeSpace("b")) == "refused")
     #expect(await reason(.codeSpace("b")) == "refused")
     // The last refresh was for another need. This key may be newer.
     #expect(await reason(.version(.index, 2)) == "KeysNotFresh")
-    #expect(await reason(.key(.image, version: 2)) == nil)
+    #expect(await reason(.key(.threshold, version: 2)) == nil)
     #expect(control.callCount == 2)
     clock.advance(seconds: 10)
     #expect(await reason(.version(.index, 2)) == "refused")
@@ -87,15 +89,16 @@ import Testing
   @Test func callersAtTheSameTimeShareOneRefresh() async throws {
     let gate = Gate()
     let asked = Locked(0)
-    let source = KeySource(Self.ring(imageVersions: 1)) { _ in
+    let source = KeySource(Self.ring(versions: 1)) { _ in
       asked.withLock { $0 += 1 }
       await gate.wait()
-      return Self.ring(imageVersions: 2)
+      return Self.ring(versions: 2)
     }
     let found = try await withThrowingTaskGroup(of: Bool.self) { group in
       for _ in 0..<8 {
         group.addTask {
-          try await source.ring(meeting: [.key(.image, version: 2)]).knows(.image, version: 2)
+          try await source.ring(meeting: [.key(.threshold, version: 2)]).meets(
+            .version(.threshold, 2))
         }
       }
       while asked.withLock({ $0 }) == 0 { await Task.yield() }
@@ -107,21 +110,21 @@ import Testing
   }
 
   /// The key store may be an older copy or have another key of the same version.
-  @Test func aDeliveryNeverRemovesKeys() async throws {
-    let control = KeyControl(Self.ring(imageVersions: 1))
-    let source = KeySource(Self.ring(imageVersions: 3)) { _ in try control.fetch() }
+  @Test func aDeliveryNeverRemovesKeysThatTheStoreHasLost() async throws {
+    let control = KeyControl(Self.ring(versions: 1))
+    let source = KeySource(Self.ring(versions: 3)) { _ in try control.fetch() }
     #expect(source.alarm.isEmpty)
     try await source.refresh()
-    #expect(source.ring.versions(.image) == [1, 2, 3])
-    #expect(source.alarm.contains("lacks image/2, lacks image/3"))
+    #expect(source.ring.versions(.threshold) == [1, 2, 3])
+    #expect(source.alarm.contains("lacks threshold/2, lacks threshold/3"))
     let other = SecretBytes([UInt8](repeating: 9, count: 32))
     control.reply.withLock { reply in
-      reply = KeyRing(keys: (1...4).map { (.image, $0, other) })
+      reply = Self.ring(versions: 4, fill: 9)
     }
-    let first = source.ring.key(.image, version: 1)
+    let first = source.ring.key(.threshold, version: 1)
     try await source.refresh()
-    #expect(source.ring.key(.image, version: 1) == first)
-    #expect(source.ring.key(.image, version: 4) == other)
-    #expect(source.alarm.contains("has another key as image/1"))
+    #expect(source.ring.key(.threshold, version: 1) == first)
+    #expect(source.ring.key(.threshold, version: 4) == other)
+    #expect(source.alarm.contains("has another key as threshold/1"))
   }
 }

@@ -18,17 +18,15 @@ import Testing
       identity: try #require(Identity(cluster: "c", role: .master, node: node)), logger: logger)
   }
 
-  private static func ring(versions: UInt32 = 2) -> KeyRing {
-    let keys = (1...versions).map { version in
-      (
-        kind: KeyKind.threshold, version: version,
-        key: SecretBytes([UInt8](repeating: UInt8(version), count: 32))
-      )
+  private static func ring(versions: UInt32 = 2, retired: UInt32 = 0) -> KeyRing {
+    var keys: [KeyID: SecretBytes] = [:]
+    var inventory = KeyInventory(cluster: "c", keys: [KnownKey(kind: .index, version: 1)])
+    for version in 1...versions {
+      let key = SecretBytes([UInt8](repeating: UInt8(version), count: 32))
+      var known = KnownKey(KeyID(.threshold, version), fingerprint: KeyRing.fingerprint(of: key))
+      if version == retired { known.state = .retired } else { keys[known.id] = key }
+      inventory.keys.append(known)
     }
-    let inventory = KeyInventory(
-      cluster: "c",
-      keys: keys.map { KnownKey(kind: $0.kind, version: $0.version) }
-        + [KnownKey(kind: .image, version: 1)])
     return KeyRing(
       keys: keys, codeSpaces: ["a", "b"], known: inventory.keys,
       inventory: SignedInventory(inventory: inventory.encoded(), signature: [1, 2]))
@@ -43,11 +41,11 @@ import Testing
     #expect(loaded.key(.threshold, version: 2) == Self.ring().key(.threshold, version: 2))
     #expect(loaded.codeSpaces == ["a", "b"])
     #expect(loaded.inventory == Self.ring().inventory)
-    #expect(loaded.knows(.image, version: 1))
+    #expect(loaded.meets(.version(.index, 1)))
   }
 
   /// An older copy of the key store may deliver fewer keys.
-  @Test func deliveriesOnlyAddKeys() throws {
+  @Test func keysThatTheStoreHasLostAreKept() throws {
     let directory = try TemporaryDirectory("keys")
     let file = try Self.file(directory)
     for (delivered, kept) in [(1, [1]), (3, [1, 2, 3]), (2, [1, 2, 3])] as [(UInt32, [UInt32])] {
@@ -91,5 +89,15 @@ import Testing
       channel, identity: try #require(Identity(cluster: "c", role: .master, node: "mcs-1")),
       storedIn: file, logger: Self.logger)
     #expect(source.ring.current(.threshold)?.version == 2)
+  }
+
+  @Test func aRetiredKeyLeavesTheFileAndASlowDeliveryDoesNotBringItBack() throws {
+    let directory = try TemporaryDirectory("keys")
+    let file = try Self.file(directory)
+    file.add(Self.ring())
+    for delivery in [Self.ring(retired: 1), Self.ring()] {
+      file.add(delivery)
+      #expect(try Self.file(directory).load()?.versions(.threshold) == [2])
+    }
   }
 }

@@ -46,6 +46,13 @@ struct CodeMaskTests {
     }
   }
 
+  @Test(arguments: CodeMask.codeLengths) func unmaskingReturnsTheCode(codeBits: Int) {
+    let mask = CodeMask(key: Vector.key, keyVersion: 1, codeSpace: "m", codeBits: codeBits)
+    let entropy = SeededEntropy(seed: 1)
+    let codes: [UInt64] = (0..<100).map { _ in entropy.next() >> UInt64(64 - codeBits) }
+    #expect(codes.map(mask.mask).map(mask.unmask) == codes)
+  }
+
   @Test func everyCodeOfEightBitsHasItsOwnMask() {
     let mask = CodeMask(key: Vector.key, keyVersion: 1, codeSpace: "m", codeBits: 8)
     #expect(Set((0..<256).map(mask.mask)).count == 256)

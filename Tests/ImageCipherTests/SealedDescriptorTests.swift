@@ -33,9 +33,9 @@ struct SealedDescriptorTests {
     _ sealed: [UInt8], _ part: Part, of place: Place, owner: String = "mo-1",
     key: SecretBytes = Vector.key
   ) -> SealedRecordError? {
-    let opener = DescriptorOpener { [7, 8].contains($0) ? key : nil }
+    let opener = DescriptorOpener { [7, 8].contains($2) ? key : nil }
     return SealedRecordTests.failure {
-      try opener.open(sealed, part, of: place, owner: owner)
+      try opener.open(sealed, part, of: place, owner: owner, collection: "a")
     }
   }
 
@@ -44,11 +44,11 @@ struct SealedDescriptorTests {
     #expect(whole.hex == Self.goldenDescriptor)
     #expect(sha256(regions).hex == Self.goldenRegions)
     #expect((whole.count, regions.count) == (113, 609))
-    let opener = DescriptorOpener { $0 == 7 ? Vector.key : nil }
+    let opener = DescriptorOpener { $2 == 7 ? Vector.key : nil }
     for (part, sealed) in [(Part.whole, whole), (.regions, regions)] {
       #expect(sealed.count == part.sealedBytes)
       #expect(try SealedDescriptor.keyVersion(of: sealed, part) == 7)
-      let text = try opener.open(sealed, part, of: Self.place(), owner: "mo-1")
+      let text = try opener.open(sealed, part, of: Self.place(), owner: "mo-1", collection: "a")
       #expect(text == Vector.parabola(part.textBytes))
     }
   }
@@ -95,8 +95,19 @@ struct SealedDescriptorTests {
     }
   }
 
+  @Test func anOpenerUsesTheKeyOfEachCollection() throws {
+    let opener = DescriptorOpener { _, name, _ in name == "a" ? Vector.key : Vector.otherKey }
+    let (sealed, place) = (try Self.sealed(.whole), try Self.place())
+    let failures = ["a", "b", "a"].map { name in
+      SealedRecordTests.failure {
+        try opener.open(sealed, .whole, of: place, owner: "mo-1", collection: name)
+      }
+    }
+    #expect(failures == [nil, .sealBroken, nil])
+  }
+
   @Test func manyOwnersDoNotConfuseAnOpener() throws {
-    let opener = DescriptorOpener { _ in Vector.key }
+    let opener = DescriptorOpener { _, _, _ in Vector.key }
     let place = try Self.place()
     for round in 0..<2 {
       for owner in 0..<50 {
@@ -104,7 +115,9 @@ struct SealedDescriptorTests {
         let sealed = SealedDescriptor.seal(
           Array(text), .whole, of: place, owner: "mo-\(owner)", under: Vector.key,
           keyVersion: UInt32(1 + round), entropy: SystemEntropy())
-        #expect(try opener.open(sealed, .whole, of: place, owner: "mo-\(owner)") == Array(text))
+        #expect(
+          try opener.open(sealed, .whole, of: place, owner: "mo-\(owner)", collection: "a")
+            == Array(text))
       }
     }
   }

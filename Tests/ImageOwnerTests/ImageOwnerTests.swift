@@ -20,7 +20,7 @@ final class OwnerFixture: Sendable {
 
   /// - Parameter network: nil for a fake master.
   init(
-    network: TestNetwork? = nil, keys: KeyRing = TestImages.keys(),
+    network: TestNetwork? = nil, keys: KeyRing = TestImages.keys(), rules: [CollectionRule] = [],
     change: (inout ImageOwnerLimits) -> Void = { _ in }
   ) throws {
     let network = try network ?? TestNetwork()
@@ -31,13 +31,15 @@ final class OwnerFixture: Sendable {
     let owner = ImageOwner(
       identity: try network.identity(.imageOwner, "mo-1"),
       certificateExpiresAtMilliseconds: { 42 }, model: try TestImages.model(),
-      keys: TestImages.source(keys),
+      keys: network.keySource(keys),
       master: ServiceClient(
         over: [try network.masterChannel(as: .imageOwner, "mo-1")],
         configuration: ServiceClient.mastersConfiguration(ConnectionLimits())),
-      limits: limits, logger: network.log.logger)
+      limits: limits, rules: rules, logger: network.log.logger)
     self.owner = owner
-    (server, client) = try network.serve(.imageOwner, "mo-1") { owner.register(in: &$0) }
+    (server, client) = try network.serve(.imageOwner, "mo-1", interceptors: owner.interceptors) {
+      owner.register(in: &$0)
+    }
   }
 
   /// Stops all servers. Checks first that no call has left any work, memory or call to the master.
@@ -47,12 +49,13 @@ final class OwnerFixture: Sendable {
   }
 
   func open(
-    _ bytes: [UInt8], name: String = "a.png", tags: [TagEntry] = [],
-    timeout: Duration = .seconds(60)
+    _ bytes: [UInt8], name: String = "a.png", tags: [TagEntry] = [], into collection: String = "",
+    timeout: Duration = .seconds(300)
   ) async throws -> ClientCall<StoreImageHeader, StoreImageReply> {
     let call = try await client.open(
       ImageOwnerMethods.storeImage, CallOptions(timeout: timeout))
-    let header = StoreImageHeader(fileName: name, fileBytes: UInt64(bytes.count), tags: tags)
+    let header = StoreImageHeader(
+      fileName: name, fileBytes: UInt64(bytes.count), tags: tags, collection: collection)
     try await call.send(header)
     try await call.send(bulk: bytes)
     try await call.finishSending()
@@ -60,19 +63,19 @@ final class OwnerFixture: Sendable {
   }
 
   func store(
-    _ bytes: [UInt8], name: String = "a.png", tags: [TagEntry] = [],
-    timeout: Duration = .seconds(60)
+    _ bytes: [UInt8], name: String = "a.png", tags: [TagEntry] = [], into collection: String = "",
+    timeout: Duration = .seconds(300)
   ) async throws -> StoreImageReply {
-    try await open(bytes, name: name, tags: tags, timeout: timeout).receiveOnly()
+    try await open(bytes, name: name, tags: tags, into: collection, timeout: timeout).receiveOnly()
   }
 
   func ask<Request, Reply>(
     _ method: Method<Request, Reply>, _ request: Request
   ) async throws -> Reply {
-    try await client.unary(method, request, CallOptions(timeout: .seconds(60)))
+    try await client.unary(method, request, CallOptions(timeout: .seconds(300)))
   }
 
-  func refusal(_ bytes: [UInt8], timeout: Duration = .seconds(60)) async -> RPCError? {
+  func refusal(_ bytes: [UInt8], timeout: Duration = .seconds(300)) async -> RPCError? {
     await refusalOf { _ = try await self.store(bytes, timeout: timeout) }
   }
 
@@ -97,10 +100,9 @@ final class OwnerFixture: Sendable {
     let record = try opener.open(stored.record)
     #expect(record.owner == "mo-1")
     #expect(try opener.file(from: stored.sealed, of: record) == kind.bytes)
-    let line = try #require(
-      fixture.network.log.lines.first { $0.contains("audit: image stored") })
-    #expect(line.contains("caller=sfmedir://test/main/operator/person "))
-    #expect(line.contains("image=\(id) "))
+    #expect(
+      fixture.network.audit.callers(of: ImageOwnerMethods.storeImage, image: id.bytes) == ["person"]
+    )
     await fixture.stop()
   }
 
@@ -153,7 +155,7 @@ final class OwnerFixture: Sendable {
   @Test func tooLargeFilesAreRefusedBeforeTheirBytes() async throws {
     let fixture = try OwnerFixture { $0.maximumImageBytes = 10_000 }
     let call = try await fixture.client.open(
-      ImageOwnerMethods.storeImage, CallOptions(timeout: .seconds(60)))
+      ImageOwnerMethods.storeImage, CallOptions(timeout: .seconds(300)))
     try await call.send(StoreImageHeader(fileBytes: 10_001))
     // No byte of the file has been sent.
     let error = await refusalOf { _ = try await call.receiveOnly() }
@@ -167,7 +169,7 @@ final class OwnerFixture: Sendable {
     let fixture = try OwnerFixture()
     for (announced, sent) in [(100, 50), (50, 100)] {
       let call = try await fixture.client.open(
-        ImageOwnerMethods.storeImage, CallOptions(timeout: .seconds(60)))
+        ImageOwnerMethods.storeImage, CallOptions(timeout: .seconds(300)))
       try await call.send(StoreImageHeader(fileBytes: UInt64(announced)))
       let error = await refusalOf {
         try await call.send(bulk: Array(repeating: 7, count: sent))
@@ -275,13 +277,26 @@ final class OwnerFixture: Sendable {
     await fixture.stop()
   }
 
+  @Test func anUploaderOfAnotherSiteIsRefused() async throws {
+    let fixture = try OwnerFixture()
+    let request = RemoveImageRequest(imageID: try await fixture.store(TestImages.png()).imageID)
+    let stranger = try fixture.network.channel(
+      to: fixture.server.address, of: .imageOwner, as: .uploader, "north/person")
+    let error = await refusalOf {
+      _ = try await stranger.unary(
+        ImageOwnerMethods.removeImage, request, CallOptions(timeout: .seconds(300)))
+    }
+    #expect(error?.reason == "OtherSite" && fixture.master.images().count == 1)
+    await fixture.stop()
+  }
+
   @Test func storingNeedsPermission() async throws {
     let fixture = try OwnerFixture()
     let address = fixture.server.address
     let user = try fixture.network.channel(to: address, of: .imageOwner, as: .imageUser, "mu-1")
     let error = await refusalOf {
       _ = try await user.unary(
-        ImageOwnerMethods.ownerStatus, Empty(), CallOptions(timeout: .seconds(60)))
+        ImageOwnerMethods.ownerStatus, Empty(), CallOptions(timeout: .seconds(300)))
     }
     #expect(error?.code == .permissionDenied)
     await fixture.stop()

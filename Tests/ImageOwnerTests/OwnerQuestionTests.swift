@@ -29,19 +29,16 @@ import Testing
     await fixture.stop()
   }
 
-  @Test func removeDeletesTheImage() async throws {
+  @Test func aRemovalHidesTheImageAndIsAuditedByOwnerAndMaster() async throws {
     let fixture = try OwnerFixture(network: await .withRealMaster())
     var request = RemoveImageRequest(imageID: try await fixture.store(TestImages.png()).imageID)
     #expect(try await fixture.ask(ImageOwnerMethods.removeImage, request).existed)
     let list = try await fixture.ask(ImageOwnerMethods.listOwnImages, ListOwnImagesRequest())
     #expect(list.images.isEmpty)
     #expect(try await !fixture.ask(ImageOwnerMethods.removeImage, request).existed)
-    let removals = fixture.network.log.lines.filter { $0.contains("audit: image removed") }
-    #expect(removals.count == 2)
-    for line in removals {
-      #expect(line.contains("caller=sfmedir://test/main/operator/person "))
-      #expect(line.contains("image=\(request.imageID.hex)"))
-    }
+    let (audit, id) = (fixture.network.audit, request.imageID)
+    #expect(audit.callers(of: ImageOwnerMethods.removeImage, image: id) == ["person", "person"])
+    #expect(audit.callers(of: MasterCloudMethods.deleteImage, image: id) == ["mo-1", "mo-1"])
     request.imageID = [1]
     let error = await refusalOf { [request] in
       _ = try await fixture.ask(ImageOwnerMethods.removeImage, request)

@@ -41,11 +41,11 @@ import Testing
 
   @Test func errorsNameTheWrongKey() {
     let stranger = ImageOpener(keys: TestImages.keys(seed: 9, imageVersions: 2))
-    #expect(throws: PipelineError.otherKey(kind: .image, version: 2)) {
+    #expect(throws: PipelineError.otherKey(TestImages.imageKey, version: 2)) {
       try stranger.open(sealed.record)
     }
     let late = ImageOpener(keys: TestImages.keys(imageVersions: 1))
-    #expect(throws: PipelineError.keyMissing(kind: .image, version: 2)) {
+    #expect(throws: PipelineError.keyMissing(TestImages.imageKey, version: 2)) {
       try late.open(sealed.record)
     }
     let answer = PipelineError.sealBroken("the data key").rpcError
@@ -61,7 +61,12 @@ import Testing
     #expect(refusal { $0.sealedTags[20] ^= 1 } == .sealBroken("the tags"))
     // All fields of another image with this id, or with another owner's name.
     #expect(refusal { $0.imageID = other.record.imageID } == .sealBroken("the data key"))
-    #expect(refusal { $0.owner = "mo-2" }?.rpcError.reason == "ForeignRecord")
+    #expect(refusal { $0.owner = "mo-2" }?.rpcError.reason == "OtherKey")
+    #expect(
+      refusal { ($0.owner, $0.imageKeyFingerprint) = ("mo-2", []) } == .sealBroken("the data key"))
+    #expect(
+      refusal { ($0.collection, $0.imageKeyFingerprint) = ("research", []) }
+        == .sealBroken("the data key"))
     for change: (inout ImageRecord) -> Void in [
       { $0.imageID = [1, 2, 3] }, { $0.wrappedDataKey = [] }, { $0.wrappedDataKey[0] = 9 },
       { $0.sealedTags = [] }, { $0.sealedTags[0] = 9 },
@@ -93,16 +98,16 @@ import Testing
     digest: [UInt8], file: [UInt8], _ change: (inout ImageTags) -> Void = { _ in }
   ) throws -> (record: ImageRecord, bytes: [UInt8]) {
     let dataKey = TestImages.key(77)
-    let id = try ImageNaming(keys: keys).imageID(owner: "mo-1", fileDigest: digest)
+    let id = try ImageNaming(owner: "mo-1", keys: keys).imageID(fileDigest: digest)
     var tags = ImageTags(fileDigest: digest)
     change(&tags)
     let record = ImageRecord(
       imageID: id.bytes, owner: "mo-1",
       wrappedDataKey: DataKeyWrap.wrap(
-        dataKey, under: keys.key(.image, version: 2)!, keyVersion: 2, imageID: id,
+        dataKey, under: keys.key(TestImages.imageKey, version: 2)!, keyVersion: 2, imageID: id,
         entropy: SystemEntropy()),
       sealedTags: SealedTags.seal(
-        tags.encoded(), dataKey: dataKey, entropy: SystemEntropy()))
+        tags.encoded(), dataKey: dataKey, entropy: SystemEntropy()), collection: "default")
     let bytes = QMS1.encrypt(
       plaintext: file, key: dataKey, width: 0, height: 0, channels: 0, bitsPerSample: 0,
       entropy: SystemEntropy())

@@ -45,11 +45,13 @@ import Testing
     let picture = try #require(record.pictures.first)
     let place = SealedDescriptor.Place(
       imageID: try #require(ImageID(record.imageID)), frame: 0, codeSpace: "radiology-1")
-    let opener = DescriptorOpener { keys.key(.image, version: $0) }
+    let opener = DescriptorOpener(keys)
     let image = try ImageDecoder.decode(file).image
-    let text = try opener.open(picture.sealedDescriptor, .whole, of: place, owner: "mo-1")
+    let text = try opener.open(
+      picture.sealedDescriptor, .whole, of: place, owner: "mo-1", collection: "default")
     #expect(Array(text[..<64]) == model.description(of: image).descriptor.bytes)
-    let regions = try opener.open(picture.sealedRegions, .regions, of: place, owner: "mo-1")
+    let regions = try opener.open(
+      picture.sealedRegions, .regions, of: place, owner: "mo-1", collection: "default")
     #expect(regions == PictureRegions(of: image).bytes)
   }
 
@@ -64,9 +66,9 @@ import Testing
 
   /// The reference was computed with Python's hmac and hashlib.
   @Test func imageIDsMatchTheSpecification() throws {
-    let keys = KeyRing(keys: [(.identity, 1, SecretBytes(Array(0..<32)))])
-    let id = try ImageNaming(keys: keys).imageID(
-      owner: "mo-1", fileDigest: sha256(Array("abc".utf8)))
+    let keys = KeyRing(keys: [KeyID(.identity(of: "mo-1"), 1): SecretBytes(Array(0..<32))])
+    let id = try ImageNaming(owner: "mo-1", keys: keys).imageID(
+      fileDigest: sha256(Array("abc".utf8)))
     #expect(id.description == "ac3eeff99390dcda0cf3597ad26325e8")
   }
 
@@ -130,13 +132,13 @@ import Testing
   }
 
   @Test func errorsNameMissingKeys() throws {
-    let noIndex = KeyRing(keys: [(.image, 1, TestImages.key(1)), (.identity, 1, TestImages.key(2))])
-    #expect(throws: PipelineError.keyMissing(kind: .index, version: 0)) {
-      try seal(TestImages.png(), keys: noIndex)
-    }
-    let nameless = KeyRing(keys: [(.image, 1, TestImages.key(1)), (.index, 1, TestImages.key(2))])
-    #expect(throws: PipelineError.keyMissing(kind: .identity, version: 1)) {
-      try seal(TestImages.png(), keys: nameless)
+    let names = [TestImages.imageKey, .index, .identity(of: "mo-1")]
+    for missing in names {
+      var keys: [KeyID: SecretBytes] = [:]
+      for name in names where name != missing { keys[KeyID(name, 1)] = TestImages.key(1) }
+      #expect(throws: PipelineError.keyMissing(missing, version: 0)) {
+        try seal(TestImages.png(), keys: KeyRing(keys: keys))
+      }
     }
   }
 

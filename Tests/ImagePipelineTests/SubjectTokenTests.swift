@@ -9,7 +9,10 @@ import Testing
 
 /// Which pictures belong to the same patient or study.
 @Suite struct SubjectTokenTests {
-  private static let keys = KeyRing(keys: [(.identity, 1, SecretBytes(Array(0..<32)))])
+  private static let keys = KeyRing(keys: [
+    KeyID(.identity(of: "mo-1"), 1): SecretBytes(Array(0..<32)),
+    KeyID(.identity(of: "mo-2"), 1): TestImages.key(2),
+  ])
 
   private static func subject(
     _ patient: String = "", issuer: String = "", study: String = ""
@@ -31,7 +34,7 @@ import Testing
       tags: tags.map { key, value in
         TagEntry(key: key, value: value)
       }, owner: owner, imageID: try #require(ImageID([UInt8](repeating: image, count: 16))),
-      naming: try ImageNaming(keys: keys))
+      naming: try ImageNaming(owner: owner, keys: keys))
   }
 
   /// The reference was computed with Python's hmac and hashlib.
@@ -39,12 +42,24 @@ import Testing
     let tokens = try Self.tokens(Self.subject("4711", issuer: "CITY", study: "1.2.3"), image: 1)
     #expect(tokens.patient.hex == "9ca4beefc98e3ef3")
     #expect(tokens.study.hex == "fb2a5f0a8f32d153")
+    #expect(tokens.withholding.hex == "ba087e3a000c931dc99eb4d80f4d3d27")
   }
 
-  @Test func patientsWithAnIssuerAreSharedBetweenOwners() throws {
+  @Test func withholdingIgnoresTheIssuerAndTheSourceOfTheID() throws {
+    let token = try Self.tokens(Self.subject("7", issuer: "A"), image: 1).withholding
+    #expect(try Self.tokens(Self.subject("7"), image: 2).withholding == token)
+    #expect(try Self.tokens(tags: ["patient": "7"], image: 3).withholding == token)
+    #expect(try Self.tokens(Self.subject("8"), image: 4).withholding != token)
+    #expect(try Self.tokens(Self.subject(study: "7"), image: 5).withholding == [])
+  }
+
+  @Test func patientsWithAnIssuerAreLinkedOnlyWithinAnOwner() throws {
     let here = try Self.tokens(Self.subject("7", issuer: "A", study: "1"), image: 1)
     let there = try Self.tokens(
-      Self.subject("7", issuer: "A", study: "2"), tags: ["patient": "x"], owner: "mo-2", image: 2)
+      Self.subject("7", issuer: "A", study: "2"), tags: ["patient": "x"], image: 2)
+    let foreign = try Self.tokens(
+      Self.subject("7", issuer: "A", study: "1"), owner: "mo-2", image: 1)
+    #expect(foreign.patient != here.patient && foreign.study != here.study)
     #expect(here.patient == there.patient && here.study != there.study)
     let other = try Self.tokens(Self.subject("7", issuer: "B"), image: 3)
     #expect(other.patient != here.patient)

@@ -113,7 +113,7 @@ extension FakeMaster {
         let regions = DescribedRegions(
           imageID: stored.record.imageID, frame: picture.frame,
           codeSpace: picture.codes.first?.codeSpace ?? "", sealedRegions: picture.sealedRegions,
-          owner: stored.record.owner)
+          owner: stored.record.owner, collection: stored.record.collection)
         message.regions.append(regions)
       }
     }
@@ -129,7 +129,7 @@ extension ImageChange {
       deleted = true
       return
     }
-    owner = record.owner
+    (owner, collection) = (record.owner, record.collection)
     for picture in record.pictures where !picture.sealedDescriptor.isEmpty {
       let described = DescribedPicture(
         frame: picture.frame, codeSpace: picture.codes.first?.codeSpace ?? "",

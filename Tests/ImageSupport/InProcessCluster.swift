@@ -10,6 +10,10 @@ import TestSupport
 /// A real master with slaves in this process.
 final class InProcessCluster: Sendable {
   let master: MasterService
+  /// The master's keys.
+  let keys: KeySource
+  /// The keys that a refresh delivers.
+  let delivered = Locked(TestImages.keys())
   private let slaves: [(service: SlaveService, server: Server)]
   /// The folders are removed with the last reference.
   private let directories: [TemporaryDirectory]
@@ -38,13 +42,11 @@ final class InProcessCluster: Sendable {
     }
     var configuration = MasterConfiguration(slaves: addresses)
     configuration.placement.spareSlaves = 0
-    let keys = KeyRing(
-      keys: [(.threshold, 1, SecretBytes([UInt8](repeating: 7, count: 32)))],
-      codeSpaces: [try TestImages.model().codeSpace])
+    keys = KeySource(TestImages.keys()) { [delivered] _ in delivered.withLock { $0 } }
     master = try await MasterService(
       node: "mcs-1", cluster: TestNetwork.cluster, directory: directories[0].path,
       configuration: configuration,
-      keys: TestImages.source(keys),
+      keys: keys,
       dialer: network.dialer(
         as: TestNetwork.identity(.master, "mcs-1"), group: group, logger: logger),
       logger: logger)

@@ -74,17 +74,36 @@ public enum TestImages {
     SecretBytes(randomCount: 32, entropy: SeededEntropy(seed: seed))
   }
 
-  /// The keys of a cluster. Each `seed` gives another cluster.
-  public static func keys(
-    seed: UInt64 = 1, imageVersions: UInt32 = 1, indexVersions: UInt32 = 1
-  ) -> KeyRing {
-    let image = (1...imageVersions).map { (KeyKind.image, $0, key(seed * 1000 + UInt64($0))) }
-    let index = (1...indexVersions).map {
-      (KeyKind.index, $0, key(seed * 1000 + 500 + UInt64($0)))
-    }
-    return KeyRing(keys: image + index + [(.identity, 1, key(seed * 1000 + 900))])
-  }
+  /// The key of mo-1's default collection.
+  public static let imageKey = KeyName.image(CollectionName(owner: "mo-1"))
 
-  /// A key source without newer keys.
-  public static func source(_ ring: KeyRing) -> KeySource { KeySource(ring) { _ in ring } }
+  /// All keys of a cluster. Each `seed` gives another cluster.
+  ///
+  /// - Parameter older: the state of all versions but the newest.
+  public static func keys(
+    seed: UInt64 = 1, imageVersions: UInt32 = 1, indexVersions: UInt32 = 1, older: KeyState = .open,
+    grants: [Grant] = []
+  ) -> KeyRing {
+    var newest: [(KeyName, UInt32)] = [(.index, indexVersions), (.threshold, 1)]
+    for owner in ["mo-1", "mo-2"] {
+      newest.append((.identity(of: owner), 1))
+      for name in ["default", "research"] {
+        newest.append((.image(CollectionName(owner: owner, name: name)), imageVersions))
+      }
+    }
+    var keys: [KeyID: SecretBytes] = [:]
+    var known: [KnownKey] = []
+    for (name, last) in newest {
+      for id in (1...last).map({ KeyID(name, $0) }) {
+        let key = SecretBytes(sha256(Array("\(seed) \(id)".utf8)))
+        var entry = KnownKey(id, fingerprint: KeyRing.fingerprint(of: key))
+        if id.version < last { entry.state = older }
+        if entry.state != .retired { keys[id] = key }
+        known.append(entry)
+      }
+    }
+    return KeyRing(
+      keys: keys, known: known, grants: grants,
+      inventory: SignedInventory(inventory: KeyInventory(keys: known).encoded()))
+  }
 }

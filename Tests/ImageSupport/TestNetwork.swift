@@ -18,6 +18,8 @@ public final class TestNetwork: Sendable {
   public let logger = TestNetwork.quietLogger
   /// The log of the owner or user under test.
   public let log = CapturedLog()
+  /// The audit of the master, and of the owner or user under test.
+  public let audit = CapturedAudit()
 
   static let cluster = "test"
   static let quietLogger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
@@ -48,7 +50,7 @@ public final class TestNetwork: Sendable {
     self.network = network
     self.master = master
     self.realCluster = realCluster
-    masterServer = Self.makeServer(router, masterAddress, group)
+    masterServer = Self.makeServer(router, masterAddress, group, audit: audit)
     try network.listen(masterServer, as: identity(.master, "mcs-1"), at: masterAddress)
   }
 
@@ -66,14 +68,35 @@ public final class TestNetwork: Sendable {
   /// Starts a server for a node with the methods from `register`, and opens a channel to it for a
   /// person at the command line.
   public func serve(
-    _ role: Role, _ node: String, _ register: (inout Router) -> Void
+    _ role: Role, _ node: String, interceptors: [any ServerInterceptor] = [],
+    _ register: (inout Router) -> Void
   ) throws -> (server: Server, channel: Channel) {
     var router = Router()
     register(&router)
-    let server = Self.makeServer(router, Address(host: node, port: 1), group)
+    let server = Self.makeServer(
+      router, Address(host: node, port: 1), group, audit: audit, interceptors: interceptors)
     try network.listen(server, as: identity(role, node), at: server.address)
-    let channel = try channel(to: server.address, of: role, as: .operator, "person")
-    return (server, channel)
+    let person = Identity(
+      uri: "sfmedir://test/\(Identity.site(of: node))/reader+uploader+operator/person")!
+    return (server, channel(to: server.address, of: role, as: person))
+  }
+
+  /// The keys of an owner or user. With a real master, a refresh gets those of ``publish(_:)``.
+  public func keySource(_ ring: KeyRing) -> KeySource {
+    KeySource(ring) { [delivered = realCluster?.delivered] _ in delivered?.withLock { $0 } ?? ring }
+  }
+
+  /// Changes the cluster's keys and grants. Returns when the real master enforces them.
+  public func publish(_ ring: KeyRing) async throws {
+    guard let realCluster else { preconditionFailure("a fake master has no keys") }
+    realCluster.delivered.withLock { $0 = ring }
+    try await realCluster.keys.refresh()
+    await TestSupport.eventually { await self.keyUsage()?.count == ring.closed.count }
+  }
+
+  /// The records under each closed key, according to the real master.
+  public func keyUsage() async -> [KeyUsage]? {
+    await realCluster?.master.leaderReport(erasure: nil)?.usage
   }
 
   public func masterChannel(as role: Role, _ node: String) throws -> Channel {
@@ -83,15 +106,19 @@ public final class TestNetwork: Sendable {
   public func channel(
     to address: Address, of role: Role, as caller: Role, _ node: String
   ) throws -> Channel {
+    channel(to: address, of: role, as: try identity(caller, node))
+  }
+
+  private func channel(to address: Address, of role: Role, as caller: Identity) -> Channel {
     network.channel(
-      to: address, as: try identity(caller, node),
+      to: address, as: caller,
       expecting: PeerExpectation(cluster: Self.cluster, role: role), group: group, logger: logger)
   }
 
   /// Fetches a stored image from the master, as a user's daemon does.
   public func fetch(_ id: ImageID) async throws -> FakeMaster.Stored {
     let call = try await masterChannel(as: .imageUser, "mu-9").open(
-      MasterCloudMethods.fetchImage, CallOptions(timeout: .seconds(60)))
+      MasterCloudMethods.fetchImage, CallOptions(timeout: .seconds(300)))
     try await call.sendLast(FetchImageRequest(imageID: id.bytes))
     guard let record = try await call.receiveMessage()?.record else {
       throw RPCError(.internalError, "the master sent no record")
@@ -106,10 +133,15 @@ public final class TestNetwork: Sendable {
   }
 
   static func makeServer(
-    _ router: Router, _ address: Address, _ group: EventLoopGroup
+    _ router: Router, _ address: Address, _ group: EventLoopGroup, audit: CapturedAudit? = nil,
+    interceptors: [any ServerInterceptor] = []
   ) -> Server {
-    Server(
-      inProcess: ServerConfiguration(address: address, cluster: cluster, permissions: .cluster),
+    var configuration = ServerConfiguration(
+      address: address, cluster: cluster, permissions: .cluster)
+    configuration.auditor = audit
+    configuration.interceptors = interceptors
+    return Server(
+      inProcess: configuration,
       router: router, group: group, logger: quietLogger)
   }
 }

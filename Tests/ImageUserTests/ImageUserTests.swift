@@ -16,10 +16,8 @@ import Testing
     #expect(header.owner == "mo-1")
     #expect(header.tags?.fileName == kind.name)
     #expect(
-      fixture.network.log.lines.filter { $0.contains("audit: ") } == [
-        "notice audit: original opened caller=sfmedir://test/main/operator/person image=\(id)"
-          + " owner=mo-1"
-      ])
+      fixture.network.audit.callers(of: ImageUserMethods.getImage, image: id.bytes) == ["person"])
+    #expect(fixture.network.audit.alarms == [])
     await fixture.stop()
   }
 

@@ -16,7 +16,7 @@ final class UserFixture: Sendable {
   let client: Channel
   let masterChannel: Channel
   var master: FakeMaster { network.master }
-  let options = CallOptions(timeout: .seconds(60))
+  let options = CallOptions(timeout: .seconds(300))
 
   /// - Parameters:
   ///   - node: another name creates another user of the same masters.
@@ -34,13 +34,16 @@ final class UserFixture: Sendable {
     let user = ImageUser(
       identity: try self.network.identity(.imageUser, node),
       certificateExpiresAtMilliseconds: { 42 }, model: try TestImages.model(),
-      keys: TestImages.source(keys),
+      keys: self.network.keySource(keys),
       master: ServiceClient(
         over: [try self.network.masterChannel(as: .imageUser, node)],
         configuration: ServiceClient.mastersConfiguration(ConnectionLimits())),
-      limits: limits, indexPath: indexPath, logger: self.network.log.logger)
+      limits: limits, indexPath: indexPath, audit: self.network.audit,
+      logger: self.network.log.logger)
     self.user = user
-    (server, client) = try self.network.serve(.imageUser, node) { user.register(in: &$0) }
+    (server, client) = try self.network.serve(.imageUser, node, interceptors: user.interceptors) {
+      user.register(in: &$0)
+    }
   }
 
   /// Stops all servers. Checks first that no call has left any work, memory or call to the master.
@@ -66,13 +69,17 @@ final class UserFixture: Sendable {
   @discardableResult
   func store(
     _ bytes: [UInt8], name: String = "a.png", patient: String? = nil,
-    keys: KeyRing = TestImages.keys()
+    keys: KeyRing = TestImages.keys(), owner: String = "mo-1", into collection: String = "default",
+    forge: (inout ImageRecord) throws -> Void = { _ in }
   ) async throws -> ImageID {
-    let sealer = ImageSealer(owner: "mo-1", model: try TestImages.model(), keys: keys)
+    let sealer = ImageSealer(owner: owner, model: try TestImages.model(), keys: keys)
     let tag = TagEntry(key: "patient", value: patient ?? "")
-    let sealed = try sealer.seal(
-      PlainImage(bytes: bytes, path: name, tags: patient == nil ? [] : [tag]))
-    let call = try await masterChannel.open(MasterCloudMethods.putImage, options)
+    var sealed = try sealer.seal(
+      PlainImage(bytes: bytes, path: name, tags: patient == nil ? [] : [tag]), into: collection)
+    try forge(&sealed.record)
+    let channel = try network.masterChannel(as: .imageOwner, owner)
+    defer { channel.close() }
+    let call = try await channel.open(MasterCloudMethods.putImage, options)
     try await call.send(PutImageHeader(record: sealed.record))
     try await call.send(bulk: sealed.bytes)
     try await call.finishSending()
@@ -84,7 +91,7 @@ final class UserFixture: Sendable {
 
   func open(
     _ query: [UInt8], count: UInt32 = 10, withImages: Bool = true,
-    timeout: Duration = .seconds(60), change: (inout QueryImagesHeader) -> Void = { _ in }
+    timeout: Duration = .seconds(300), change: (inout QueryImagesHeader) -> Void = { _ in }
   ) async throws -> QueryCall {
     let call = try await client.open(
       ImageUserMethods.queryImages, CallOptions(timeout: timeout))

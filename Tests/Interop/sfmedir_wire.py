@@ -15,8 +15,9 @@ from sfmedir_frames import GO_AWAY, PING, STATUS_NAMES, Limits, ProtocolViolatio
 from sfmedir_session import Session
 
 NAME = "[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?"
+PERSON = "(?:reader|uploader|operator|officer|auditor)"
 IDENTITY = re.compile(
-    f"sfmedir://({NAME})/({NAME})/(kce|mo|mcs|witness|scs|mu|operator)/({NAME})")
+    f"sfmedir://({NAME})/({NAME})/(kce|mo|mcs|witness|scs|mu|{PERSON}(?:[+]{PERSON})*)/({NAME})")
 
 
 def identity(certificate):

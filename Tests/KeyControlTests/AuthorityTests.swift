@@ -12,7 +12,8 @@ import Testing
 
   init() throws {
     identity = try #require(Identity(cluster: "test", role: .slave, node: "scs-1"))
-    authority = try CertificateAuthority.make(cluster: "test", clock: SystemClock())
+    authority = try KeyStoreContents(cluster: "test", at: SystemClock().wallMilliseconds())
+      .authority(at: 0)
   }
 
   /// Prints a certificate with the openssl program, with single spaces.
@@ -26,11 +27,12 @@ import Testing
       .joined(separator: " ")
   }
 
-  @Test func theAuthorityMaySignLeavesOnly() async throws {
-    let certificate = try #require(Certificate(der: authority.certificateDER))
+  @Test func theAuthorityMaySignLeavesAndItsSuccessorOnly() async throws {
+    let certificate = authority.certificate
     let text = try await text(certificate)
-    #expect(text.contains("Basic Constraints: critical CA:TRUE, pathlen:0 X509v3"), "\(text)")
-    #expect(text.contains("Key Usage: critical Certificate Sign, CRL Sign X509v3"), "\(text)")
+    #expect(text.contains("Basic Constraints: critical CA:TRUE, pathlen:1 X509v3"), "\(text)")
+    #expect(
+      text.contains("Key Usage: critical Digital Signature, Certificate Sign X509v3"), "\(text)")
     #expect(certificate.isAuthority)
     #expect(certificate.isSigned(by: certificate))
     let lifetime = certificate.expiresAtMilliseconds - certificate.startsAtMilliseconds
@@ -47,7 +49,7 @@ import Testing
     #expect(leaf.belongs(to: key.publicKey))
     #expect(leaf.uri == identity.uri)
     #expect(!leaf.isAuthority)
-    let issuer = try #require(Certificate(der: authority.certificateDER))
+    let issuer = authority.certificate
     #expect(leaf.isSigned(by: issuer))
 
     let text = try await text(leaf)
@@ -58,7 +60,7 @@ import Testing
     }
     let issuerIdentifier = try word(after: "Subject Key Identifier: ", in: issuerText)
     for part in [
-      "Version: 3 ", "Issuer: CN=SFMedIR authority,O=test Validity",
+      "Version: 3 ", "Issuer: CN=SFMedIR authority 1,O=test Validity",
       "Subject: CN=scs-1 Subject", "Alternative Name: URI:\(identity.uri) X509v3",
       "Basic Constraints: critical CA:FALSE X509v3",
       "Key Usage: critical Digital Signature X509v3",
@@ -76,7 +78,7 @@ import Testing
   @Test func strictVerifiersAcceptALeaf() async throws {
     let leaf = try authority.issue(identity, SigningKey().publicKey, days: 30)
     let folder = try TemporaryDirectory("certificate")
-    let trusted = try folder.write("authority.pem", text: authority.certificatePEM)
+    let trusted = try folder.write("authority.pem", text: authority.certificate.pem)
     let path = try folder.write("leaf.pem", text: leaf.pem)
     for purpose in ["sslserver", "sslclient"] {
       try await runOpenSSL([
@@ -87,7 +89,7 @@ import Testing
 
   @Test func noLeafExpiresAfterTheAuthority() throws {
     let leaf = try authority.issue(identity, SigningKey().publicKey, days: 9000)
-    let issuer = try #require(Certificate(der: authority.certificateDER))
+    let issuer = authority.certificate
     #expect(leaf.expiresAtMilliseconds == issuer.expiresAtMilliseconds)
   }
 
@@ -175,18 +177,6 @@ import Testing
         changed[index] ^= 1 << bit
         #expect(error(changed) != nil, "byte \(index), bit \(bit)")
       }
-    }
-  }
-
-  @Test func aStoreWithTheCertificateOfAnotherKeyIsRefused() throws {
-    let other = try CertificateAuthority.make(cluster: "test", clock: SystemClock())
-    #expect(
-      throws: KeyStoreError.malformed(
-        path: "f", reason: "the authority's certificate does not belong to its key")
-    ) {
-      try CertificateAuthority(
-        cluster: "test", privateKey: authority.privateKey, certificateDER: other.certificateDER,
-        path: "f")
     }
   }
 

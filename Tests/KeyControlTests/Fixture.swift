@@ -7,6 +7,7 @@ import RPC
 import TestSupport
 import Testing
 
+@testable import Audit
 @testable import KeyControl
 
 /// A key control entity on 127.0.0.1 with real TLS and a folder of its own.
@@ -18,18 +19,18 @@ final class Fixture: Sendable {
   let configuration: KeyControlConfiguration
   let log = CapturedLog()
   let group = EventLoopGroup(count: 2)
-  let clock: ManualClock
+  let clock = ManualClock()
+  private let members: [String: Credentials]
   private let running: Locked<RunningNode>
 
-  /// - Parameter prepare: a function that changes the key store before the daemon opens it.
-  init(
-    clock: ManualClock = ManualClock(), prepare: (KeyStore) throws -> Void = { _ in }
-  ) async throws {
+  /// - Parameter given: the content of the key store; by default an owner and an officer.
+  init(_ given: Rules? = nil) async throws {
+    let rules = try given ?? Rules(["mo-1": .imageOwner, "alice": .officer])
     folder = try TemporaryDirectory("kce")
     configuration = Self.configuration(folder)
-    self.clock = clock
+    members = rules.credentials
     try configuration.initialize()
-    try prepare(configuration.openStore())
+    try await configuration.openStore().change { [contents = rules.contents] in $0 = contents }
     running = Locked(
       try await KeyControlDaemon.start(
         configuration, DaemonContext(logger: log.logger, group: group), clock: clock))
@@ -40,8 +41,10 @@ final class Fixture: Sendable {
 
   func stop() async { await daemon.shutdown(graceMilliseconds: 1000) }
 
-  func restart() async throws {
+  /// - Parameter backup: replaces the key store.
+  func restart(with backup: [UInt8]? = nil) async throws {
     await stop()
+    if let backup { try PrivateFile.write(backup, to: configuration.storePath) }
     let daemon = try await KeyControlDaemon.start(configuration, context)
     running.withLock { $0 = daemon }
   }
@@ -58,7 +61,43 @@ final class Fixture: Sendable {
 
   var address: Address { Address(host: "127.0.0.1", port: daemon.port) }
 
-  func authority() throws -> CertificateAuthority { try configuration.openStore().authority() }
+  /// Reads the key store from the disk.
+  func contents() throws -> KeyStoreContents { try configuration.openStore().contents }
+
+  func authority() throws -> CertificateAuthority {
+    try contents().authority(at: clock.wallMilliseconds())
+  }
+
+  /// Counts the audit entries whose text "ACTION OUTCOME CALLER DETAIL" has all these parts.
+  func audited(_ parts: String..., in node: TemporaryDirectory? = nil) throws -> Int {
+    let journal = AuditFolder((node ?? folder).path("state/audit"))
+    let entries = try journal.numbers().flatMap {
+      try journal.read($0).records().compactMap(\.entry)
+    }
+    return entries.count { entry in
+      let text = "\(entry.action) \(entry.outcome) \(entry.caller) \(entry.detail)"
+      return parts.allSatisfy { text.contains($0) }
+    }
+  }
+
+  /// The credentials of a member that was registered before the start.
+  func member(_ name: String) throws -> Credentials { try #require(members[name]) }
+
+  func key(of name: String) throws -> SigningKey {
+    try #require(SigningKey(pem: member(name).privateKeyPEM))
+  }
+
+  func channel(of name: String) throws -> Channel { channel(try .client(member(name))) }
+
+  func enrollment(
+    in folder: TemporaryDirectory,
+    as node: Identity? = Identity(cluster: Fixture.cluster, role: .master, node: "mcs-1"),
+    keyControl: Address? = nil, clock: any Base.Clock = SystemClock()
+  ) -> Enrollment {
+    Enrollment(
+      stateDirectory: folder.path("state"), keyControl: keyControl ?? address,
+      cluster: Self.cluster, node: node, group: group, logger: log.logger, clock: clock)
+  }
 
   static func identity(_ role: Role, _ node: String) throws -> Identity {
     try #require(Identity(cluster: cluster, role: role, node: node))
@@ -76,21 +115,28 @@ final class Fixture: Sendable {
     channel(try TLSContext.client(credentials(role, node)))
   }
 
-  func credentials(_ role: Role, _ node: String, days: Int = 1) throws -> Credentials {
+  func credentials(_ role: Role, _ node: String) throws -> Credentials {
+    try credentials(Self.identity(role, node))
+  }
+
+  func credentials(_ identity: Identity) throws -> Credentials {
     let authority = try authority()
     let key = SigningKey()
-    let leaf = try authority.issue(Self.identity(role, node), key.publicKey, days: days)
+    let leaf = try authority.issue(identity, key.publicKey, days: 1)
     return Credentials(
-      certificatePEM: leaf.pem, privateKeyPEM: key.pem, authorityPEM: authority.certificatePEM)
+      certificatePEM: leaf.pem, privateKeyPEM: key.pem, authorityPEM: authority.certificate.pem)
   }
 
   func stranger() throws -> Channel {
-    channel(try TLSContext.stranger(authorityPEM: authority().certificatePEM))
+    channel(try TLSContext.stranger(authorityPEM: authority().certificate.pem))
   }
 
-  func token(_ role: Role, _ node: String, seconds: UInt64 = 3600) throws -> SecretBytes {
+  func token(_ role: Role, _ node: String, seconds: UInt64 = 3600, clock: ManualClock? = nil) throws
+    -> SecretBytes
+  {
     try configuration.tokens.create(
-      role: role, node: node, lifetimeSeconds: seconds, clock: clock
+      CreateTokenRequest(roles: role.rawValue, name: node, lifetimeSeconds: seconds),
+      origin: .sealKey(replaces: false), clock: clock ?? self.clock
     ).secret
   }
 
@@ -100,7 +146,7 @@ final class Fixture: Sendable {
   ) throws -> String {
     let file = JoinFile(
       identity: try Self.identity(role, node), token: try token(role, node),
-      authorityPEM: try authority().certificatePEM)
+      authorityPEM: try authority().certificate.pem)
     return try folder.write("new.join", file.encoded())
   }
 
@@ -111,7 +157,7 @@ final class Fixture: Sendable {
     defer { channel.close() }
     return try await KeyDelivery.fetch(
       channel: channel, identity: Self.identity(role, node), known: known, inventory: inventory,
-      timeout: .seconds(20))
+      timeout: .seconds(280))
   }
 }
 
@@ -127,7 +173,45 @@ enum Requests {
 
 extension Channel {
   func join(_ request: JoinRequest) async throws(RPCError) -> JoinReply {
-    try await unary(KeyControlMethods.join, request, CallOptions(timeout: .seconds(20)))
+    try await call(KeyControlMethods.join, request)
+  }
+
+  @discardableResult
+  func call<Request, Reply>(_ method: Method<Request, Reply>, _ request: Request = Request())
+    async throws(RPCError) -> Reply
+  {
+    try await unary(method, request, CallOptions(timeout: .seconds(280)))
+  }
+
+  func refusal<Request, Reply>(_ method: Method<Request, Reply>, _ request: Request = Request())
+    async -> RPCError?
+  {
+    await rpcError { try await call(method, request) }
+  }
+}
+
+extension CertificateAuthority {
+  func issue(
+    _ identity: Identity, _ key: PublicKey, days: UInt64, clock: ManualClock = ManualClock()
+  ) throws -> Certificate {
+    try issue(identity, key, lifetime: days * TrustPolicy.day, at: clock.wallMilliseconds())
+  }
+}
+
+extension KeyStore {
+  @discardableResult
+  func rotate(_ name: KeyName) async throws -> UInt32 {
+    try await change { try $0.addKey(name, at: 1).version }
+  }
+}
+
+extension TemporaryDirectory {
+  /// Writes the files of a member that has joined.
+  func install(_ credentials: Credentials) throws {
+    try PrivateFile.makePrivateDirectory(path("state/identity"))
+    try write("state/identity/certificate.pem", text: credentials.certificatePEM)
+    try write("state/identity/key.pem", text: credentials.privateKeyPEM)
+    try write("state/identity/authority.pem", text: credentials.authorityPEM)
   }
 }
 

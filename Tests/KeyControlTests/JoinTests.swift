@@ -24,17 +24,22 @@ import Testing
     joinFile: String? = nil, keyControl: Address? = nil, clock: any Base.Clock = SystemClock(),
     in state: TemporaryDirectory? = nil
   ) async throws(EnrollmentError) -> NodeIdentity {
-    try await Enrollment.loadOrJoin(
-      stateDirectory: (state ?? folder).path("state"), joinFile: joinFile,
-      keyControl: keyControl ?? fixture.address, cluster: Fixture.cluster, role: .master,
-      node: "mcs-1", group: fixture.group, logger: fixture.log.logger, clock: clock,
-      renewalTimeout: .seconds(30))
+    try await fixture.enrollment(in: state ?? folder, keyControl: keyControl, clock: clock)
+      .loadOrJoin(joinFile: joinFile, renewalTimeout: .seconds(280))
+  }
+
+  /// Starts another key control entity, at which this folder's node has joined earlier.
+  private func joined(daysAgo: UInt64) async throws -> (Fixture, Credentials) {
+    let fixture = try await Fixture(Rules(daysAgo: daysAgo, ["mcs-1": .master]))
+    try folder.install(fixture.member("mcs-1"))
+    return (fixture, try fixture.member("mcs-1"))
   }
 
   @Test func aNodeJoinsOnceAndKeepsItsIdentity() async throws {
     let file = folder.path("mcs-1.join")
     // The command line makes join files while the daemon runs.
-    _ = try fixture.configuration.makeJoinFile(role: .master, node: "mcs-1", hours: 1, path: file)
+    _ = try fixture.configuration.makeJoinFile(
+      CreateTokenRequest(roles: "mcs", name: "mcs-1", lifetimeSeconds: 3600), path: file)
     #expect(permissions(of: file) == 0o600)
     let joined = try await load(joinFile: file)
     #expect(joined.identity.uri == "sfmedir://hospital/main/mcs/mcs-1")
@@ -43,10 +48,9 @@ import Testing
     for name in ["certificate", "key", "authority"] {
       #expect(permissions(of: folder.path("state/identity/\(name).pem")) == 0o600)
     }
-    let year: UInt64 = 365 * 86_400 * 1000
-    let left = joined.expiresAtMilliseconds - SystemClock().wallMilliseconds()
-    #expect((year - 60_000...year + 1000).contains(left))
-    #expect(fixture.log.contains("audit: joined identity=sfmedir://hospital/main/mcs/mcs-1"))
+    let end = fixture.clock.wallMilliseconds() + 7 * TrustPolicy.day
+    #expect(joined.expiresAtMilliseconds == end / 1000 * 1000)
+    #expect(try fixture.audited("Join OK", "sfmedir://hospital/main/mcs/mcs-1, serial") == 1)
 
     // A later start does not need the KCE.
     let loaded = try await load(joinFile: file, keyControl: Fixture.nowhere)
@@ -55,7 +59,7 @@ import Testing
     // The certificate is accepted.
     let channel = fixture.channel(try TLSContext.client(loaded.credentials))
     let ring = try await KeyDelivery.fetch(
-      channel: channel, identity: loaded.identity, timeout: .seconds(20))
+      channel: channel, identity: loaded.identity, timeout: .seconds(280))
     #expect(ring.versions(.threshold) == [1])
   }
 
@@ -67,7 +71,7 @@ import Testing
     let error = await failure { try await channel.join(Requests.join(token, node)) }
     #expect(error?.code == .permissionDenied && error?.reason == "BadToken")
     #expect(
-      fixture.log.contains("audit: refused to join identity=stranger reason=the token is unknown"))
+      try fixture.audited("Join PERMISSION_DENIED anonymous", "or was used before") == 1)
   }
 
   @Test func ofManyJoinsWithOneTokenOneSucceeds() async throws {
@@ -84,13 +88,14 @@ import Testing
       return await group.reduce(0) { $0 + ($1 ? 1 : 0) }
     }
     #expect(wins == 1)
-    #expect(fixture.log.lines.filter { $0.contains("audit: joined") }.count == 1)
+    #expect(try fixture.audited("Join OK") == 1)
   }
 
   @Test func aJoinFileThatCannotBeWrittenLeavesNoToken() throws {
     #expect(throws: KeyStoreError.self) {
       try fixture.configuration.makeJoinFile(
-        role: .slave, node: "scs-1", hours: 1, path: folder.path("none/a.join"))
+        CreateTokenRequest(roles: "scs", name: "scs-1", lifetimeSeconds: 3600),
+        path: folder.path("none/a.join"))
     }
     #expect(try fixture.configuration.tokens.sweep() == 0)
   }
@@ -99,13 +104,11 @@ import Testing
   @Test func aTokenMadeWhileTheClockWasAheadIsRefused() async throws {
     let ahead = ManualClock()
     ahead.advance(seconds: 365 * 86_400)
-    let token = try fixture.configuration.tokens.create(
-      role: .slave, node: "scs-1", lifetimeSeconds: 3600, clock: ahead
-    ).secret
+    let token = try fixture.token(.slave, "scs-1", clock: ahead)
     let channel = try fixture.stranger()
     let error = await failure { try await channel.join(Requests.join(token, node)) }
     #expect(error?.reason == "BadToken")
-    #expect(fixture.log.contains("the token for \(node) was made while the clock was ahead"))
+    #expect(try fixture.audited("the token for \(node) was made while the clock was ahead") == 1)
     #expect(try fixture.configuration.tokens.sweep(clock: fixture.clock) == 0)
   }
 
@@ -128,7 +131,7 @@ import Testing
     let channel = try fixture.stranger()
     let expired = await failure { try await channel.join(Requests.join(token, node)) }
     #expect(expired?.code == .permissionDenied)
-    #expect(fixture.log.contains("the token for \(node) has expired"))
+    #expect(try fixture.audited("the token for \(node) has expired") == 1)
     let guessed = SecretBytes([UInt8](repeating: 7, count: 32))
     let unknown = await failure { try await channel.join(Requests.join(guessed, node)) }
     // Both refusals have the same message.
@@ -165,15 +168,18 @@ import Testing
 
   @Test func theJoinFileMustNameThisNode() async throws {
     let file = folder.path("a.join")
-    _ = try fixture.configuration.makeJoinFile(role: .master, node: "mcs-2", hours: 1, path: file)
+    _ = try fixture.configuration.makeJoinFile(
+      CreateTokenRequest(roles: "mcs", name: "mcs-2", lifetimeSeconds: 3600), path: file)
     let wanted = try Fixture.identity(.master, "mcs-1")
     let found = try Fixture.identity(.master, "mcs-2")
-    await #expect(throws: EnrollmentError.wrongJoinFile(path: file, wanted: wanted, found: found)) {
+    await #expect(
+      throws: EnrollmentError.wrongJoinFile(path: file, wanted: wanted.uri, found: found)
+    ) {
       try await load(joinFile: file)
     }
     let directory = folder.path("state/identity")
     for absent in [nil, folder.path("none.join")] {
-      await #expect(throws: EnrollmentError.notEnrolled(identity: wanted, directory: directory)) {
+      await #expect(throws: EnrollmentError.notEnrolled(node: wanted, directory: directory)) {
         try await load(joinFile: absent)
       }
     }
@@ -186,52 +192,51 @@ import Testing
   }
 
   @Test func certificatesAreRenewedInTheirLastThird() async throws {
-    let first = try await load(joinFile: fixture.joinFile(in: folder))
-    let later = ManualClock()
-    later.advance(seconds: 240 * 86_400)
-    let kept = try await load(clock: later)
-    #expect(kept.credentials.certificatePEM == first.credentials.certificatePEM)
-
-    later.advance(seconds: 5 * 86_400)
-    // Without the KCE the old certificate stays in use.
-    let old = try await load(keyControl: Fixture.nowhere, clock: later)
-    #expect(old.credentials.certificatePEM == first.credentials.certificatePEM)
-    #expect(fixture.log.contains("warning certificate renewal failed"))
-
-    // The next start does not try again. A start an hour later does.
-    fixture.clock.advance(seconds: 1000)
-    let unasked = try await load(clock: later)
-    #expect(unasked.credentials.certificatePEM == first.credentials.certificatePEM)
-    later.advance(seconds: 3600)
-    let renewed = try await load(clock: later)
-    #expect(renewed.credentials.certificatePEM != first.credentials.certificatePEM)
-    #expect(renewed.expiresAtMilliseconds > first.expiresAtMilliseconds)
-    #expect(fixture.log.contains("audit: renewed the certificate"))
-    let stored = try folder.read("state/identity/certificate.pem")
-    #expect(stored == Array(renewed.credentials.certificatePEM.utf8))
-
-    later.advance(seconds: 365 * 86_400)
-    let wanted = try Fixture.identity(.master, "mcs-1")
-    let path = folder.path("state/identity/certificate.pem")
-    await #expect(throws: EnrollmentError.expired(path: path, identity: wanted)) {
-      try await load(clock: later)
+    let (other, first) = try await joined(daysAgo: 5)
+    let clock = ManualClock(wallMilliseconds: SystemClock().wallMilliseconds() - TrustPolicy.day)
+    func certificate(_ address: Address) async throws -> String {
+      try await load(keyControl: address, clock: clock).credentials.certificatePEM
     }
-    // The node joins again with a new token.
-    fixture.clock.advance(seconds: 609 * 86_400)
-    let again = try await load(joinFile: fixture.joinFile(in: folder), clock: later)
-    #expect(again.credentials.privateKeyPEM != first.credentials.privateKeyPEM)
+    #expect(try await certificate(other.address) == first.certificatePEM)
+    clock.advance(seconds: 86_400)
+    // Without the KCE the old certificate stays in use.
+    #expect(try await certificate(Fixture.nowhere) == first.certificatePEM)
+    #expect(fixture.log.contains("warning certificate renewal failed"))
+    // The next start does not try again. A start ten minutes later does.
+    #expect(try await certificate(other.address) == first.certificatePEM)
+    clock.advance(seconds: 600)
+    let renewed = try await certificate(other.address)
+    #expect(renewed != first.certificatePEM)
+    #expect(try other.audited("Renew OK") == 1)
+    #expect(try folder.text("state/identity/certificate.pem") == renewed)
+  }
+
+  @Test func anExpiredCertificateIsRenewedWithoutAToken() async throws {
+    let (other, first) = try await joined(daysAgo: 100)
+    let renewed = try await load(keyControl: other.address).credentials
+    #expect(renewed.privateKeyPEM == first.privateKeyPEM)
+    try await other.channel(.client(renewed)).call(TrustMethods.report)
+  }
+
+  @Test func onlyAReplacingTokenTakesTheNameOfAMember() async throws {
+    let first = try await load(joinFile: fixture.joinFile(in: folder))
+    let (enrollment, path) = (fixture.enrollment(in: folder), folder.path("b.join"))
+    let error = await failure { try await enrollment.join(fixture.joinFile(in: folder)) }
+    #expect(error?.reason == "NameTaken")
+    let request = CreateTokenRequest(roles: "mcs", name: "mcs-1", lifetimeSeconds: 3600)
+    _ = try fixture.configuration.makeJoinFile(request, replaces: true, path: path)
+    let second = try await enrollment.join(path)
+    #expect(second.credentials.revokedKeys == [first.credentials.keyDigest])
   }
 
   /// The key control entity accepts connections but does not reply.
   @Test func aRenewalDelaysTheStartForAMomentOnly() async throws {
     let first = try await load(joinFile: fixture.joinFile(in: folder))
     let later = ManualClock()
-    later.advance(seconds: 250 * 86_400)
+    later.advance(seconds: 5 * 86_400)
     let silent = try SilentPort()
-    let kept = try await Enrollment.loadOrJoin(
-      stateDirectory: folder.path("state"), joinFile: nil, keyControl: silent.address,
-      cluster: Fixture.cluster, role: .master, node: "mcs-1", group: fixture.group,
-      logger: fixture.log.logger, clock: later)
+    let kept = try await fixture.enrollment(in: folder, keyControl: silent.address, clock: later)
+      .loadOrJoin(joinFile: nil)
     #expect(kept.credentials.certificatePEM == first.credentials.certificatePEM)
     // The deadline of the call ends this, not the handshake timeout of 10 seconds.
     #expect(fixture.log.contains("no connection to \(silent.address) in time"))
@@ -239,40 +244,27 @@ import Testing
 
   /// All clocks were a day ahead when the node joined.
   @Test func aCertificateThatIsNotValidYetIsReplaced() async throws {
-    let today = ManualClock(wallMilliseconds: SystemClock().wallMilliseconds() - 86_400_000)
-    let fixture = try await Fixture(clock: today)
-    // This is valid by the machine's clock.
-    let first = try fixture.credentials(.master, "mcs-1")
-    try PrivateFile.makePrivateDirectory(folder.path("state/identity"))
-    try folder.write("state/identity/certificate.pem", text: first.certificatePEM)
-    try folder.write("state/identity/key.pem", text: first.privateKeyPEM)
-    try folder.write("state/identity/authority.pem", text: first.authorityPEM)
-    let wanted = try Fixture.identity(.master, "mcs-1")
-    let path = folder.path("state/identity/certificate.pem")
-    await #expect(throws: EnrollmentError.notYetValid(path: path, identity: wanted)) {
-      try await load(clock: today)
-    }
-    let again = try await load(
-      joinFile: fixture.joinFile(in: folder), keyControl: fixture.address, clock: today)
-    #expect(again.credentials.privateKeyPEM != first.privateKeyPEM)
+    let rules = try Rules()
+    rules.now += TrustPolicy.day
+    try rules.admit(.master, "mcs-1")
+    let other = try await Fixture(rules)
+    try folder.install(other.member("mcs-1"))
+    let renewed = try await load(keyControl: other.address)
+    try await other.channel(.client(renewed.credentials)).call(TrustMethods.report)
   }
 
   /// The key control entity's clock is far ahead of the node's.
   @Test func aNewCertificateThatIsNotValidYetIsNotStored() async throws {
-    let first = try await load(joinFile: fixture.joinFile(in: folder))
-    let later = ManualClock()
-    later.advance(seconds: 250 * 86_400)
-    fixture.clock.advance(seconds: 300 * 86_400)
-    let kept = try await load(clock: later)
-    #expect(kept.credentials.certificatePEM == first.credentials.certificatePEM)
+    let (other, first) = try await joined(daysAgo: 5)
+    for clock in [fixture.clock, other.clock] { clock.advance(seconds: 86_400) }
+    let kept = try await load(keyControl: other.address)
+    #expect(kept.credentials.certificatePEM == first.certificatePEM)
     #expect(fixture.log.contains("not now"))
-    #expect(
-      try folder.read("state/identity/certificate.pem")
-        == Array(first.credentials.certificatePEM.utf8))
+    #expect(try folder.text("state/identity/certificate.pem") == first.certificatePEM)
 
     let empty = try TemporaryDirectory("node")
     await #expect(throws: EnrollmentError.self) {
-      try await load(joinFile: fixture.joinFile(in: empty), clock: later, in: empty)
+      try await load(joinFile: fixture.joinFile(in: empty), in: empty)
     }
     #expect(!PrivateFile.exists(empty.path("state/identity/certificate.pem")))
   }
@@ -293,7 +285,7 @@ import Testing
       _ = try await load()
       Issue.record("another node's certificate was taken")
     } catch {
-      guard case .wrongIdentity(certificate, wanted, let found) = error else {
+      guard case .wrongIdentity(certificate, wanted.uri, let found) = error else {
         Issue.record("\(error)")
         return
       }

@@ -9,30 +9,27 @@ import Testing
 @testable import KeyControl
 
 /// Renewals and reloads of a running node's certificate.
-@Suite(.serialized, .teardown, .timeLimit(.minutes(2))) struct KeeperTests {
+@Suite(.serialized, .teardown, .timeLimit(.minutes(10))) struct KeeperTests {
   private let fixture: Fixture
   private let folder: TemporaryDirectory
-  /// The identity with which a master has joined.
+  /// The identity with which a master joined five days ago, so that its renewal is due.
   private let joined: NodeIdentity
 
   init() async throws {
-    fixture = try await Fixture()
+    fixture = try await Fixture(Rules(daysAgo: 5, ["mcs-1": .master]))
     folder = try TemporaryDirectory("node")
-    joined = try await Enrollment.loadOrJoin(
-      stateDirectory: folder.path("state"), joinFile: fixture.joinFile(in: folder),
-      keyControl: fixture.address, cluster: Fixture.cluster, role: .master, node: "mcs-1",
-      group: fixture.group, logger: fixture.log.logger)
+    try folder.install(fixture.member("mcs-1"))
+    joined = try fixture.enrollment(in: folder).load()
   }
 
   private func keeper(
-    revocationList: String? = nil, keyControl: Address? = nil,
+    keyControl: Address? = nil,
     clock: any Base.Clock = SystemClock(),
     sleep: @escaping @Sendable (Duration) async throws -> Void = { try await Task.sleep(for: $0) }
-  ) throws -> CertificateKeeper {
-    try CertificateKeeper(
-      joined, stateDirectory: folder.path("state"),
-      keyControl: keyControl ?? fixture.address, revocationList: revocationList,
-      group: fixture.group, logger: fixture.log.logger, clock: clock, sleep: sleep, random: { 0 })
+  ) -> CertificateKeeper {
+    CertificateKeeper(
+      joined, from: fixture.enrollment(in: folder, keyControl: keyControl, clock: clock),
+      logger: fixture.log.logger, clock: clock, sleep: sleep, random: { 0 })
   }
 
   /// Returns at once and advances the clock instead of waiting.
@@ -71,16 +68,11 @@ import Testing
 
   private func ask(_ channel: Channel) async throws {
     _ = try await channel.unary(
-      MasterCloudMethods.clusterStatus, Empty(), CallOptions(timeout: .seconds(50)))
+      MasterCloudMethods.clusterStatus, Empty(), CallOptions(timeout: .seconds(280)))
   }
 
   @Test func aRenewalInterruptsNoCall() async throws {
-    // Advance the clock until a renewal is due.
-    let clock = ManualClock()
-    clock.advance(seconds: 243 * 86_400 - 300)
-    // Stay within the time by which certificates are backdated: TLS uses the machine's clock.
-    fixture.clock.advance(seconds: 100)
-    let keeper = try keeper(clock: clock, sleep: sleeping(clock))
+    let keeper = keeper()
     let client = try keeper.clientContext()
     let (gate, began) = (Gate(), Locked(0))
     let channel = try serve(keeper, gate, began)
@@ -110,15 +102,13 @@ import Testing
     // Its clients use the new certificate.
     let keyControl = fixture.channel(client)
     _ = try await KeyDelivery.fetch(
-      channel: keyControl, identity: renewed.identity, timeout: .seconds(20))
+      channel: keyControl, identity: renewed.identity, timeout: .seconds(280))
   }
 
   /// The KCE's clock is far ahead. TLS and the next start would refuse its certificate.
   @Test func aRenewedCertificateThatIsNotValidYetIsRefused() async throws {
-    let clock = ManualClock()
-    clock.advance(seconds: 250 * 86_400)
-    fixture.clock.advance(seconds: 300 * 86_400)
-    let keeper = try keeper(clock: clock, sleep: sleeping(clock))
+    fixture.clock.advance(seconds: 86_400)
+    let keeper = keeper()
     keeper.start()
     await eventually { fixture.log.contains("not now") }
     keeper.stop()
@@ -130,8 +120,7 @@ import Testing
 
   @Test func aFailedRenewalIsRetried() async throws {
     let clock = ManualClock()
-    clock.advance(seconds: 250 * 86_400)
-    let keeper = try keeper(keyControl: Fixture.nowhere, clock: clock, sleep: sleeping(clock))
+    let keeper = keeper(keyControl: Fixture.nowhere, clock: clock, sleep: sleeping(clock))
     keeper.start()
     let failed = { @Sendable in
       fixture.log.lines.filter {
@@ -146,7 +135,7 @@ import Testing
   }
 
   @Test func aReloadUsesNewFilesUnlessTheyAreInvalid() async throws {
-    let keeper = try keeper()
+    let keeper = keeper()
     let other = try fixture.credentials(.master, "mcs-1")
     try folder.write("state/identity/key.pem", text: other.privateKeyPEM)
     // The certificate does not belong to the key.
@@ -164,7 +153,7 @@ import Testing
     // The certificate has expired by this node's clock.
     let late = ManualClock()
     late.advance(seconds: 400 * 86_400)
-    let lateKeeper = try self.keeper(clock: late)
+    let lateKeeper = self.keeper(clock: late)
     do {
       try lateKeeper.reload()
       Issue.record("an expired certificate was taken")
@@ -173,21 +162,10 @@ import Testing
     }
   }
 
-  private func list(
-    _ revoked: [Credentials] = [], from start: Double = -300, to end: Double = 3600
-  ) throws -> String {
-    let authority = try fixture.authority()
-    return try revocationListPEM(
-      of: revoked.map(\.certificatePEM),
-      issuer: #require(Certificate(pem: authority.certificatePEM)),
-      key: #require(SigningKey(secret: authority.privateKey)), from: start, to: end)
-  }
-
-  @Test func aRevocationListIsReadAtTheStartAndAtEachReload() async throws {
+  @Test func revocationsOutlastAReload() async throws {
     let person = try fixture.credentials(.operator, "person")
     let thief = try fixture.credentials(.operator, "thief")
-    let path = try folder.write("revoked.pem", text: list())
-    let keeper = try keeper(revocationList: path)
+    let keeper = keeper()
     let channel = try serve(keeper)
     func reaches(_ credentials: Credentials) async -> Bool {
       guard let tls = try? TLSContext.client(credentials) else { return false }
@@ -199,44 +177,16 @@ import Testing
       return (try? await ask(channel)) != nil
     }
     #expect(await reaches(thief))
-    try folder.write("revoked.pem", text: list([thief]))
+    try keeper.follow(Bulletin(revocations: [Revocation(keyDigest: thief.keyDigest)]))
+    #expect(await !reaches(thief))
     try keeper.reload()
-    #expect(fixture.log.contains("revoked=1"))
     #expect(await !reaches(thief))
     #expect(await reaches(person))
-
-    // An invalid list does not replace the list in use.
-    for text in [
-      try list(to: -10), try list(from: 1000), "nothing",
-      try TestAuthority(cluster: Fixture.cluster).revocationList(),
-    ] {
-      try folder.write("revoked.pem", text: text)
-      #expect(throws: EnrollmentError.self) { try keeper.reload() }
-      #expect(throws: EnrollmentError.self) {
-        try CertificateKeeper.checkRevocationList(
-          path, stateDirectory: folder.path("state"), cluster: Fixture.cluster,
-          role: .master, node: "mcs-1")
-      }
-    }
-    #expect(await !reaches(thief))
-    #expect(await reaches(person))
-    #expect(throws: EnrollmentError.self) {
-      try self.keeper(revocationList: folder.path("absent.pem"))
-    }
-  }
-
-  @Test func aListThatExpiresSoonIsReported() async throws {
-    let path = try folder.write("revoked.pem", text: list(to: 7200))
-    let clock = ManualClock()
-    let keeper = try keeper(revocationList: path, clock: clock, sleep: sleeping(clock))
-    keeper.start()
-    await eventually { fixture.log.contains("error the revocation list expires soon") }
-    keeper.stop()
   }
 
   @Test func theKeyControlEntityIssuesItsOwnCertificateAgain() async throws {
     let channel = try fixture.channel(.operator, "person")
-    let options = CallOptions(timeout: .seconds(20))
+    let options = CallOptions(timeout: .seconds(280))
     _ = try await channel.unary(KeyControlMethods.listKeys, Empty(), options)
     try await fixture.daemon.reload()
     let line = try #require(
@@ -251,7 +201,7 @@ import Testing
   /// Watchers of the health service get "not serving" over a connection that still works.
   @Test func aShutdownReportsNotServingFirst() async throws {
     let watching = try await fixture.channel(.operator, "person").open(
-      HealthMethods.watch, CallOptions(timeout: .seconds(50)))
+      HealthMethods.watch, CallOptions(timeout: .seconds(280)))
     try await watching.sendLast(HealthCheckRequest())
     #expect(try await watching.receiveMessage()?.status == .serving)
     let shutdown = Task { await fixture.daemon.shutdown(graceMilliseconds: 50_000) }

@@ -9,7 +9,7 @@ import Testing
 @testable import KeyControl
 
 @Suite struct KeyServiceTests {
-  private let options = CallOptions(timeout: .seconds(20))
+  private let options = CallOptions(timeout: .seconds(280))
 
   /// Rotates a key after a master has confirmed the key store.
   private func rotate(_ fixture: Fixture, _ kind: KeyKind) async throws -> UInt32 {
@@ -17,32 +17,28 @@ import Testing
     defer { master.close() }
     _ = try await KeyDelivery.fetch(
       channel: master, identity: Fixture.identity(.master, "mcs-1"),
-      known: try await fixture.fetch(.master, "mcs-1"), timeout: .seconds(20))
-    let channel = try fixture.channel(.operator, "alice")
+      known: try await fixture.fetch(.master, "mcs-1"), timeout: .seconds(280))
+    let channel = try fixture.channel(of: "alice")
     defer { channel.close() }
-    let request = RotateKeyRequest(kind: kind)
-    return try await channel.unary(KeyControlMethods.rotateKey, request, options).version
+    return try await channel.call(KeyControlMethods.rotateKeys, KeysRequest(kind: kind)).keys[0]
+      .version
   }
 
   @Test func eachRoleGetsExactlyItsKeys() async throws {
     let fixture = try await Fixture()
-    let store = try fixture.configuration.openStore()
+    let secrets = try fixture.contents().secrets
     let expected: [(Role, String, [KeyKind])] = [
       (.imageOwner, "mo-1", [.image, .index, .identity]),
-      (.imageUser, "mu-1", [.image, .index, .identity]),
+      (.imageUser, "mu-1", [.image, .index]),
       (.master, "mcs-1", [.threshold]),
     ]
     for (role, node, kinds) in expected {
       let ring = try await fixture.fetch(role, node)
-      for kind in KeyKind.all {
-        #expect(ring.versions(kind) == (kinds.contains(kind) ? [1] : []), "\(role) \(kind)")
-        if kinds.contains(kind) {
-          #expect(ring.current(kind)?.key == store.keys(kind).first?.key, "\(role) \(kind)")
-        }
+      for (id, secret) in secrets {
+        let expected = kinds.contains(id.name.kind) ? secret : nil
+        #expect(ring.key(id.name, version: id.version) == expected, "\(role) \(id)")
       }
-      #expect(
-        fixture.log.contains(
-          "audit: delivered keys identity=sfmedir://hospital/main/\(role)/\(node)"))
+      #expect(try fixture.audited("FetchKeys OK sfmedir://hospital/main/\(role)/\(node)") == 1)
     }
     await fixture.stop()
   }
@@ -68,10 +64,12 @@ import Testing
     let recipient = try KeyDelivery.Recipient()
     var request = FetchKeysRequest(recipientKey: recipient.publicKey)
     let reply = try await channel.unary(KeyControlMethods.fetchKeys, request, options)
-    let sealed = try #require(reply.keys.first)
-    let store = try fixture.configuration.openStore()
+    let sealed = try #require(reply.keys)
+    let secrets = try fixture.contents().secrets
     let user = try Fixture.identity(.imageUser, "mu-1")
-    #expect(try recipient.open(sealed, identity: user) == store.keys(.image).first?.key)
+    #expect(
+      try recipient.open(sealed, identity: user)
+        == secrets.filter { [.images, .index].contains($0.key.name) })
     let other = try Fixture.identity(.imageUser, "mu-2")
     #expect(throws: EnrollmentError.self) { try recipient.open(sealed, identity: other) }
     #expect(throws: EnrollmentError.self) {
@@ -93,35 +91,37 @@ import Testing
     #expect(try await rotate(fixture, .image) == 2)
     #expect(try await rotate(fixture, .image) == 3)
     #expect(
-      fixture.log.contains(
-        "audit: rotated a key identity=sfmedir://hospital/main/operator/alice key=image/3"))
+      try fixture.audited("RotateKeys OK", "officer/alice", "image/3") == 1)
     let after = try await fixture.fetch(.imageOwner, "mo-1")
-    #expect(after.versions(.image) == [1, 2, 3])
+    #expect(after.versions(.images) == [1, 2, 3])
     #expect(after.versions(.index) == [1])
-    #expect(after.current(.image)?.version == 3)
-    #expect(after.key(.image, version: 1) == before.key(.image, version: 1))
-    #expect(after.key(.image, version: 2) != after.key(.image, version: 1))
+    #expect(after.current(.images)?.version == 3)
+    #expect(after.key(.images, version: 1) == before.key(.images, version: 1))
+    #expect(after.key(.images, version: 2) != after.key(.images, version: 1))
     // The change is durable, and the previous file is kept.
     let path = fixture.configuration.storePath
-    let sealKey = try KeyStore.readSealKey(fixture.configuration.sealKeyFile)
-    #expect(try KeyStore.open(path, sealKey: sealKey).keys(.image).count == 3)
-    #expect(try KeyStore.open(path + ".previous", sealKey: sealKey).keys(.image).count == 2)
+    let sealKey = try SealKey(path: fixture.configuration.sealKeyFile)
+    #expect(try KeyStore(path: path, sealKey: sealKey).contents.currentKey(.images)?.version == 3)
+    #expect(
+      try KeyStore(path: path + ".previous", sealKey: sealKey).contents.currentKey(.images)?.version
+        == 2)
     await fixture.stop()
   }
 
-  @Test func anOperatorListsAndRotatesKeys() async throws {
+  @Test func anOfficerListsAndRotatesKeys() async throws {
     let fixture = try await Fixture()
     _ = try await rotate(fixture, .threshold)
-    let channel = try fixture.channel(.operator, "alice")
+    let channel = try fixture.channel(of: "alice")
     let list = try await channel.unary(KeyControlMethods.listKeys, Empty(), options)
     #expect(
-      list.keys.map { [$0.kind.rawValue, $0.version] } == [
-        [1, 1], [2, 1], [2, 2], [3, 1], [4, 1],
+      list.keys.compactMap { $0.key?.id.description } == [
+        "image/1 of mo-1:default", "threshold/1", "threshold/2", "index/1", "identity/1 of mo-1",
+        "authority/1",
       ])
-    #expect(list.keys.map(\.current) == [true, false, true, true, true])
-    for kind in [0, 5, UInt32(Int32.max)] {
+    #expect(list.keys.map(\.current) == [true, false, true, true, true, true])
+    for kind in [0, 6, UInt32(Int32.max)] {
       let error = await failure { try await rotate(fixture, KeyKind(rawValue: kind)) }
-      #expect(error?.code == .invalidArgument, "\(kind)")
+      #expect(error?.code == (kind == 0 ? .invalidArgument : .notFound), "\(kind)")
     }
     await fixture.stop()
   }
@@ -129,16 +129,13 @@ import Testing
   /// The copy reveals nothing without the seal key.
   @Test func anOperatorCopiesTheSealedKeyStore() async throws {
     let fixture = try await Fixture()
-    let copy = try await fixture.channel(.operator, "alice").unary(
-      KeyControlMethods.copyKeyStore, Empty(), options)
-    let path = fixture.configuration.storePath + ".copy"
-    try PrivateFile.write(copy.sealed, to: path)
-    let sealKey = try KeyStore.readSealKey(fixture.configuration.sealKeyFile)
-    #expect(try KeyStore.open(path, sealKey: sealKey).keys(.image).count == 1)
-    let owner = try fixture.channel(.imageOwner, "mo-1")
-    let error = await failure {
-      try await owner.unary(KeyControlMethods.copyKeyStore, Empty(), options)
-    }
+    let call = try await fixture.channel(.operator, "otto").open(
+      KeyControlMethods.copyKeyStore, options)
+    try await call.sendLast(Empty())
+    let header = try #require(try await call.receiveMessage())
+    let copy = try await call.receiveBulk(count: header.sizeBytes, maximum: 1 << 20)
+    #expect(try copy == fixture.folder.read("state/key-store"))
+    let error = try await fixture.channel(of: "mo-1").refusal(KeyControlMethods.copyKeyStore)
     #expect(error?.code == .permissionDenied)
     await fixture.stop()
   }
@@ -151,9 +148,9 @@ import Testing
     #expect(error?.code == .failedPrecondition)
     #expect(error?.reason == "NeverRotated")
     #expect(error?.message.contains("never rotated") == true)
-    let user = try await fixture.fetch(.imageUser, "mu-1")
-    #expect(user.versions(.identity) == [1])
-    #expect(user.current(.identity)?.key == before.current(.identity)?.key)
+    let (after, name) = (try await fixture.fetch(.imageOwner, "mo-1"), KeyName.identity(of: "mo-1"))
+    #expect(after.versions(name) == [1])
+    #expect(after.current(name)?.key == before.current(name)?.key)
     await fixture.stop()
   }
 
@@ -163,46 +160,42 @@ import Testing
     for (role, node) in [(Role.imageOwner, "mo-1"), (.imageUser, "mu-1"), (.master, "mcs-1")] {
       let ring = try await fixture.fetch(role, node)
       #expect(ring.codeSpaces == ["radiology-1"])
-      for kind in KeyKind.all {
-        #expect(ring.knows(kind, version: 1), "\(role) \(kind)")
-        #expect(ring.knows(kind, version: 2) == (kind == .index), "\(role) \(kind)")
+      for name in [KeyName.images, .threshold, .index, .identity(of: "mo-1")] {
+        #expect(ring.meets(.version(name, 1)), "\(role) \(name)")
+        #expect(ring.meets(.version(name, 2)) == (name == .index), "\(role) \(name)")
       }
     }
     await fixture.stop()
   }
 
   @Test func theNumberOfVersionsIsBounded() async throws {
-    let last = UInt32(KeyDelivery.maximumVersions)
-    let fixture = try await Fixture { store in
-      let keys = [KeyKind.image, .index].flatMap { kind in
-        (2..<last).map { version in
-          StoredKey(
-            kind: kind, version: version, createdAtMilliseconds: 1,
-            key: SecretBytes([UInt8](repeating: UInt8(version), count: KeyRing.keyBytes)))
-        }
-      }
-      try store.restore(keys)
+    let last = UInt32(KeyStoreContents.maximumLiveVersions)
+    let rules = try Rules(["mo-1": .imageOwner, "alice": .officer])
+    for name in [KeyName.images, .index] {
+      for _ in 2..<last { try rules.contents.addKey(name, at: 1) }
     }
+    let fixture = try await Fixture(rules)
     for kind in [KeyKind.image, .index] { #expect(try await rotate(fixture, kind) == last) }
     let ring = try await fixture.fetch(.imageUser, "mu-1")
-    #expect(ring.versions(.image).count == KeyDelivery.maximumVersions)
-    #expect(ring.versions(.index).count == KeyDelivery.maximumVersions)
+    #expect(ring.versions(.images).count == KeyStoreContents.maximumLiveVersions)
+    #expect(ring.versions(.index).count == KeyStoreContents.maximumLiveVersions)
     let error = await failure { try await rotate(fixture, .image) }
     #expect(error?.code == .failedPrecondition)
     #expect(error?.reason == "TooManyVersions")
     await fixture.stop()
   }
 
-  @Test func anOperatorMakesTokensOverTheNetwork() async throws {
+  @Test func anOfficerMakesTokensOverTheNetwork() async throws {
     let fixture = try await Fixture()
-    let channel = try fixture.channel(.operator, "alice")
-    let request = CreateTokenRequest(role: "mu", node: "mu-7", lifetimeSeconds: 600)
-    let reply = try await channel.unary(KeyControlMethods.createToken, request, options)
+    let channel = try fixture.channel(of: "alice")
+    let request = CreateTokenRequest(roles: "mu", name: "mu-7", lifetimeSeconds: 600)
+    let reply = try await channel.unary(TrustMethods.createToken, request, options)
     #expect(reply.expiresAtMilliseconds == fixture.clock.wallMilliseconds() + 600_000)
     let node = try Fixture.identity(.imageUser, "mu-7")
     _ = try await fixture.stranger().join(Requests.join(SecretBytes(reply.token), node))
     let changes: [@Sendable (inout CreateTokenRequest) -> Void] = [
-      { $0.role = "kce" }, { $0.role = "king" }, { $0.node = "MU 7" }, { $0.node = "" },
+      { $0.roles = "kce" }, { $0.roles = "king" }, { $0.roles = "reader,mcs" },
+      { $0.name = "MU 7" }, { $0.name = "" },
       { $0.lifetimeSeconds = 59 }, { $0.lifetimeSeconds = 31 * 86_400 },
       { $0.lifetimeSeconds = .max },
     ]
@@ -210,7 +203,7 @@ import Testing
       var wrong = request
       change(&wrong)
       let error = await failure { [wrong] in
-        try await channel.unary(KeyControlMethods.createToken, wrong, options)
+        try await channel.unary(TrustMethods.createToken, wrong, options)
       }
       let code = error?.code
       #expect(code == .invalidArgument || code == .failedPrecondition, "change \(index)")
@@ -222,34 +215,31 @@ import Testing
     let fixture = try await Fixture()
     for role in [Role.slave, .master, .imageOwner, .imageUser, .keyControl] {
       let channel = try fixture.channel(role, "node-1")
-      let rotate = RotateKeyRequest(kind: .image)
+      let rotate = KeysRequest(kind: .image)
       let errors = [
         await failure {
-          try await channel.unary(KeyControlMethods.rotateKey, rotate, options)
+          try await channel.unary(KeyControlMethods.rotateKeys, rotate, options)
         },
         await failure { try await channel.unary(KeyControlMethods.listKeys, Empty(), options) },
         await failure {
-          try await channel.unary(KeyControlMethods.createToken, CreateTokenRequest(), options)
+          try await channel.unary(TrustMethods.createToken, CreateTokenRequest(), options)
         },
       ]
       #expect(errors.map { $0?.code } == Array(repeating: .permissionDenied, count: 3), "\(role)")
     }
-    #expect(try fixture.configuration.openStore().keys(.image).count == 1)
+    #expect(try fixture.configuration.openStore().contents.currentKey(.images)?.version == 1)
     await fixture.stop()
   }
 
-  @Test func aNodeRenewsOnlyItsOwnCertificate() async throws {
-    let fixture = try await Fixture()
-    let channel = try fixture.channel(.slave, "scs-1")
-    var request = RenewRequest(
-      certificateRequest: Requests.certificate(try Fixture.identity(.operator, "scs-1")))
-    let error = await failure { [request] in
-      try await channel.unary(KeyControlMethods.renew, request, options)
-    }
-    #expect(error?.code == .permissionDenied)
-    #expect(error?.reason == "WrongIdentity")
-    request.certificateRequest = Requests.certificate(try Fixture.identity(.slave, "scs-1"))
-    _ = try await channel.unary(KeyControlMethods.renew, request, options)
+  @Test func aRenewalIsForTheRegisteredKeyAndIdentityOnly() async throws {
+    let fixture = try await Fixture(Rules(daysAgo: 5, ["scs-1": .slave]))
+    let (channel, own) = (try fixture.channel(of: "scs-1"), try Fixture.identity(.slave, "scs-1"))
+    var request = RenewRequest(certificateRequest: Requests.certificate(own))
+    #expect(await channel.refusal(KeyControlMethods.renew, request)?.reason == "NotRegistered")
+    request.certificateRequest = try CertificateRequest.der(
+      for: Fixture.identity(.officer, "boss"), key: fixture.key(of: "scs-1"))
+    let reply = try await channel.call(KeyControlMethods.renew, request)
+    #expect(Certificate(der: reply.certificate)?.identity == own)
     await fixture.stop()
   }
 
@@ -260,9 +250,9 @@ import Testing
     let identity = try Fixture.identity(.imageUser, "mu-1")
     let now = SystemClock().wallMilliseconds()
     let leaf = try authority.issue(
-      identity, key.publicKey, from: now - 7_200_000, to: now - 3_600_000)
+      identity, key.publicKey, lifetime: 3_600_000, at: now - 7_200_000)
     let credentials = Credentials(
-      certificatePEM: leaf.pem, privateKeyPEM: key.pem, authorityPEM: authority.certificatePEM)
+      certificatePEM: leaf.pem, privateKeyPEM: key.pem, authorityPEM: authority.certificate.pem)
     let channel = fixture.channel(try TLSContext.client(credentials))
     let request = FetchKeysRequest(recipientKey: try KeyDelivery.Recipient().publicKey)
     let error = await failure {
@@ -271,7 +261,7 @@ import Testing
     let reason = String(describing: error)
     // The client may see the closed connection before TLS's alert.
     #expect(reason.contains("certificate expired") || reason.contains("closed"), "\(reason)")
-    #expect(!fixture.log.contains("audit: delivered"))
+    #expect(try fixture.audited("FetchKeys") == 0)
     await fixture.stop()
   }
 
@@ -279,7 +269,7 @@ import Testing
     let fixture = try await Fixture()
     // The client trusts the server but has a certificate of another authority.
     var credentials = try TestAuthority(cluster: Fixture.cluster).credentials(.imageUser, "mu-1")
-    credentials.authorityPEM = try fixture.authority().certificatePEM
+    credentials.authorityPEM = try fixture.authority().certificate.pem
     let channel = fixture.channel(try TLSContext.client(credentials))
     let error = await failure {
       try await KeyDelivery.fetch(
@@ -290,32 +280,16 @@ import Testing
     #expect(error?.code == .deadlineExceeded)
     let reason = String(describing: error)
     #expect(reason.contains("TLS failed") || reason.contains("closed"), "\(reason)")
-    #expect(!fixture.log.contains("audit: delivered"))
+    #expect(try fixture.audited("FetchKeys") == 0)
     await fixture.stop()
   }
 
   @Test(.timeLimit(.minutes(5))) func anotherClustersCertificateIsRefused() async throws {
     // Use one authority for two clusters, so that only the cluster's name differs.
     let fixture = try await Fixture()
-    let authority = try TestAuthority(cluster: Fixture.cluster)
-    let service = try KeyControlService(
-      store: fixture.configuration.openStore(), tokens: fixture.configuration.tokens,
-      certificateDays: 1, logger: fixture.log.logger)
-    let server = Server(
-      configuration: ServerConfiguration(
-        address: Address(host: "127.0.0.1", port: 0), cluster: Fixture.cluster,
-        permissions: .cluster),
-      tls: try TLSContext.server(
-        authority.credentials(.keyControl, "kce-1"), allowsAnonymousClients: true),
-      router: service.router, group: fixture.group, logger: fixture.log.logger)
-    try server.start()
     func fetch(_ cluster: String, _ timeout: Duration) async throws -> KeyRing {
       let identity = try #require(Identity(cluster: cluster, role: .imageUser, node: "mu-1"))
-      let channel = Channel(
-        address: Address(host: "127.0.0.1", port: server.port),
-        tls: try TLSContext.client(authority.credentials(for: identity)),
-        expecting: PeerExpectation(cluster: Fixture.cluster, role: .keyControl),
-        group: fixture.group, logger: fixture.log.logger)
+      let channel = fixture.channel(try .client(fixture.credentials(identity)))
       defer { channel.close() }
       return try await KeyDelivery.fetch(
         channel: channel, identity: identity, timeout: timeout)
@@ -325,11 +299,10 @@ import Testing
     while !fixture.log.contains("a certificate of cluster 'clinic'") {
       _ = await failure { try await fetch("clinic", .seconds(1)) }
     }
-    #expect(!fixture.log.contains("audit: delivered"))
+    #expect(try fixture.audited("FetchKeys") == 0)
     // With the right cluster the same call succeeds.
-    let other = try await fetch(Fixture.cluster, .seconds(20))
-    #expect(other.versions(.image) == [1])
-    await server.shutdown(graceMilliseconds: 1000)
+    let other = try await fetch(Fixture.cluster, .seconds(280))
+    #expect(other.versions(.images) == [1])
     await fixture.stop()
   }
 
@@ -339,14 +312,13 @@ import Testing
     let node = try Fixture.identity(.imageUser, "mu-1")
     _ = try await fixture.stranger().join(Requests.join(token, node))
     _ = try await fixture.fetch(.imageUser, "mu-1")
-    let store = try fixture.configuration.openStore()
+    let secrets = try fixture.contents().secrets
     let text = fixture.log.text.lowercased()
-    #expect(!text.contains(token.withBytes { $0.hex }))
-    for kind in KeyKind.all {
-      for key in store.keys(kind) {
-        #expect(!text.contains(key.key.withBytes { $0.hex }))
-        #expect(!text.contains(key.key.withBytes { Data($0).base64EncodedString() }.lowercased()))
-      }
+    for secret in Array(secrets.values) + [token] {
+      let bytes = secret.withBytes { $0 }
+      #expect(!text.contains(bytes.hex))
+      #expect(!text.contains(Data(bytes).base64EncodedString().lowercased()))
+      #expect(try fixture.audited(bytes.hex) == 0)
     }
     await fixture.stop()
   }

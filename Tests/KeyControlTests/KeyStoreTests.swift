@@ -17,35 +17,32 @@ private struct GoldenEntropy: Entropy {
 }
 
 @Suite struct KeyStoreTests {
-  private let sealKey = SecretBytes([UInt8](0..<32))
+  private let sealKey = SealKey(secret: SecretBytes([UInt8](0..<32)), neededShares: 3)
 
   private func golden() throws -> [UInt8] {
     let url = try #require(
-      Bundle.module.url(forResource: "Resources/key-store-2", withExtension: "bin"))
+      Bundle.module.url(forResource: "Resources/key-store-3", withExtension: "bin"))
     return [UInt8](try Data(contentsOf: url))
   }
 
-  private func goldenContents() -> KeyStoreContents {
-    func key(_ kind: KeyKind, _ version: UInt32, _ fill: UInt8) -> StoredKey {
-      StoredKey(
-        kind: kind, version: version, createdAtMilliseconds: 1_700_000_000_000 + UInt64(version),
-        key: SecretBytes([UInt8](repeating: fill, count: 32)))
-    }
-    return KeyStoreContents(
-      cluster: "golden", createdAtMilliseconds: 1_700_000_000_000,
-      authorityKey: SecretBytes([UInt8](64..<96)),
-      authorityCertificate: Array("certificate in DER".utf8),
-      keys: [
-        key(.image, 1, 0xA1), key(.image, 2, 0xA2), key(.threshold, 1, 0xB1), key(.index, 1, 0xC1),
-        key(.identity, 1, 0xD1),
-      ])
+  private func goldenContents() throws -> KeyStoreContents {
+    try KeyStoreFormat.open(golden(), sealKey: sealKey, path: "f")
+  }
+
+  private func create(at path: String) throws -> KeyStore {
+    try KeyStore.create(at: path, cluster: "test", sealKey: sealKey)
+    return try KeyStore(path: path, sealKey: sealKey)
   }
 
   /// make_key_store.py wrote the file according to docs/formats/key-store.md.
   @Test func theFileOfAnIndependentProgramIsReadAndWritten() throws {
     let bytes = try golden()
-    #expect(try KeyStoreFormat.open(bytes, sealKey: sealKey, path: "f") == goldenContents())
-    let written = KeyStoreFormat.seal(goldenContents(), sealKey: sealKey, entropy: GoldenEntropy())
+    let contents = try goldenContents()
+    #expect(contents.state.cluster == "golden")
+    #expect(contents.state.keys.names == "image/1 of mo-1:default, threshold/1, index/2")
+    #expect(contents.secrets[KeyID(.images, 1)] == SecretBytes([UInt8](repeating: 0xA1, count: 32)))
+    let written = try KeyStoreFormat.seal(
+      goldenContents(), sealKey: sealKey, entropy: GoldenEntropy())
     #expect(written == bytes)
   }
 
@@ -64,7 +61,7 @@ private struct GoldenEntropy: Entropy {
 
   @Test func errorsNameTheReason() throws {
     let bytes = try golden()
-    func expect(_ changed: [UInt8], _ error: KeyStoreError, _ key: SecretBytes? = nil) {
+    func expect(_ changed: [UInt8], _ error: KeyStoreError, _ key: SealKey? = nil) {
       #expect(throws: error) {
         try KeyStoreFormat.open(changed, sealKey: key ?? sealKey, path: "f")
       }
@@ -80,15 +77,16 @@ private struct GoldenEntropy: Entropy {
     expect(changed, .altered(path: "f"))
     var wrong = [UInt8](0..<32)
     wrong[31] ^= 1
-    expect(bytes, .sealedKey(path: "f"), SecretBytes(wrong))
+    expect(bytes, .sealedKey(path: "f"), SealKey(secret: SecretBytes(wrong)))
     #expect(
       KeyStoreError.sealedKey(path: "f").description
         == "the seal key does not open the key store f")
   }
 
   @Test func invalidContentUnderAValidSealIsAnError() throws {
+    let valid = try goldenContents()
     func reason(_ change: (inout KeyStoreContents) -> Void) -> String? {
-      var contents = goldenContents()
+      var contents = valid
       change(&contents)
       let bytes = KeyStoreFormat.seal(contents, sealKey: sealKey, entropy: SystemEntropy())
       do {
@@ -100,40 +98,32 @@ private struct GoldenEntropy: Entropy {
       }
     }
     #expect(reason { _ in } == nil)
-    #expect(reason { $0.cluster = "Not A Name" } == "the cluster's name is not valid")
-    #expect(reason { $0.keys.remove(at: 0) } == "version 2 of key kind 1 is out of order")
-    #expect(reason { $0.keys[1].version = 1 } == "version 1 of key kind 1 is out of order")
-    #expect(reason { $0.keys[3].kind = KeyKind(rawValue: 9) } == "key kind 9 is unknown")
-    #expect(reason { $0.keys.removeLast() } == "there is no key of kind 4")
-    #expect(
-      reason { contents in
-        contents.keys.append(contents.keys[4])
-        contents.keys[5].version = 2
-      } == "there is a second identity key")
-    #expect(
-      reason { $0.authorityCertificate = [UInt8](repeating: 0, count: 9000) }
-        == "a certificate of 9000 bytes is too large")
-    #expect(reason { $0.authorityKey = SecretBytes([1, 2, 3]) } != nil)
+    #expect(reason { $0.state.cluster = "Not A Name" } == "its content cannot be decoded")
+    #expect(reason { $0.state.authorities = [] } == "the authority cannot be read")
+    for value in [nil, SigningKey().secret] {
+      #expect(reason { $0.secrets[KeyID(.index, 2)] = value } == "the value of index/2 is missing")
+      #expect(reason { $0.secrets[KeyID(.authority, 1)] = value } == "the authority cannot be read")
+    }
   }
 
   @Test func eachWriteHasANewSaltAndNonce() throws {
-    let first = KeyStoreFormat.seal(goldenContents(), sealKey: sealKey, entropy: SystemEntropy())
-    let second = KeyStoreFormat.seal(goldenContents(), sealKey: sealKey, entropy: SystemEntropy())
+    let first = try KeyStoreFormat.seal(
+      goldenContents(), sealKey: sealKey, entropy: SystemEntropy())
+    let second = try KeyStoreFormat.seal(
+      goldenContents(), sealKey: sealKey, entropy: SystemEntropy())
     // Salt, nonce and sealed content differ.
-    #expect(first[13..<29] != second[13..<29])
-    #expect(first[29..<41] != second[29..<41])
-    #expect(first[45...] != second[45...])
+    #expect(first[14..<30] != second[14..<30])
+    #expect(first[30..<42] != second[30..<42])
+    #expect(first[46...] != second[46...])
   }
 
-  @Test func theFileHasNoKeyInPlainText() throws {
+  @Test func theFileHasNoKeyInPlainText() async throws {
     let folder = try TemporaryDirectory()
     let path = folder.path("key-store")
-    let store = try KeyStore.create(at: path, cluster: "test", sealKey: sealKey)
-    _ = try store.rotate(.image)
-    let secrets =
-      KeyKind.all.flatMap { store.keys($0).map(\.key) }
-      + [try store.authority().privateKey, sealKey]
-    #expect(secrets.count == 7)
+    let store = try create(at: path)
+    try await store.rotate(.index)
+    let secrets = Array(store.contents.secrets.values) + [sealKey.secret]
+    #expect(secrets.count == 5)
     for name in ["key-store", "key-store.previous"] {
       let bytes = Data(try folder.read(name))
       for secret in secrets {
@@ -150,28 +140,25 @@ private struct GoldenEntropy: Entropy {
   @Test func concurrentRotationsNeverLoseAVersion() async throws {
     let folder = try TemporaryDirectory()
     let path = folder.path("key-store")
-    let store = try KeyStore.create(at: path, cluster: "test", sealKey: sealKey)
+    let store = try create(at: path)
     let made = await withTaskGroup(of: UInt32?.self) { group in
-      for _ in 0..<20 { group.addTask { try? store.rotate(.index) } }
+      for _ in 0..<12 { group.addTask { try? await store.rotate(.index) } }
       return await group.reduce(into: [UInt32]()) { if let version = $1 { $0.append(version) } }
     }
-    #expect(!made.isEmpty)
-    #expect(made.sorted() == Array(2..<UInt32(2 + made.count)))
-    let reopened = try KeyStore.open(path, sealKey: sealKey)
-    #expect(reopened.keys(.index) == store.keys(.index))
-    #expect(reopened.keys(.index).count == made.count + 1)
+    #expect(made.sorted() == Array(2...13))
+    #expect(try KeyStore(path: path, sealKey: sealKey).contents == store.contents)
   }
 
-  @Test func aRotationThatCannotBeWrittenHasNoEffect() throws {
+  @Test func aRotationThatCannotBeWrittenHasNoEffect() async throws {
     let folder = try TemporaryDirectory()
     try PrivateFile.makeDirectory(folder.path("state"))
     let path = folder.path("state/key-store")
-    let store = try KeyStore.create(at: path, cluster: "test", sealKey: sealKey)
+    let store = try create(at: path)
     try FileManager.default.moveItem(atPath: folder.path("state"), toPath: folder.path("gone"))
-    #expect(throws: KeyStoreError.self) { try store.rotate(.image) }
-    #expect(store.summary.filter { $0.kind == .image }.count == 1)
+    await #expect(throws: KeyStoreError.self) { try await store.rotate(.index) }
+    #expect(store.contents.currentKey(.index)?.version == 1)
     try FileManager.default.moveItem(atPath: folder.path("gone"), toPath: folder.path("state"))
-    #expect(try store.rotate(.image) == 2)
+    #expect(try await store.rotate(.index) == 2)
   }
 
   @Test func initializingNeverOverwrites() throws {
@@ -195,15 +182,15 @@ private struct GoldenEntropy: Entropy {
   @Test func theSealKeyFileIsChecked() throws {
     let folder = try TemporaryDirectory()
     let path = folder.path("seal.key")
-    #expect(throws: KeyStoreError.file(.missing(path: path))) { try KeyStore.readSealKey(path) }
+    #expect(throws: KeyStoreError.file(.missing(path: path))) { try SealKey(path: path) }
     try folder.write("seal.key", [UInt8](repeating: 1, count: 31))
     #expect(throws: KeyStoreError.malformedSealKey(path: path, count: 31)) {
-      try KeyStore.readSealKey(path)
+      try SealKey(path: path)
     }
     try folder.write("seal.key", [UInt8](repeating: 1, count: 33))
-    #expect(throws: KeyStoreError.self) { try KeyStore.readSealKey(path) }
+    #expect(throws: KeyStoreError.self) { try SealKey(path: path) }
     try folder.write("seal.key", [UInt8](repeating: 1, count: 32), mode: 0o644)
-    #expect(throws: KeyStoreError.file(.exposed(path: path))) { try KeyStore.readSealKey(path) }
+    #expect(throws: KeyStoreError.file(.exposed(path: path))) { try SealKey(path: path) }
   }
 
   @Test func twoDaemonsCannotUseOneStateFolder() async throws {
@@ -233,7 +220,7 @@ private struct GoldenEntropy: Entropy {
     let path = root.appendingPathComponent("cluster/config/kce.toml").path
     let configuration = try KeyControlConfiguration(path: path)
     #expect(configuration.common.cluster == "hospital")
-    #expect(configuration.certificateDays == 365)
+    #expect(configuration.policy == TrustPolicy())
     #expect(configuration.codeSpaces == ["radiology-1"])
   }
 

@@ -19,16 +19,11 @@ import Testing
   }
 
   private func rotate(_ kind: KeyKind) async throws {
-    let request = RotateKeyRequest(kind: kind)
-    _ = try await fixture.channel(.operator, "alice").unary(
-      KeyControlMethods.rotateKey, request, CallOptions(timeout: .seconds(20)))
+    try await fixture.channel(of: "alice").call(
+      KeyControlMethods.rotateKeys, KeysRequest(kind: kind))
   }
 
-  private func restartWithTheOldStore() async throws {
-    await fixture.stop()
-    try PrivateFile.write(before, to: fixture.configuration.storePath)
-    try await fixture.restart()
-  }
+  private func restartWithTheOldStore() async throws { try await fixture.restart(with: before) }
 
   /// Sends a master's inventory, without which no key is rotated.
   private func confirm(_ node: String = "mcs-1") async throws {
@@ -52,8 +47,8 @@ import Testing
     // Only masters have the last key.
     _ = await failure { try await fixture.fetch(.master, "mcs-1", known: master) }
     let user = try await fixture.fetch(.imageUser, "mu-1")
-    #expect(user.versions(.image) == [1, 2, 3])
-    #expect(user.key(.image, version: 3) == owner.key(.image, version: 3))
+    #expect(user.versions(.images) == [1, 2, 3])
+    #expect(user.key(.images, version: 3) == owner.key(.images, version: 3))
     #expect(
       try await fixture.fetch(.master, "mcs-1").key(.threshold, version: 2)
         == master.key(.threshold, version: 2))
@@ -87,13 +82,13 @@ import Testing
     let newer = try await fixture.fetch(.master, "mcs-1").inventory
     try await restartWithTheOldStore()
     let tokens = fixture.configuration.tokens
-    _ = try tokens.create(role: .slave, node: "scs-1", lifetimeSeconds: 3600)
-    _ = try tokens.create(role: .imageUser, node: "mu-1", lifetimeSeconds: 3600)
+    _ = try fixture.token(.slave, "scs-1")
+    _ = try fixture.token(.imageUser, "mu-1")
     _ = await failure { try await fixture.fetch(.master, "mcs-1", inventory: newer) }
     #expect(try tokens.sweep() == 0)
-    #expect(fixture.log.contains("audit: removed all join tokens count=2"))
+    #expect(fixture.log.contains("removed all join tokens count=2"))
     // New tokens are valid.
-    _ = try tokens.create(role: .slave, node: "scs-1", lifetimeSeconds: 3600)
+    _ = try fixture.token(.slave, "scs-1")
     _ = await failure { try await fixture.fetch(.master, "mcs-1", inventory: newer) }
     #expect(try tokens.sweep() == 1)
   }
@@ -110,11 +105,11 @@ import Testing
       await failure { try await fixture.fetch(.master, "mcs-1", inventory: newer) }?.reason
         == "KeyStoreBehind")
     await fixture.stop()
-    #expect(try GivenUpKeys(stateDirectory: directory).giveUp() == "image/2")
+    #expect(try GivenUpKeys(stateDirectory: directory).giveUp() == "image/2 of mo-1:default")
     try await fixture.restart()
     _ = try await fixture.fetch(.master, "mcs-1", inventory: newer)
     try await rotate(.image)
-    #expect(try await fixture.fetch(.imageOwner, "mo-1").versions(.image) == [1, 2])
+    #expect(try await fixture.fetch(.imageOwner, "mo-1").versions(.images) == [1, 2])
     _ = try await fixture.fetch(.master, "mcs-1", inventory: newer)
   }
 
@@ -129,7 +124,7 @@ import Testing
     let error = await failure { try await fixture.fetch(.imageOwner, "mo-1", known: owner) }
     #expect(error?.reason == "OtherKey")
     // Other nodes are served.
-    #expect(try await fixture.fetch(.imageUser, "mu-1").versions(.image) == [1, 2])
+    #expect(try await fixture.fetch(.imageUser, "mu-1").versions(.images) == [1, 2])
   }
 
   @Test func anInventoryOfAnotherAuthorityIsRefused() async throws {

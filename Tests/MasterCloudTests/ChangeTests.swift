@@ -1,4 +1,5 @@
 import Base
+import Enrollment
 import Messages
 import RPC
 import TestSupport
@@ -33,8 +34,10 @@ struct ChangeReader {
     between: () async throws -> Void = {}
   ) async throws {
     var (page, startsAgain) = try await state.changes(after: position, mayBeBehind: mayBeBehind)
+    let user = try #require(Identity(cluster: "test", role: .imageUser, node: "mu-1"))
+    let access = CollectionAccess(of: user, grants: [])
     for _ in 0..<messages {
-      take(try ImageChanges(page, startsAgain: startsAgain))
+      take(try ImageChanges(page, startsAgain: startsAgain, for: access))
       if page.isLast { return }
       try await between()
       page = try await state.changes(at: page.next)
@@ -101,10 +104,10 @@ struct ChangingState {
   mutating func delete(
     _ number: Int, request: UInt64? = nil, isRepetition: Bool = false
   ) async throws {
-    let delete = DeleteImage(imageID: Self.id(number), owner: "mo-1")
+    let delete = EraseImage(imageID: Self.id(number), owner: "mo-1")
     try await apply([
       LogCommand(
-        command: .deleteImage(delete),
+        command: .eraseImage(delete),
         client: request == nil ? [] : [UInt8](repeating: 3, count: 16), sequence: request ?? 0)
     ])
     if !isRepetition { images[delete.imageID] = nil }
@@ -134,7 +137,7 @@ struct ChangingState {
     let page = try await changing.state.changes(after: reader.position, mayBeBehind: false).page
     #expect(page.items.map(\.imageID) == [1, 2, 9].map(ChangingState.id))
     #expect(page.items.map { $0.pictures == nil } == [true, false, true])
-    #expect(page.isLast && page.images == 4)
+    #expect(page.isLast && page.images == [CollectionName(owner: "mo-1"): 4])
     try await reader.read(changing.state)
     #expect(reader.images == changing.images)
     #expect(reader.restarts == restarts)

@@ -7,6 +7,11 @@ import Raft
 @testable import MasterCloud
 
 extension ClusterState {
+  /// Searches all collections.
+  func search(_ codes: [MaskedCode], count: Int) async throws -> [Hit] {
+    try await search(codes, count: count) { _ in true }
+  }
+
   /// Applies commands as log entries of one term.
   func apply(_ commands: [LogCommand], first: UInt64) throws -> [LogOutcome] {
     // Commit, because tests also read the file.

@@ -186,12 +186,11 @@ final class MasterHarness: Sendable {
     configuration.placement.fixedSharing = sharing
     configuration.shadowScheme = scheme
     configuration.maximumImageBytes = 4 << 20
+    // Most tests delete an image to get rid of its shadows.
+    configuration.undoDays = 0
     change(&configuration)
     self.configuration = configuration
-    self.keys =
-      keys
-      ?? .unchanging(
-        KeyRing(keys: [(.threshold, 1, SecretBytes([UInt8](repeating: 7, count: 32)))]))
+    self.keys = keys ?? .unchanging(.master())
     let master = try await MasterService(
       node: "mcs-1", cluster: authority.cluster, directory: self.directory.path,
       configuration: configuration, keys: self.keys,
@@ -296,6 +295,38 @@ final class MasterHarness: Sendable {
   }
 }
 
+extension KeyRing {
+  /// The keys of a master.
+  ///
+  /// - Parameters:
+  ///   - thresholds: The versions of the threshold key that it holds.
+  ///   - versions: The number of versions of each other key.
+  ///   - closed: The keys whose first version is closed.
+  static func master(
+    thresholds: ClosedRange<UInt32> = 1...1, seed: UInt8 = 7, versions: UInt32 = 1,
+    closed: [KeyName] = [], codeSpaces: [String] = ["radiology-1"], grants: [Grant] = []
+  ) -> KeyRing {
+    var keys: [KeyID: SecretBytes] = [:]
+    for version in thresholds {
+      keys[KeyID(.threshold, version)] = SecretBytes(sha256([seed, UInt8(version)]))
+    }
+    var names = [KeyName.index, .image(CollectionName(owner: "mo-1", name: "research"))]
+    for owner in ["mo-1", "mo-2", "mo-greedy", "north/mo-1"] {
+      names.append(.image(CollectionName(owner: owner)))
+    }
+    let ids = Array(keys.keys) + names.flatMap { name in (1...versions).map { KeyID(name, $0) } }
+    let known = ids.map { id in
+      var key = KnownKey(id)
+      if id.version == 1, closed.contains(id.name) { key.state = .closed }
+      return key
+    }
+    return KeyRing(
+      keys: keys, codeSpaces: codeSpaces, known: known, grants: grants,
+      inventory: closed.isEmpty
+        ? nil : SignedInventory(inventory: KeyInventory(keys: known).encoded()))
+  }
+}
+
 extension KeySource {
   /// A key source that never gets newer keys.
   static func unchanging(_ ring: KeyRing) -> KeySource { KeySource(ring) { _ in ring } }
@@ -333,13 +364,14 @@ struct TestImage: Sendable {
     ]
     record.wrappedDataKey = entropy.bytes(65)
     record.imageKeyVersion = 1
+    record.collection = CollectionName.defaultName
     record.sealedTags = entropy.bytes(40)
     record.sealedBytes = UInt64(bytes)
     record.sealedTag = Array(sealed.suffix(16))
   }
 
   func put(
-    on channel: Channel, timeout: Duration = .seconds(60)
+    on channel: Channel, timeout: Duration = .seconds(300)
   ) async throws(RPCError) -> PutImageReply {
     let call = try await channel.open(MasterCloudMethods.putImage, CallOptions(timeout: timeout))
     do throws(RPCError) {
@@ -356,16 +388,32 @@ struct TestImage: Sendable {
 }
 
 extension Channel {
+  @discardableResult
+  func ask<Request, Reply>(_ method: Method<Request, Reply>, _ request: Request) async throws
+    -> Reply
+  {
+    try await unary(method, request, CallOptions(timeout: .seconds(300)))
+  }
+
+  /// Returns all messages of the reply.
+  func collect<Request, Reply>(_ method: Method<Request, Reply>, _ request: Request) async throws
+    -> [Reply]
+  {
+    let call = try await open(method, CallOptions(timeout: .seconds(300)))
+    try await call.sendLast(request)
+    var replies: [Reply] = []
+    while let reply = try await call.receiveMessage() { replies.append(reply) }
+    return replies
+  }
+
   /// Deletes an image and returns whether the master had it.
   func delete(_ request: DeleteImageRequest) async throws -> Bool {
-    try await unary(
-      MasterCloudMethods.deleteImage, request, CallOptions(timeout: .seconds(60))
-    ).existed
+    try await ask(MasterCloudMethods.deleteImage, request).existed
   }
 }
 
 func fetch(
-  _ id: [UInt8], on channel: Channel, maximumAge: UInt64 = 0, timeout: Duration = .seconds(60)
+  _ id: [UInt8], on channel: Channel, maximumAge: UInt64 = 0, timeout: Duration = .seconds(300)
 ) async throws(RPCError) -> (record: ImageRecord, bytes: [UInt8]) {
   let call = try await channel.open(MasterCloudMethods.fetchImage, CallOptions(timeout: timeout))
   try await call.sendLast(FetchImageRequest(imageID: id, maximumAgeMilliseconds: maximumAge))

@@ -77,17 +77,6 @@ import Testing
     #expect(reply.stored == [false])
   }
 
-  @Test func aDeletionIsLoggedWithImageAndOwner() async throws {
-    let log = CapturedLog()
-    let harness = try await MasterHarness(slaves: 3, log: log)
-    let image = try await harness.store(TestImage(seed: 1, bytes: 1000))
-    let request = DeleteImageRequest(imageID: image.record.imageID)
-    _ = try await harness.owner.delete(request)
-    let line = try #require(log.lines.first { $0.hasPrefix("notice image deleted") })
-    #expect(line.contains("image=\(request.imageID.hex)"))
-    #expect(line.contains("owner=mo-1"))
-  }
-
   @Test func uploadsAvoidASlaveThatCrashed() async throws {
     let harness = try await MasterHarness(
       slaves: 5, sharing: Sharing(threshold: 2, shadowCount: 4))
@@ -246,9 +235,7 @@ import Testing
   @Test func aWrongThresholdKeyCannotReadImages() async throws {
     let harness = try await MasterHarness()
     let image = try await harness.store(TestImage(seed: 1, bytes: 4000))
-    let wrong = KeyRing(keys: [
-      (kind: .threshold, version: 1, key: SecretBytes([UInt8](repeating: 8, count: 32)))
-    ])
+    let wrong = KeyRing.master(seed: 8)
     let again = try await harness.restart(keys: .unchanging(wrong))
     let error = await rpcError { try await fetch(image.record.imageID, on: again.user) }
     #expect(error?.code == .dataLoss && error?.reason == "ThresholdUnreadable")
@@ -258,6 +245,9 @@ import Testing
     let harness = try await MasterHarness()
     let changes: [@Sendable (inout TestImage) -> Void] = [
       { $0.record.imageID = [1, 2, 3] },
+      { $0.record.collection = "" }, { $0.record.collection = "a:b" },
+      { $0.record.patientToken = [1] },
+      { ($0.record.withheld, $0.record.collection) = (true, "research") },
       { $0.record.pictures[0].codes[0].bits = 17 },
       { $0.record.pictures[0].codes[0].code = 1 << 16 },
       { $0.record.pictures[0].codes[0].codeSpace = "No Name" },

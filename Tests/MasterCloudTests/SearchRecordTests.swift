@@ -120,21 +120,10 @@ import Testing
     #expect(refused?.code == .permissionDenied)
   }
 
-  private static let thresholdKey = SecretBytes([UInt8](repeating: 7, count: 32))
-
-  private static func ring(
-    thresholds: UInt32 = 1, codeSpaces: [String] = ["radiology-1"], known: [(KeyKind, UInt32)] = []
-  ) -> KeyRing {
-    KeyRing(
-      keys: (1...thresholds).map { (.threshold, $0, thresholdKey) }, codeSpaces: codeSpaces,
-      known: KeyRing.firstKeys
-        + known.map { kind, version in KnownKey(kind: kind, version: version) })
-  }
-
   @Test func recordsWithUnknownKeysOrCodeSpacesAreRefused() async throws {
     let clock = ManualClock()
-    let answer = Locked<KeyRing?>(Self.ring())
-    let keys = KeySource(Self.ring(), clock: clock) { _ in
+    let answer = Locked<KeyRing?>(.master())
+    let keys = KeySource(.master(), clock: clock) { _ in
       guard let ring = answer.withLock({ $0 }) else { throw RPCError(.unavailable, "away") }
       return ring
     }
@@ -148,6 +137,7 @@ import Testing
       ("UnknownCodeSpace", { $0.pictures[0].codes[0].codeSpace = "eyes-2" }),
       ("UnknownKeyVersion", { $0.pictures[0].codes[0].indexKeyVersion = 2 }),
       ("UnknownKeyVersion", { $0.imageKeyVersion = 0 }),
+      ("UnknownKeyVersion", { $0.collection = "invented" }),
       ("UnknownKeyVersion", { $0.imageKeyVersion = .max }),
       ("UnknownKeyVersion", { $0.pictures[0].sealedDescriptor[4] = 9 }),
     ]
@@ -162,7 +152,7 @@ import Testing
     clock.advance(seconds: 10)
     // New code spaces and keys are known without a restart.
     answer.withLock {
-      $0 = Self.ring(codeSpaces: ["radiology-1", "eyes-2"], known: [(.index, 2)])
+      $0 = .master(versions: 2, codeSpaces: ["radiology-1", "eyes-2"])
     }
     let error = await put {
       $0.pictures[0].codes.append(MaskedCode(test: 0, codeSpace: "eyes-2", keyVersion: 2))
@@ -179,10 +169,11 @@ import Testing
   /// wrote.
   @Test func aNewThresholdKeyIsFetchedWithoutARestart() async throws {
     let harness = try await MasterHarness(
-      slaves: 3, keys: .unchanging(Self.ring(thresholds: 2)))
+      slaves: 3, keys: .unchanging(.master(thresholds: 1...2)))
     let image = try await harness.store(Self.image(1, codes: [0]))
     let isKnown = Locked(false)
-    let keys = KeySource(Self.ring()) { _ in Self.ring(thresholds: isKnown.withLock { $0 } ? 2 : 1)
+    let keys = KeySource(.master()) { _ in
+      .master(thresholds: isKnown.withLock { $0 } ? 1...2 : 1...1)
     }
     let again = try await harness.restart(keys: keys)
     let stored = try #require(try await again.master.state.image(image.record.imageID))

@@ -149,11 +149,10 @@ import Testing
     #expect(try await stored.begin(2, from: 2, to: "scs-3", as: 14).status == 0)
   }
 
-  @Test func deletingAnImageAbortsItsMoves() async throws {
+  @Test func erasingAnImageAbortsItsMoves() async throws {
     var stored = try await Stored()
     _ = try await stored.begin(1, from: 1, to: "scs-3", as: 11)
-    let delete = DeleteImage(imageID: stored.id, owner: "mo-1")
-    #expect(try await stored.apply(.deleteImage(delete)).existed)
+    #expect(try await stored.apply(.eraseImage(EraseImage(imageID: stored.id))).existed)
     #expect(try await stored.state.pendingMoves().isEmpty)
     #expect(try await stored.state.garbage(on: "scs-3", limit: 9) == [Stored.name(11)])
     #expect(try await stored.commit(1, as: 11).reason == "MoveSwept")

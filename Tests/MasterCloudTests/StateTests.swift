@@ -29,8 +29,7 @@ import Testing
       case 2:
         command = .abortUpload(AbortUpload(imageID: id, epoch: epoch))
       case 3:
-        command = .deleteImage(
-          DeleteImage(imageID: id, owner: "mo-\(entropy.uniform(below: 2))"))
+        command = .eraseImage(EraseImage(imageID: id, owner: "mo-\(entropy.uniform(below: 2))"))
       case 4:
         command = .beginMove(
           BeginMove(
@@ -62,7 +61,7 @@ import Testing
 
   private static func contents(_ state: ClusterState) async throws -> [String] {
     var lines: [String] = []
-    for record in try await state.records(after: [], limit: 100, owner: nil).records {
+    for record in try await state.records(after: [], limit: 100).records {
       let image = try #require(try await state.image(record.imageID))
       lines.append("\(image.record.imageID.hex) \(image.epoch) \(image.placements.count)")
       #expect(!image.placements.isEmpty)
@@ -148,14 +147,14 @@ import Testing
       for slave in (0..<3).map({ "scs-\($0)" }) {
         garbage[slave] = Set(try await state.garbage(on: slave, limit: 1000))
       }
-      for record in try await state.records(after: [], limit: 100, owner: nil).records {
+      for record in try await state.records(after: [], limit: 100).records {
         let image = try #require(try await state.image(record.imageID))
         for placement in image.placements {
           #expect(garbage[placement.slave]?.contains(placement.name) == false)
         }
       }
       // The totals must match a count.
-      let records = try await state.records(after: [], limit: 100, owner: nil).records
+      let records = try await state.records(after: [], limit: 100).records
       for usage in try await state.owners() {
         let own = records.filter { $0.owner == usage.owner }
         #expect(usage.images == UInt64(own.count))
@@ -206,7 +205,7 @@ import Testing
     let directory = try TemporaryDirectory("state")
     let state = try ClusterState(path: directory.path("state.sqlite"))
     var commands: [LogCommand] = []
-    let count = 2 * Int(RecordPage.scannedAtOnce) + 10
+    let count = 2 * RecordPage.scannedAtOnce + 10
     let rare = [3, count / 2, count - 2]
     for number in 0..<count {
       var record = ImageRecord()
@@ -219,13 +218,14 @@ import Testing
       ]
     }
     _ = try await state.apply(commands, first: 1)
-    let all = try await state.records(after: [], limit: 10, owner: "mo-rare")
+    let all = try await state.records(after: [], limit: 10, RecordSelection(owner: "mo-rare"))
     #expect(all.records.count == 3 && !all.more)
-    let first = try await state.records(after: [], limit: 2, owner: "mo-rare")
+    let first = try await state.records(after: [], limit: 2, RecordSelection(owner: "mo-rare"))
     #expect(first.records == Array(all.records[..<2]) && first.more)
-    let rest = try await state.records(after: first.records[1].imageID, limit: 2, owner: "mo-rare")
+    let rest = try await state.records(
+      after: first.records[1].imageID, limit: 2, RecordSelection(owner: "mo-rare"))
     #expect(rest.records == [all.records[2]] && !rest.more)
-    #expect(try await state.records(after: [], limit: 500, owner: nil).records.count == 500)
+    #expect(try await state.records(after: [], limit: 500).records.count == 500)
   }
 
   @Test func theLogRestoresALostState() async throws {
@@ -422,7 +422,7 @@ import Testing
       let error = #expect(throws: DatabaseError.self) { try StateMachine(path: path) }
       #expect(
         error?.description
-          == "the state has format version \(version); this program reads version 6 only")
+          == "the state has format version \(version); this program reads version 7 only")
     }
   }
 }

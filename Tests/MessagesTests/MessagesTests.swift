@@ -127,8 +127,12 @@ import Testing
       let method = sfm_registered_method_at(index).pointee
       if method.idempotency == 0 { unmarked.insert(String(cString: method.method)) }
     }
-    #expect(unmarked == ["Join", "RotateKey", "CreateToken"])
-    #expect(KeyControlMethods.rotateKey.idempotency == .unknown)
+    #expect(
+      unmarked == [
+        "Join", "RotateKeys", "RetireKeys", "WithdrawGrant", "CreateToken", "RevokeMember",
+        "RenameMember", "TakeEmergencyAccess", "OrderErasure",
+      ])
+    #expect(KeyControlMethods.rotateKeys.idempotency == .unknown)
     #expect(MasterCloudMethods.putImage.idempotency == .idempotent)
     #expect(SlaveCloudMethods.getShadow.idempotency == .noSideEffects)
   }

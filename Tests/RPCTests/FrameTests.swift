@@ -75,6 +75,8 @@ import Testing
     ("sfmedir://hospital/main/root/scs-1", false), ("sfmedir:///main/scs/scs-1", false),
     ("https://hospital/main/scs/scs-1", false), ("sfmedir://Hospital/main/scs/scs-1", false),
     ("sfmedir://hospital/main/scs/-a", false), ("sfmedir://hospital/main/scs/a\u{0}b", false),
+    ("sfmedir://c/main/reader+officer/a", true), ("sfmedir://c/main/officer+reader/a", false),
+    ("sfmedir://c/main/mcs+reader/a", false), ("sfmedir://c/main/reader,officer/a", false),
   ])
   func onlyValidIdentitiesAreAccepted(_ uri: String, _ isValid: Bool) {
     #expect((Identity(uri: uri)?.uri == uri) == isValid)

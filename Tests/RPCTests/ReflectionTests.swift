@@ -73,12 +73,14 @@ import Testing
   @Test func typesAreDescribedWithAllTypesThatTheyReferTo() async throws {
     let reply = try await describe(["sfmedir.v1.ListKeysReply"])
     #expect(
-      reply.messages.map(\.name) == ["sfmedir.v1.KeySummary", "sfmedir.v1.ListKeysReply"])
-    #expect(reply.enums.map(\.name) == ["sfmedir.v1.KeyKind"])
-    let list = reply.messages[1].fields[0]
+      reply.messages.map(\.name) == [
+        "sfmedir.v1.KeySummary", "sfmedir.v1.KnownKey", "sfmedir.v1.ListKeysReply",
+      ])
+    #expect(reply.enums.map(\.name) == ["sfmedir.v1.KeyKind", "sfmedir.v1.KeyState"])
+    let list = reply.messages[2].fields[0]
     #expect(list.name == "keys" && list.number == 1 && list.label == .repeated)
     #expect(list.type == .message && list.typeName == "sfmedir.v1.KeySummary")
-    let kind = try #require(reply.messages[0].fields.first { $0.name == "kind" })
+    let kind = try #require(reply.messages[1].fields.first { $0.name == "kind" })
     #expect(kind.type == .enum && kind.typeName == "sfmedir.v1.KeyKind")
     #expect(kind.label == .singular && !kind.packed)
     let image = try #require(reply.enums[0].values.first { $0.name == "KEY_KIND_IMAGE" })

@@ -5,14 +5,13 @@ import Testing
 
 @testable import RPC
 
-/// Certificates and revocation lists are replaced while calls run.
+/// Certificates and revocations are replaced while calls run.
 @Suite(.stopsServers, .timeLimit(.minutes(5))) struct ReloadTests {
   /// A server whose handlers count their calls and wait for the gate.
   private static func harness(
-    _ gate: Gate, _ began: Locked<Int>, limits: ConnectionLimits = ConnectionLimits(),
-    log: CapturedLog? = nil
+    _ gate: Gate, _ began: Locked<Int>, log: CapturedLog? = nil
   ) throws -> Harness {
-    try Harness(limits: limits, log: log) { router in
+    try Harness(log: log) { router in
       router.unary(SlaveCloudMethods.slaveStatus) { _, _ in
         began.withLock { $0 += 1 }
         await gate.wait()
@@ -64,7 +63,7 @@ import Testing
     let (gate, began) = (Gate(), Locked(0))
     let log = CapturedLog()
     let harness = try Self.harness(
-      gate, began, limits: .init { $0.keepaliveMilliseconds = 50 }, log: log)
+      gate, began, log: log)
     let credentials = try harness.authority.credentials(.slave, "scs-1")
     let (good, bad) = (
       try harness.authority.credentials(.master, "good"),
@@ -77,16 +76,15 @@ import Testing
     await eventually { began.withLock { $0 == 2 } }
 
     var withList = credentials
-    withList.revocationPEM = try await OpenSSLRevocations.revoking([bad], of: harness.authority)
+    withList.revokedKeys = [bad.keyDigest]
     try harness.tls.reload(withList)
     // The call fails because its connection is closed.
     #expect(await badCall.value != nil)
-    #expect(harness.server.connectionCounters["Revoked"] == 1)
-    await eventually { log.contains("the peer's certificate was revoked") }
+    await eventually { harness.server.connectionCounters["Revoked"] == 1 }
+    await eventually { log.contains("key was revoked") }
     let again = await ask(badChannel)
     #expect(again?.code == .unavailable || again?.code == .unauthenticated)
-    await eventually { harness.server.connectionCounters["HandshakeFailed", default: 0] >= 1 }
-    await eventually { log.contains("certificate revoked") }
+    await eventually { harness.server.connectionCounters["Revoked", default: 0] >= 2 }
     #expect(began.withLock { $0 } == 2, "no call of a revoked peer reaches a handler")
     #expect(await ask(try harness.channel(credentials: bad)) != nil)
 
@@ -103,55 +101,12 @@ import Testing
     let server = try harness.authority.credentials(.slave, "scs-1")
     try harness.tls.reload(server)
     let tls = try TLSContext.client(own)
-    let channel = harness.channel(tls: tls, limits: .init { $0.keepaliveMilliseconds = 50 })
+    let channel = harness.channel(tls: tls)
     let call = Task { await ask(channel) }
     await eventually { began.withLock { $0 == 1 } }
-    own.revocationPEM = try harness.authority.revocationList(of: [server])
+    own.revokedKeys = [server.keyDigest]
     try tls.reload(own)
     #expect(await call.value?.code == .unauthenticated)
     await gate.open()
-  }
-
-  // MARK: reading lists
-
-  @Test func revocationListsAreRead() throws {
-    let authority = try TestAuthority()
-    let peers = try (0..<3).map { try authority.credentials(.slave, "scs-\($0)") }
-    let text = try authority.revocationList(of: peers, from: -600, to: 600)
-    let list = try RevocationList(pem: text, authorityPEM: authority.certificatePEM)
-    #expect(list.revokedCount == 3)
-    let now = SystemClock().wallMilliseconds()
-    #expect((now - 610_000...now - 590_000).contains(list.startsAtMilliseconds))
-    #expect((now + 590_000...now + 610_000).contains(try #require(list.endsAtMilliseconds)))
-
-    let empty = try RevocationList(
-      pem: authority.revocationList(to: nil), authorityPEM: authority.certificatePEM)
-    #expect(empty.revokedCount == 0 && empty.endsAtMilliseconds == nil)
-    let both = try RevocationList(
-      pem: text + authority.revocationList(of: [peers[0]]), authorityPEM: nil)
-    #expect(both.revokedCount == 4)
-  }
-
-  @Test func invalidRevocationListsAreRefused() throws {
-    let authority = try TestAuthority()
-    let text = try authority.revocationList(of: [try authority.credentials(.slave, "scs-1")])
-    func why(_ pem: String, _ authorityPEM: String?) -> String {
-      do {
-        _ = try RevocationList(pem: pem, authorityPEM: authorityPEM)
-        return "nothing"
-      } catch {
-        return error.description
-      }
-    }
-    let other = try TestAuthority()
-    // The other authority has the same name and another key.
-    #expect(why(text, other.certificatePEM).contains("did not sign it"))
-    #expect(why(text, nil) == "nothing")
-    #expect(why("", authority.certificatePEM).contains("holds no list"))
-    #expect(why(authority.certificatePEM, nil).contains("holds no list"))
-    var cut = text.split(separator: "\n").map(String.init)
-    cut[1] = String(cut[1].reversed())
-    #expect(why(cut.joined(separator: "\n") + "\n", nil).contains("not a list"))
-    #expect(why(text + cut.joined(separator: "\n") + "\n", nil).contains("not a list"))
   }
 }

@@ -104,37 +104,31 @@ import Testing
     #expect(resumed == [0, 1, 0, 1, 0, 1, 0, 1, 0, 1, 1, 1])
   }
 
-  /// Clients check their own revocation list too.
+  /// Clients check revocations too.
   @Test func aRevokedServerIsRefused() async throws {
     let authority = try TestAuthority()
     let server = try authority.credentials(.slave, "scs-1")
     let harness = try Harness(
       authority: authority, credentials: server, routes: Harness.statusRoute)
     var credentials = try authority.credentials(.master, "node-1")
-    credentials.revocationPEM = try await OpenSSLRevocations.revoking([server], of: authority)
+    credentials.revokedKeys = [server.keyDigest]
     let error = await failure { try await status(try! harness.channel(credentials: credentials)) }
     #expect(error?.code == .unauthenticated)
     #expect(error?.message.contains("revoked") == true)
   }
 
-  /// An expired list refuses every peer, also one with an older ticket.
-  @Test func anExpiredRevocationListInvalidatesSessions() async throws {
-    let authority = try TestAuthority()
-    var server = try authority.credentials(.slave, "scs-1")
-    let log = CapturedLog()
-    let harness = try Harness(
-      authority: authority, credentials: server, log: log, routes: Harness.statusRoute)
-    let tls = try TLSContext.client(authority.credentials(.master, "node-1"))
-    let session = TLSSession()
-    _ = try await outlive(harness, session) { seconds in
-      server.revocationPEM = try authority.revocationList(to: seconds)
-      try harness.tls.reload(server)
-      return tls
+  @Test func aConnectionIsDrainedWhenItsCertificateExpires() async throws {
+    let harness = try Harness(routes: Harness.statusRoute)
+    let identity = try harness.authority.identity(.master, "node-1")
+    // Try a longer life if the certificate expires before the handshake.
+    for seconds in [2.0, 8, 32] {
+      let credentials = try harness.authority.credentials(for: identity, validTo: seconds)
+      let peer = try RawPeer(harness, tls: .client(credentials))
+      await peer.exchangeHellos()
+      _ = await peer.waitUntilClosed()
+      if harness.server.connectionCounters["Ready"] != nil { break }
     }
-    let ready = harness.server.connectionCounters["Ready"]
-    try await connect(harness, tls, session)
-    await eventually { log.contains("certificate refused: no longer valid") }
-    #expect(harness.server.connectionCounters["Ready"] == ready)
+    await eventually { harness.server.connectionCounters["Drained"] == 1 }
   }
 
   @Test func sessionsAreNotResumedAfterTheCertificateExpired() async throws {
@@ -179,37 +173,5 @@ import Testing
     }
     #expect(largest > 256 << 10 && largest <= 1 << 20)
     #expect(server.send() == .closed)
-  }
-}
-
-/// Creates revocation lists with the openssl program, as an operator does.
-enum OpenSSLRevocations {
-  static func revoking(
-    _ credentials: [Credentials], of authority: TestAuthority
-  ) async throws -> String {
-    let folder = try TemporaryDirectory("revocation")
-    let authorityPath = try folder.write("authority.pem", text: authority.certificatePEM)
-    let keyPath = try folder.write("authority.key", text: authority.privateKeyPEM)
-    try folder.write("index.txt", text: "")
-    let configuration = try folder.write(
-      "openssl.cnf",
-      text: """
-        [ca]
-        default_ca = test
-        [test]
-        database = \(folder.path("index.txt"))
-        default_md = sha256
-        default_crl_days = 1
-
-        """)
-    let common = [
-      "ca", "-config", configuration, "-keyfile", keyPath, "-cert", authorityPath, "-batch",
-    ]
-    for (index, one) in credentials.enumerated() {
-      let path = try folder.write("leaf-\(index).pem", text: one.certificatePEM)
-      try await runOpenSSL(common + ["-revoke", path])
-    }
-    try await runOpenSSL(common + ["-gencrl", "-out", folder.path("list.pem")])
-    return String(decoding: try folder.read("list.pem"), as: UTF8.self)
   }
 }

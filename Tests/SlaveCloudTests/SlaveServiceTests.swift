@@ -181,7 +181,8 @@ import Testing
       service.register(on: &router)
       var configuration = ServerConfiguration(
         address: address, cluster: "test", permissions: .cluster)
-      configuration.interceptors = [service.masters]
+      service.deletions.follow(voters: ["mcs-0", "mcs-1"])
+      configuration.interceptors = [service.masters, service.deletions]
       server = Server(
         inProcess: configuration, router: router, group: group, logger: logger)
       try network.listen(

@@ -19,17 +19,6 @@ public final class TestAuthority: Sendable {
     certificatePEM = certificate.pem
   }
 
-  /// Creates a revocation list in PEM. The times are in seconds from now.
-  public func revocationList(
-    of revoked: [Credentials] = [], from start: Double = -300, to end: Double? = 3600
-  ) throws -> String {
-    try revocationListPEM(
-      of: revoked.map(\.certificatePEM), issuer: certificate, key: key, from: start, to: end)
-  }
-
-  /// The key that signs certificates and revocation lists.
-  public var privateKeyPEM: String { key.pem }
-
   public func identity(_ role: Role, _ node: String) throws -> Identity {
     guard let identity = Identity(cluster: cluster, role: role, node: node) else {
       throw TestAuthorityError(description: "'\(node)' in '\(cluster)' is not a valid name")
@@ -59,6 +48,11 @@ public final class TestAuthority: Sendable {
     return Credentials(
       certificatePEM: leaf.pem, privateKeyPEM: leafKey.pem, authorityPEM: certificatePEM)
   }
+}
+
+extension Credentials {
+  /// Names the key in revocations.
+  public var keyDigest: [UInt8] { SigningKey(pem: privateKeyPEM)?.publicKey.digest ?? [] }
 }
 
 /// Milliseconds since 1970.

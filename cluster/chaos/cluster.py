@@ -131,6 +131,12 @@ class Cluster:
     def _initialise(self, program, words):
         self.programs.run(program.name, *words, "--initialize")
 
+    def erase_at_once(self):
+        """Otherwise the upload of a removed image only restores it, and writes no shadow."""
+        for node in self.of_role("mcs"):
+            file = self.folder / "cluster" / "config" / f"{node}.toml"
+            file.write_text("undo_days = 0\n" + file.read_text())
+
     def wipe(self, node):
         """Deletes the state of a stopped voter."""
         forget(self.disks[node].folder)

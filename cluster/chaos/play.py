@@ -179,11 +179,13 @@ class Play:
 
     # Start
 
-    def begin(self, slaves, small):
+    def begin(self, slaves, small, undo):
         library = self.stage.slow_fsync() if has(self.sentences, "slow") else None
         self.cluster = Cluster(
             self.stage.template(int(slaves)), self.folder, small is not None, library
         )
+        if undo is None:
+            self.cluster.erase_at_once()
         self.cluster.start(self._patience(START_SECONDS))
         self.first_term = self.cluster.term()
         self.history = History(self.folder)

@@ -3,9 +3,9 @@
 set -euo pipefail
 cd "$(dirname "$0")"
 mkdir -p nodes
-for node in kce-1 witness-1 mcs-{1,2} scs-{1..5} mo-1 mu-1 operator-1; do
+cp ../config/cli.toml nodes/operator-1.toml
+for node in kce-1 witness-1 mcs-{1,2} scs-{1..5} mo-1 mu-1; do
   example=../config/${node%-*}.toml
-  [ "$node" != operator-1 ] || example=../config/cli.toml
   # Serve metrics, which are also the answer to health checks.
   sed -e "0,/^node = /s/^node = .*/node = \"$node\"/" \
     -e "s/^\(join_file = .*\/\).*/\1$node.join\"/" -e 's/^#\[metrics\]/[metrics]/' \

@@ -13,7 +13,7 @@ for node in *; do
   role=${node%-*}
   case $node in
     kce-1) continue ;;
-    operator-1) folder=$node ;;
+    operator-1) folder=$node role=operator,uploader,reader ;;
     *) folder=$node/$role ;;
   esac
   install -d -m 700 "$folder"

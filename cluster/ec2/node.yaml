@@ -101,7 +101,7 @@ Resources:
                 mv $join.new $join
                 aws ssm delete-parameter --name $token
               fi
-              sed '0,/^node = /s/^node = .*/node = "${Node}"/; s/\.example:/.hospital.internal:/
+              sed '0,/^\[/s/^node = .*/node = "${Node}"/; s/\.example:/.hospital.internal:/
                 s#/home/operator/operator-1#/home/admin/${Node}#; s#/home/operator#/home/admin#' \
                 /usr/share/doc/sfmedir*/examples/$example.toml >$file
 

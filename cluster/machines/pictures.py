@@ -7,7 +7,9 @@ import time
 
 from machines import MachineFailed
 
-QUERY = "sfmedir query pictures/1/*-0001-* -k 1"
+# The operator may not store or open pictures.
+CLINICIAN = "HOME=/home/anna sfmedir"
+QUERY = f"{CLINICIAN} query pictures/1/*-0001-* -k 1"
 
 
 class Pictures:
@@ -24,7 +26,7 @@ class Pictures:
         folder = f"pictures/{self._seed}"
         done = self._admin.run(
             f"sfmedir phantom --out {folder} --count {count} --seed {self._seed} >/dev/null\n"
-            f"sfmedir upload {folder} --json"
+            f"{CLINICIAN} upload {folder} --json"
         )
         lines = [json.loads(line) for line in done.stdout.splitlines()]
         stored = {line["image_id"]: line["path"] for line in lines if "image_id" in line}
@@ -38,13 +40,13 @@ class Pictures:
     def is_intact(self, image):
         """Fetches a picture and compares it with its file."""
         path = shlex.quote(self.paths[image])
-        script = f"rm -f original; sfmedir get {image} -o original; cmp original {path}"
+        script = f"rm -f original; {CLINICIAN} get {image} -o original; cmp original {path}"
         return self._admin.run(script, check=False).returncode == 0
 
     def check_comparison(self):
         """Deletes a picture, to show that the comparison detects a loss."""
         image = next(iter(self.paths))
-        self._admin.run(f"sfmedir rm {image}")
+        self._admin.run(f"{CLINICIAN} rm {image}")
         if self.is_intact(image):
             raise MachineFailed(f"the comparison accepts the deleted picture {image}")
 

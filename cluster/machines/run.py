@@ -2,8 +2,9 @@
 """Installs and runs a cluster on booted Debian machines as docs/operations.md says.
 
 The commands come from the guide itself. Pictures are stored while every node is restarted, and
-while a slave and the leading master are replaced. Then the power of all machines fails, and all
-pictures are compared. At last one fresh machine follows "Install it" of the README.
+while a slave and the leading master are replaced. Then the power of all machines fails. Officers
+share, erase, split the seal key and restore the key control entity, and all pictures are compared.
+At last one fresh machine follows "Install it" of the README.
 Needs root, systemd-container, mmdebstrap, iproute2, and the packages of `make deb`.
 
 JSON: one line {"type":"machines"} with
@@ -16,6 +17,7 @@ JSON: one line {"type":"machines"} with
   STEP_seconds, STEP_calls, STEP_failed_calls, STEP_longest_call_seconds
                                      for restart, replace_slave and replace_master
   power_cut_seconds                  from power-on of all nodes until the first answer
+  people_seconds, officers_seconds, restore_kce_seconds
   pictures, identical, seconds, problem
 
 Exit status: 0 ok, 1 a step failed, 2 this machine cannot boot others (0 with --ci).
@@ -34,6 +36,7 @@ sys.path.insert(0, str(HERE.parent / "chaos"))
 
 from isolation import IMPOSSIBLE, Impossible  # noqa: E402
 from machines import MachineFailed, check_namespaces, run_machines, say  # noqa: E402
+from officers import Officers  # noqa: E402
 from pictures import QUERY, Load, Pictures  # noqa: E402
 from steps import GuideChanged, count_commands, script  # noqa: E402
 from system import debian, dependencies  # noqa: E402
@@ -65,6 +68,7 @@ class Test:
         self._packages = packages
         self._is_small = is_small
         self._pictures = Pictures(self._admin)
+        self._officers = Officers(self._admin, machines["kce-1"])
         self._failures = []
         self.figures = {"type": "machines", "machines": len(machines.all)}
 
@@ -72,6 +76,7 @@ class Test:
         self._timed("boot", f"{len(self._machines.all)} machines booted", self._machines.boot)
         self._timed("install", "the cluster is installed and healthy", self._install)
         self._check_units()
+        self._timed("people", "two officers and a clinician joined", self._officers.join)
         self._pictures.store(4 if self._is_small else 12)
         self._under_load("restart", "all nodes were restarted in turn", self._restart)
         self._under_load("replace_slave", "a slave was replaced", self._replace_slave)
@@ -79,6 +84,8 @@ class Test:
         self._cut_power()
         self._admin.run("sfmedir status --wait 120")
         self._admin.run(script(GUIDE, "### Check a backup"))
+        self._timed("officers", "officers shared, erased and audited", self._share_and_erase)
+        self._timed("restore_kce", "the KCE was restored with three shares", self._restore_kce)
         self._compare()
         if not self._is_small:
             self._follow_readme()
@@ -145,6 +152,7 @@ class Test:
     def _replace_slave(self):
         self._machines.remove(self._machines["scs-4"])
         self._admin.run(script(GUIDE, "### Prepare a machine", "### Replace a slave"))
+        self._officers.run("eva", "sfmedir member revoke scs-4")
 
     def _replace_master(self):
         self._admin.run("until sfmedir node transfer mcs-2; do sleep 1; done", seconds=60)
@@ -163,6 +171,16 @@ class Test:
 
         self._machines.cut_power()
         self._timed("power_cut", "after a power failure: first answer", start)
+
+    def _share_and_erase(self):
+        image, _ = self._pictures.paths.popitem()
+        self._officers.share_and_erase(image)
+
+    def _restore_kce(self):
+        self._officers.split_and_restore()
+        # The comparison must use keys from the restored key store.
+        self._machines["mu-1"].run("systemctl restart sfmedir-mu")
+        self._admin.run("sfmedir status --wait 120")
 
     def _compare(self):
         paths = self._pictures.paths

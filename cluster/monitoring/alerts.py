@@ -28,8 +28,8 @@ from prometheus import FOR_SECONDS, shortened_rules
 
 USAGE = 64
 SCENARIO_SECONDS = 400
-# Certificates last 365 days, and the alert comes 30 days before their end.
-TEMPLATE_AGE_DAYS = 340
+# Certificates last 7 days, and the alert comes 2 days before their end.
+TEMPLATE_AGE_DAYS = 6
 
 
 def missing_metrics(cluster):
@@ -42,6 +42,7 @@ def missing_metrics(cluster):
         'sfmedir_rpc_calls_total{method!="",status!=""}': cluster.roles,
         'sfmedir_rpc_duration_seconds_bucket{method!=""}': cluster.roles,
         "sfmedir_certificate_expires_timestamp_seconds": cluster.roles,
+        "sfmedir_audit_entries_total": cluster.roles,
         "sfmedir_fsync_seconds_bucket": cluster.of_role(*VOTERS, "scs"),
         "sfmedir_consensus_leads": cluster.of_role(*VOTERS),
         "sfmedir_consensus_term": cluster.of_role(*VOTERS),

@@ -17,13 +17,15 @@ FOLDER = pathlib.Path(__file__).resolve().parent
 ROOT = FOLDER.parent.parent
 RULES = FOLDER / "sfmedir.rules.yml"
 TESTS = FOLDER / "sfmedir.rules.test.yml"
-# Pages about planned work, or about all failures.
+# Pages about planned work, or about failures that no metric tells apart.
 WITHOUT_ALERT = {
     "README",
     "add-or-remove",
     "addresses-changed",
     "failures",
     "hand-over",
+    "kce-sealed",
+    "key-stolen",
     "quorum-lost",
 }
 # Samples of one histogram or summary.

@@ -197,6 +197,25 @@ def kill_daemons(cluster):
     cluster.kill("kce-1", "mu-1")
 
 
+@fault("fill the disk of an audit journal", "SfmedirAuditFails mo-1")
+def fill_audit_disk(cluster):
+    disk = cluster.disks["mo-1"]
+    shell("mount", "-o", "remount,size=16m", str(disk.folder))
+    disk.fill()
+    # The entries must exceed the last page of the journal's file.
+    for _ in range(16):
+        cluster.call("ls", "--purpose", "x" * 200)
+
+
+@fault("export the audit to a closed port", "SfmedirAuditFails mu-1")
+def block_audit_export(cluster):
+    authority = cluster.disks["mu-1"].folder / "identity" / "authority.pem"
+    file = cluster.folder / "cluster" / "config" / "mu-1.toml"
+    table = f'[audit]\nsyslog_address = "127.0.0.1:1"\nsyslog_authority_file = "{authority}"\n'
+    with cluster.stopped("mu-1"):
+        file.write_text(file.read_text() + table)
+
+
 # Each scenario has a new cluster. Its faults add up: none is repaired.
 SCENARIOS = {
     "master": [kill_master, fill_witness_log, kill_second_voter],
@@ -206,4 +225,5 @@ SCENARIOS = {
     "state": [change_state, raise_term],
     "restore": [restore_voters, age_backup, kill_daemons],
     "keys": [rotate_key, restore_key_store, block_renewal],
+    "audit": [fill_audit_disk, block_audit_export],
 }

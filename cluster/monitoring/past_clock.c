@@ -12,3 +12,11 @@ int clock_gettime(clockid_t clock, struct timespec *now) {
   if (days) now->tv_sec -= atol(days) * 86400;
   return 0;
 }
+
+// OpenSSL checks certificates with this function.
+time_t time(time_t *seconds) {
+  struct timespec now;
+  if (clock_gettime(CLOCK_REALTIME, &now) != 0) return -1;
+  if (seconds) *seconds = now.tv_sec;
+  return now.tv_sec;
+}

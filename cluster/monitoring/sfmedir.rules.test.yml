@@ -214,8 +214,8 @@ tests:
       - { series: 'sfmedir_key_store_changed_timestamp_seconds{cluster="never",node="kce"}', values: "100x90" }
       - { series: 'sfmedir_key_store_changed_timestamp_seconds{cluster="old",node="kce"}', values: "100x90" }
       - { series: 'sfmedir_key_store_backup_timestamp_seconds{cluster="old",node="kce"}', values: "50x90" }
-      - { series: 'sfmedir_certificate_expires_timestamp_seconds{cluster="h",node="scs-1"}', values: "867600x90" }
-      - { series: 'sfmedir_certificate_expires_timestamp_seconds{cluster="h",node="scs-2"}', values: "8676000x90" }
+      - { series: 'sfmedir_certificate_expires_timestamp_seconds{cluster="h",node="scs-1"}', values: "90000x90" }
+      - { series: 'sfmedir_certificate_expires_timestamp_seconds{cluster="h",node="scs-2"}', values: "181440x90" }
     alert_rule_test:
       - { eval_time: 59m, alertname: SfmedirKeyStoreNotCopied }
       - eval_time: 61m
@@ -230,9 +230,9 @@ tests:
       - eval_time: 60m
         alertname: SfmedirCertificateExpires
         exp_alerts:
-          - exp_labels: { cluster: h, node: scs-1, severity: warning, runbook: certificate-expires }
+          - exp_labels: { cluster: h, node: scs-1, severity: critical, runbook: certificate-expires }
             exp_annotations:
-              summary: "The certificate of scs-1 expires in 10d 0h 0m 0s and was not renewed."
+              summary: "The certificate of scs-1 expires in 1d 0h 0m 0s and was not renewed."
 
   - name: backups have stopped, and a user's daemon is down
     interval: 5m
@@ -253,3 +253,20 @@ tests:
           - exp_labels:
               { job: sfmedir, role: mu, node: mu-1, severity: critical, runbook: daemon-down }
             exp_annotations: { summary: "mu-1 does not answer." }
+
+  - name: an audit journal fails, an export fails, and another export recovers
+    interval: 1m
+    input_series:
+      - { series: 'sfmedir_audit_failing{node="mo-1"}', values: "1x10" }
+      - { series: 'sfmedir_audit_failing{node="mu-1"}', values: "0x10" }
+      - { series: 'sfmedir_audit_export_failing{node="mu-1"}', values: "1x10" }
+      - { series: 'sfmedir_audit_export_failing{node="scs-1"}', values: "1 1 0x8" }
+    alert_rule_test:
+      - { eval_time: 4m, alertname: SfmedirAuditFails }
+      - eval_time: 6m
+        alertname: SfmedirAuditFails
+        exp_alerts:
+          - exp_labels: { node: mo-1, severity: critical, runbook: audit-fails }
+            exp_annotations: { summary: "mo-1 cannot write or export its audit journal." }
+          - exp_labels: { node: mu-1, severity: critical, runbook: audit-fails }
+            exp_annotations: { summary: "mu-1 cannot write or export its audit journal." }

@@ -153,9 +153,18 @@ groups:
         annotations:
           summary: "{{ $labels.node }} does not answer."
       - alert: SfmedirCertificateExpires
-        # Nodes renew in the last third of a certificate's life, 121 days by default.
-        expr: sfmedir_certificate_expires_timestamp_seconds - time() < 30 * 86400
+        # Nodes renew a certificate of 7 days when 2.3 to 2.1 days are left.
+        expr: sfmedir_certificate_expires_timestamp_seconds - time() < 2 * 86400
         for: 1h
-        labels: { severity: warning, runbook: certificate-expires }
+        labels: { severity: critical, runbook: certificate-expires }
         annotations:
           summary: "The certificate of {{ $labels.node }} expires in {{ $value | humanizeDuration }} and was not renewed."
+
+  - name: sfmedir-audit
+    rules:
+      - alert: SfmedirAuditFails
+        expr: sfmedir_audit_failing == 1 or sfmedir_audit_export_failing == 1
+        for: 5m
+        labels: { severity: critical, runbook: audit-fails }
+        annotations:
+          summary: "{{ $labels.node }} cannot write or export its audit journal."

@@ -94,6 +94,7 @@ install_files() {
   install_program sfmedir 1
   install -D -m 644 "$repository/cluster/config/cli.toml" "$documents/examples/cli.toml"
   install -D -m 644 "$repository/docs/command-line.md" "$documents/command-line.md"
+  install -D -m 644 "$repository/docs/officers.md" "$documents/officers.md"
   cp -r "$repository/cluster/runbooks" "$documents/runbooks"
   install -D -m 644 "$repository/cluster/monitoring/README.md" "$documents/monitoring/README.md"
   for file in dashboard.json prometheus.yml sfmedir.rules.yml; do

@@ -112,16 +112,16 @@ package struct TrustCalls: Sendable {
 
   /// Shows what `step` returns until that is nil. Throws if it stays the same for too long.
   package func wait(advice: String, _ step: () async throws -> String?) async throws {
-    defer { output.eraseProgress() }
+    defer { if output.errorIsTerminal { output.eraseProgress() } }
     var (last, since, shown) = ("", ContinuousClock.now, ContinuousClock.now)
     while let state = try await step().map(printable) {
       if state != last { (last, since) = (state, .now) }
       guard .now < since + patience else {
         throw CommandFailure(.temporary, "no progress: \(state)", advice: advice)
       }
-      output.drawProgress(state)
-      // A log file has no progress line.
-      if .now > shown + .seconds(15) {
+      if output.errorIsTerminal {
+        output.drawProgress(state)
+      } else if .now > shown + .seconds(5) {
         output.remark(state)
         shown = .now
       }

@@ -1,6 +1,7 @@
 import ArgumentParser
 import ClusterClient
 import Logging
+import Messages
 import RPC
 import Terminal
 

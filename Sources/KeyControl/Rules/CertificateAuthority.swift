@@ -73,7 +73,7 @@ extension KeyStoreContents {
       )
     }
     let (key, id) = (SigningKey(), KeyID(.authority, UInt32(state.authorities.count + 1)))
-    // Each part of a name has at most 64 characters (RFC 5280), so the cluster is a part of its own.
+    // Each part of a name has at most 64 characters (RFC 5280), so the cluster is a separate part.
     let certificate = try Certificate.authority(
       key, organization: state.cluster, name: "SFMedIR authority \(id.version)",
       from: now - min(now, CertificateAuthority.backdatedMilliseconds),

@@ -22,7 +22,8 @@ extension KeyStoreContents {
     guard let collection = CollectionName(text) else {
       throw RPCError(
         .invalidArgument,
-        "name the collection as OWNER:NAME with a-z, 0-9 and hyphens; your site's owners: \(owners.joined(separator: ", "))"
+        "name the collection as OWNER:NAME with a-z, 0-9 and hyphens; "
+          + "your site's owners: \(owners.joined(separator: ", "))"
       )
     }
     guard collection.site == caller.site else {

@@ -5,7 +5,7 @@ import RPC
 
 /// Everything that the key control entity knows. It is secret and must not be lost.
 ///
-/// Its extensions hold the rules. They read no clock and no disk, so tests can run them for decades.
+/// Its extensions hold the rules. They read no clock and no disk, so tests can simulate decades.
 /// All times are in milliseconds since 1970.
 struct KeyStoreContents: Equatable, Sendable {
   var state: KeyStoreState

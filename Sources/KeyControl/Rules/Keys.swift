@@ -75,7 +75,7 @@ extension KeyStoreContents {
     else {
       throw RPCError(
         .failedPrecondition,
-        "the key \(name) has \(Self.maximumLiveVersions) versions; rewrap and retire old ones first",
+        "key \(name) has \(Self.maximumLiveVersions) versions; rewrap and retire old ones first",
         reason: "TooManyVersions")
     }
     guard inventory.encoded().count < Self.maximumInventoryBytes * (isUrgent ? 4 : 3) / 4 else {

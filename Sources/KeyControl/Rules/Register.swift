@@ -96,7 +96,8 @@ extension KeyStoreContents {
     guard !isFull(identity.site) else {
       throw RPCError(
         .resourceExhausted,
-        "the register takes \(Self.maximumMembersOfSite) keys of a site and \(Self.maximumMembers) in all",
+        "the register takes \(Self.maximumMembersOfSite) keys of a site "
+          + "and \(Self.maximumMembers) in all",
         reason: "RegisterFull")
     }
     state.members.append(

@@ -44,8 +44,8 @@ extension KeyControlService {
     }
   }
 
-  /// Only masters know all earlier keys. A new key with the version of a lost one would hide that it
-  /// is lost.
+  /// Only masters know all earlier keys. A new key with the version of a lost one would hide that
+  /// it is lost.
   private func checkMayAddKeys() throws(RPCError) {
     try checkNoKeyIsLost()
     guard isConfirmed.withLock({ $0 }) else {

@@ -99,7 +99,8 @@ final class KeyControlService: Sendable {
     case .pending(let decision):
       throw RPCError(
         .failedPrecondition,
-        "decision \(decision.id.hex) has \(decision.signatures.count) of \(decision.needed) signatures",
+        "decision \(decision.id.hex) has \(decision.signatures.count) "
+          + "of \(decision.needed) signatures",
         reason: "SignaturesNeeded"
       )
       .with(Decision(id: decision.id))

@@ -1,6 +1,7 @@
 import Base
 import Enrollment
 import Glibc
+import Messages
 import RPC
 
 /// Why a token is refused. Callers without a certificate get the same message for every reason.

@@ -45,8 +45,8 @@ final class KeyStore: Sendable {
     return bytes
   }
 
-  /// Changes a copy of the contents, writes it, and only then shows it to readers. If `body` throws,
-  /// nothing changes.
+  /// Changes a copy of the contents, writes it, and only then shows it to readers. If `body`
+  /// throws, nothing changes.
   func change<Value: Sendable>(
     for caller: Identity? = nil,
     _ body: @escaping @Sendable (inout KeyStoreContents) throws -> Value

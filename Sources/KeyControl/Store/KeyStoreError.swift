@@ -43,7 +43,8 @@ public enum KeyStoreError: Error, Equatable, Sendable, CustomStringConvertible,
     case .malformedShare(let path): "\(path) is not a share of a seal key, or it is damaged"
     case .foreignShare(let path): "\(path) is a share of another seal key"
     case .sharesNeeded(let needed, let given):
-      "the seal key is split and takes \(needed) different shares, not \(given): name each with --share"
+      "the seal key is split and takes \(needed) different shares, not \(given): "
+        + "name each with --share"
     case .notWaiting(let path):
       "no key control entity waits for shares in \(path): it is unsealed, or not started"
     case .inUse(let path): "another key control entity uses \(path)"

@@ -51,7 +51,7 @@ extension SealKey {
     self.init(secret: SecretBytes(bytes))
   }
 
-  /// Tries all combinations, so that a forged share does not keep the other officers from unsealing.
+  /// Tries all combinations, so that a forged share does not block the other officers.
   /// Nil if none yields the key that the shares name.
   init?(shares given: [SealShare], needed: Int) {
     let shares = Array(given.suffix(SealShare.maximumCount))

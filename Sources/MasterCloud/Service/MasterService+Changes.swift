@@ -59,18 +59,19 @@ extension MasterService {
 
 extension ImageChanges {
   init(_ page: ChangePage, startsAgain: Bool, for access: CollectionAccess) throws {
+    let opened = page.images.filter { access.opens($0.key) }
+    let owners = Set(opened.keys.map(\.owner))
     let changes = try page.items.map(ImageChange.init).compactMap { change -> ImageChange? in
-      if change.deleted
-        || access.opens(CollectionName(owner: change.owner, name: change.collection))
-      {
-        return change
-      }
+      if change.deleted { return owners.isEmpty ? nil : change }
+      let collection = CollectionName(owner: change.owner, name: change.collection)
+      if access.opens(collection) { return change }
+      guard !page.isListing, owners.contains(change.owner) else { return nil }
       // The image may have been moved out of a collection that the reader opens.
-      return page.isListing ? nil : ImageChange(imageID: change.imageID, deleted: true)
+      return ImageChange(imageID: change.imageID, deleted: true)
     }
     self.init(
       startsAgain: startsAgain, changes: changes, position: page.next.position,
-      images: page.images.filter { access.opens($0.key) }.values.reduce(0, +))
+      images: opened.values.reduce(0, +))
     position?.grants = access.digest
   }
 }

@@ -56,8 +56,11 @@ extension MasterService {
   }
 
   private func isIntact(_ image: StoredImage, _ context: CallContext) async throws -> Bool {
-    let (record, ring) = (image.record, keys.ring)
-    guard record.keys.allSatisfy({ ring.meets(.version($0.name, $0.version)) }),
+    let record = image.record
+    let needs = Set(record.keys.map { KeyNeed.version($0.name, $0.version) })
+    // A key that this master has not heard of yet must not count as lost.
+    let ring = try await keys.ring(meeting: needs)
+    guard needs.allSatisfy(ring.meets),
       (try? RecordRules.checkFingerprint(record, against: ring)) != nil
     else { return false }
     let memory = try await fetchesInMemory.enter(

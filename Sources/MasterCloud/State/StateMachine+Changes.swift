@@ -111,8 +111,9 @@ extension StateMachine {
     var items: [ChangePage.Item] = []
     var bytes = 0
     try database.scan(
-      "SELECT image_id, record FROM pictures WHERE image_id > ? AND removed_at = 0 ORDER BY image_id",
-      [.blob(id)]
+      """
+      SELECT image_id, record FROM pictures WHERE image_id > ? AND removed_at = 0 ORDER BY image_id
+      """, [.blob(id)]
     ) { (row) throws(DatabaseError) in
       items.append(ChangePage.Item(imageID: row.blob(0), pictures: row.blob(1)))
       bytes += row.byteCount(0) + row.byteCount(1)

@@ -227,7 +227,11 @@ extension StateMachine {
         (row) throws(DatabaseError) in slaves.insert(row.text(0))
       }
     }
-    outcome.awaitedSlaves = slaves.intersection(try roster().inUse).sorted()
+    // A slave from a master's file can have shadows before the roster has it.
+    let roster = try roster()
+    outcome.awaitedSlaves = slaves.subtracting(roster.removed).filter {
+      roster.decisions[$0]?.condition != .lost
+    }.sorted()
     return outcome
   }
 }

@@ -419,8 +419,8 @@ public struct ListRecordsRequest: WireMessage, Equatable {
       }
     } else {
       switch c.selection_case.rawValue {
-      case 2: selection = .imageID(try .init(wire: c.image_id, in: a))
-      case 3: selection = .patientToken(try .init(wire: c.patient_token, in: a))
+      case 2: selection = .imageID(.init(wire: c.image_id, in: a))
+      case 3: selection = .patientToken(.init(wire: c.patient_token, in: a))
       case 4: selection = .outdated(try .init(wire: c.outdated, in: a))
       default: break
       }

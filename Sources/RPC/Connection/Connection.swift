@@ -433,7 +433,7 @@ extension Connection: TransportOwner {
           reason: CloseReason.handshakeFailed))
       return
     }
-    if let refusal = transport.peerRefusal().map({ RPCError($0) }) ?? admit?(peer) {
+    if let refusal = refusalOfKey ?? admit?(peer) {
       closeWithGoAway(refusal)
       return
     }

@@ -76,7 +76,7 @@ extension Connection {
   private func watchCertificate(until end: UInt64) {
     watch.certificateTimer = loop.schedule(afterMilliseconds: 2000) { [weak self] in
       guard let self, !isClosed else { return }
-      if let refusal = transport.peerRefusal() { return closeWithGoAway(RPCError(refusal)) }
+      if let refusal = refusalOfKey { return closeWithGoAway(refusal) }
       guard SystemClock().wallMilliseconds() >= end else { return watchCertificate(until: end) }
       watchCertificate(until: .max)
       loop.cancel(watch.ageTimer)

@@ -111,7 +111,7 @@ extension Server {
   private func refusal(
     _ entry: RouteTable.Entry?, _ start: RequestStart, _ connection: Connection
   ) -> RPCError? {
-    if let revoked = connection.transport.peerRefusal() { return RPCError(revoked).asRefusal }
+    if let revoked = connection.refusalOfKey { return revoked.asRefusal }
     let caller = connection.peer
     guard let entry, entry.allows(caller) else {
       return refusalOfPermission(entry, Self.text(start.method), caller)

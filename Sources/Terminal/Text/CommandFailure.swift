@@ -126,7 +126,7 @@ package struct CommandFailure: Error, Equatable, Sendable, CustomStringConvertib
 
   /// What the user can do about a failed call.
   package static func advice(for error: RPCError) -> String {
-    if let advice = trustAdvice[error.reason] { return advice }
+    if let advice = trustAdvice[error.isCallerRevoked ? "Revoked" : error.reason] { return advice }
     switch error.reason {
     case "NotEnoughShadows":
       return "too many slaves are down; 'sfmedir status' lists them. Start them and try again"

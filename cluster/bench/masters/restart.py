@@ -126,7 +126,7 @@ class Copier:
         insert = self.database.executemany
         with self.database:
             insert(f"INSERT INTO images VALUES ({marks})", map(self.new_image, ids))
-            insert("INSERT INTO pictures VALUES (?, ?)", pictures)
+            insert("INSERT INTO pictures VALUES (?, 0, ?)", pictures)
             insert("INSERT INTO epochs VALUES (?, ?, 0)", [(image_id, epoch) for image_id in ids])
             insert("INSERT INTO placements VALUES (?, ?, ?, ?, ?, ?)", placements)
 
@@ -143,6 +143,8 @@ def fill(path, count, seed):
     size = copier.image[copier.at["sealed_bytes"]]
     with database:
         database.execute("UPDATE owners SET images = ?, bytes = ?", (count, count * size))
+        database.execute("UPDATE collections SET images = ?", (count,))
+        database.execute("UPDATE key_usage SET records = records * ?", (count,))
         shadows = count * len(copier.placements)
         database.execute("UPDATE meta SET value = ? WHERE key = 'shadows'", (shadows,))
     database.execute("PRAGMA wal_checkpoint(TRUNCATE)")

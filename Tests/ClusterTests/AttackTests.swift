@@ -1,0 +1,248 @@
+import Base
+import Foundation
+import ImageCipher
+import ImagePipeline
+import Messages
+import RPC
+import Similarity
+import TestSupport
+import Testing
+
+@testable import Enrollment
+@testable import KeyControl
+
+/// The attacks of docs/security.md against real daemons. `make check-trust` shows their figures.
+@Suite(.serialized, .timeLimit(.minutes(10))) struct AttackTests {
+  @Test func aClinicianGetsNoTokenNoKeyAndNoForeignImage() async throws {
+    try await TestCluster.withSecondSite { cluster, north in
+      let foreign = try await north.ids("upload", cluster.phantoms(1))[0]
+      let clinician = try await cluster.person("carl", "reader,uploader")
+      let thief = try Thief(of: clinician.stateDirectory, in: cluster)
+      let id = try #require([UInt8](hex: foreign))
+      let attempts = await [
+        thief.tries(
+          TrustMethods.createToken, .init(roles: "mcs", name: "mcs-9", lifetimeSeconds: 600),
+          at: "kce-1"),
+        thief.tries(KeyControlMethods.fetchKeys, .init(), at: "kce-1"),
+        thief.tries(TrustMethods.orderErasure, .init(imageIDs: [id]), at: "kce-1"),
+        thief.tries(SlaveCloudMethods.deleteShadows, .init(), at: "scs-1"),
+        thief.tries(MasterCloudMethods.deleteImage, .init(imageID: id), at: "mcs-1"),
+        thief.tries(ImageOwnerMethods.removeImage, .init(imageID: id), at: "mo-2"),
+        thief.tries(ImageOwnerMethods.removeImage, .init(imageID: id), at: "mo-1"),
+        thief.tries(ImageUserMethods.listImages, .init(), at: "mu-2"),
+      ]
+      #expect(attempts.allSatisfy { $0 == .permissionDenied }, "\(attempts)")
+      #expect(
+        try await clinician.status("get", foreign, "-o", cluster.directory.path("loot")) == 66)
+      // Even a master's valid key deletes nothing unless the log has its name.
+      let token = cluster.directory.path("mcs-9.join")
+      try await cluster.admin.lines("member", "add", "mcs-9", "--role", "mcs", "--out", token)
+      let master = try await Thief(joiningWith: token, in: cluster)
+      #expect(
+        await master.tries(SlaveCloudMethods.deleteShadows, .init(), at: "scs-1")
+          == .permissionDenied)
+      #expect(try await north.ids("ls") == [foreign])
+    }
+  }
+
+  @Test func anOwnersKeysOpenAndNameNoImageOfAnother() async throws {
+    try await TestCluster.withSecondSite { cluster, north in
+      let folder = try await cluster.phantoms(10)
+      for person in [cluster.admin, north] { try await person.lines("upload", folder) }
+      let digests = try cluster.files(in: folder).map { sha256(try contents(of: $0)) }
+      let victim = try Thief(of: cluster.state("mo-2"), in: cluster)
+      // A curious master could hand these to the thief.
+      let records = try await victim.records()
+      /// Tries every key of the thief in the place of the victim's.
+      func loot(_ thief: Thief) async throws -> (opened: Int, named: Int) {
+        var (opened, named) = (0, 0)
+        for key in try await thief.keys().held.values {
+          let ring = KeyRing(keys: [KeyID(.identity(of: "north/mo-2"), 1): key])
+          let ids = try digests.map(ImageNaming(owner: "north/mo-2", keys: ring).imageID).map(
+            \.bytes)
+          named += records.count { ids.contains($0.imageID) }
+          opened += records.count {
+            (try? DataKeyWrap.unwrap($0.wrappedDataKey, under: key, imageID: ImageID($0.imageID)!))
+              != nil
+          }
+        }
+        return (opened, named)
+      }
+      #expect(try await loot(victim) == (10, 10))
+      for node in ["mo-1", "mu-1"] {
+        let thief = try Thief(of: cluster.state(node), in: cluster)
+        let (opened, named) = try await loot(thief)
+        print(
+          "figure: with the keys of \(node), \(opened) of mo-2's 10 images open and \(named) ids are computed"
+        )
+        #expect((opened, named) == (0, 0))
+        #expect(try await thief.records().map(\.owner) == Array(repeating: "mo-1", count: 10))
+      }
+    }
+  }
+
+  @Test func aPictureUnderAnothersCodeIsDroppedAndItsOwnerReported() async throws {
+    try await TestCluster.run(slaves: 3) { cluster in
+      let thief = try Thief(of: cluster.state("mo-1"), in: cluster)
+      let sealer = ImageSealer(
+        owner: "mo-1", model: try HashModel(path: TestCluster.modelPath),
+        keys: try await thief.keys())
+      let paths = try cluster.files(in: await cluster.phantoms(8))
+      let images = try paths.map {
+        try sealer.seal(PlainImage(bytes: contents(of: $0), path: $0, tags: []))
+      }
+      let codes = images[0].record.pictures[0].codes
+      var forged = try #require(
+        images.first { ($0.record.pictures[0].codes[0].code ^ codes[0].code).nonzeroBitCount > 4 })
+      forged.record.pictures[0].codes = codes
+      for image in [images[0], forged] {
+        _ = try await thief.atLeader { master in
+          let call = try await thief.channel(to: master).open(
+            MasterCloudMethods.putImage, Thief.options)
+          try await call.send(PutImageHeader(record: image.record))
+          try await call.send(bulk: image.bytes)
+          try await call.finishSending()
+          return try await call.receiveOnly()
+        }
+      }
+      let (admin, honest) = (cluster.admin, [images[0].record.imageID.hex])
+      #expect(
+        try await admin.ids("query", paths[0], "--by-code", "--out", cluster.directory.path("out"))
+          == honest)
+      #expect(try await admin.ids("query", paths[0], "--by-code") == honest)
+      let alarms = try await admin.lines("audit", "--alarms").filter { $0["type"]?.text == "entry" }
+      #expect(alarms.map { $0["image_ids"]?.texts } == [[forged.record.imageID.hex]])
+      #expect(alarms.first?["detail"]?.text?.hasPrefix("mo-1 stored a code") == true)
+    }
+  }
+
+  @Test func aStolenNodeKeyIsRefusedEverywhereAndTheNewKeyWorks() async throws {
+    try await TestCluster.run(slaves: 3) { cluster in
+      let before = try await cluster.upload(cluster.phantoms(2))
+      let stolen = try await renewedKey(of: "mo-1", in: cluster)
+      let swap = RenewRequest(
+        certificateRequest: CertificateRequest.der(for: stolen.identity, key: SigningKey()))
+      #expect(await stolen.tries(KeyControlMethods.renew, swap, at: "kce-1") == .permissionDenied)
+      let daemons = [
+        "kce-1", "mcs-1", "mcs-2", "witness-1", "scs-1", "scs-2", "scs-3", "mo-1", "mu-1",
+      ]
+      func serving() async -> [String] {
+        var names: [String] = []
+        for node in daemons where await stolen.tries(HealthMethods.check, .init(), at: node) == .ok
+        { names.append(node) }
+        return names
+      }
+      #expect(await serving() == daemons)
+      let began = ContinuousClock.now
+      try await cluster.admin.lines("member", "revoke", "mo-1")
+      try await cluster.eventually { await serving().isEmpty }
+      let elapsed = ContinuousClock.now - began
+      print("figure: all \(daemons.count) daemons refuse the renewed stolen key after \(elapsed)")
+      #expect(elapsed < .seconds(60))
+      await #expect(throws: EnrollmentError.self) { try await stolen.enrollment.renew() }
+
+      try await cluster.kill("mo-1")
+      try FileManager.default.removeItem(atPath: cluster.state("mo-1") + "/identity")
+      try await cluster.restart("mo-1")
+      let after = try await cluster.upload(cluster.phantoms(2, seed: 2))
+      #expect(try await cluster.admin.ids("ls").count == 4)
+      for (path, id) in before.merging(after, uniquingKeysWith: { $1 }) {
+        #expect(try await cluster.get(id, like: path).isIdentical)
+      }
+      #expect(await serving() == [])
+    }
+  }
+
+  /// Steals a key and gets another certificate for it. The register is made to find that due.
+  private func renewedKey(of node: String, in cluster: TestCluster) async throws -> Thief {
+    let thief = try Thief(of: cluster.state(node), in: cluster)
+    let first = try thief.enrollment.load().credentials.certificatePEM
+    #expect(try await thief.enrollment.renew().credentials.certificatePEM == first)
+    try await cluster.kill("kce-1")
+    try await KeyControlConfiguration(path: cluster.directory.path("dev/config/kce-1.toml"))
+      .openStore().change {
+        $0.state.members[try $0.place(ofMember: node)].certificate = []
+      }
+    try await cluster.restart("kce-1")
+    #expect(try await thief.enrollment.renew().credentials.certificatePEM != first)
+    return try Thief(of: thief.enrollment.store.directory.parentFolder, in: cluster)
+  }
+
+  @Test func aFloodOfCallsDisplacesNoAuditEntry() async throws {
+    try await TestCluster.run(slaves: 3) { cluster in
+      let (path, id) = try #require(await cluster.upload(cluster.phantoms(1)).first)
+      let thief = try Thief(of: await cluster.person("ulf", "uploader").stateDirectory, in: cluster)
+      let owner = try thief.channel(to: "mo-1")
+      let began = ContinuousClock.now
+      async let fetched = cluster.get(id, like: path)
+      try await withThrowingTaskGroup(of: Void.self) { group in
+        for _ in 0..<100 {
+          group.addTask {
+            for _ in 0..<40 {
+              _ = try await owner.unary(
+                ImageOwnerMethods.removeImage, .init(imageID: SystemEntropy().bytes(16)),
+                Thief.options)
+            }
+          }
+        }
+        try await group.waitForAll()
+      }
+      let elapsed = ContinuousClock.now - began
+      #expect(try await fetched.isIdentical)
+      let entries = try await cluster.admin.lines("audit", "--person", "ulf").filter {
+        $0["action"]?.text == "removed"
+      }
+      let (atOwner, all) = (entries.count { $0["node"]?.text == "mo-1" }, entries.count)
+      print(
+        "figure: 4000 deletions in \(elapsed) left \(atOwner) entries at the owner and \(all - atOwner) at the masters"
+      )
+      #expect(atOwner == 4000 && all >= 8000)
+      #expect(
+        try await cluster.admin.lines("audit", "--image", id).count {
+          $0["action"]?.text == "opened"
+        } >= 2)
+    }
+  }
+
+  @Test func anErasedImageLeavesNoByteInAnyFile() async throws {
+    try await TestCluster.run(slaves: 3) { cluster in
+      let (admin, master) = (cluster.admin, try Thief(of: cluster.state("mcs-1"), in: cluster))
+      let (path, id) = try #require(await cluster.upload(cluster.phantoms(1)).first)
+      let record = try await Thief(of: cluster.state("mo-1"), in: cluster).records()[0]
+      let pieces = try await master.shadows().flatMap {
+        [Array($0.prefix(32)), Array($0[($0.count / 2)...].prefix(32)), $0.suffix(32)]
+      }
+      let needles =
+        pieces + [record.wrappedDataKey, record.sealedTags, record.pictures[0].sealedDescriptor]
+      let others = try await cluster.upload(cluster.phantoms(10, seed: 2))
+      func found() throws -> Int {
+        try needles.count(where: Haystack(folder: cluster.directory.path("dev")).contains)
+      }
+
+      try await admin.lines("rm", id)
+      #expect(try await !admin.ids("query", path).contains(id))
+      #expect(try await admin.ids("ls", "--removed") == [id])
+      try await admin.lines("rm", "--undo", id)
+      #expect(try await admin.ids("query", path).first == id)
+      #expect(try found() == needles.count && pieces.count >= 6)
+
+      let (receipt, began) = (cluster.directory.path("receipt"), ContinuousClock.now)
+      try await admin.lines("rm", "--erase", "--wait", id, "--receipt", receipt)
+      print(
+        "figure: erased in \(ContinuousClock.now - began); \(try found()) of \(needles.count) pieces are left in all files"
+      )
+      #expect(try found() == 0)
+      let text = try cluster.directory.text("receipt")
+      print(text)
+      #expect([id, "witness-1", "mu-1", "scs-3", "backups"].allSatisfy { text.contains($0) })
+      try await runOpenSSL([
+        "pkeyutl", "-verify", "-rawin", "-digest", "sha256", "-certin", "-inkey", receipt + ".pem",
+        "-sigfile", receipt + ".sig", "-in", receipt,
+      ])
+      #expect(try await admin.status("rm", "--undo", id) == 66)
+      try await cluster.down()
+      try await cluster.up()
+      for (path, id) in others { #expect(try await cluster.get(id, like: path).isIdentical) }
+    }
+  }
+}

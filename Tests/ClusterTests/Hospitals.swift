@@ -1,0 +1,205 @@
+import Base
+import Enrollment
+import Foundation
+import Logging
+import Messages
+import RPC
+import TestSupport
+import Testing
+
+/// Somebody at the command line, with a key and a configuration of their own.
+struct Person: Sendable {
+  let cluster: TestCluster
+  let config: String
+  let stateDirectory: String
+
+  func run(_ arguments: [String]) async throws -> TestCluster.Outcome {
+    try await cluster.run(arguments + ["--config", config])
+  }
+
+  /// Runs a command that must succeed.
+  @discardableResult
+  func lines(_ arguments: String...) async throws -> [[String: JSONScalar]] {
+    let outcome = try await run(arguments)
+    try #require(outcome.status == 0, "\(arguments): \(outcome.errors)")
+    return outcome.lines
+  }
+
+  /// The image ids in the output of a command, in order.
+  func ids(_ arguments: String...) async throws -> [String] {
+    let outcome = try await run(arguments)
+    try #require(outcome.status == 0, "\(arguments): \(outcome.errors)")
+    return outcome.lines.compactMap { $0["image_id"]?.text }
+  }
+
+  func status(_ arguments: String...) async throws -> Int32 { try await run(arguments).status }
+}
+
+extension TestCluster {
+  /// The person with all roles.
+  var admin: Person {
+    Person(
+      cluster: self, config: directory.path("dev/cli.toml"), stateDirectory: state("operator-1"))
+  }
+
+  /// Adds a person as the guide for officers does.
+  func person(_ name: String, at site: String = "main", _ roles: String, settings: String = "")
+    async throws -> Person
+  {
+    let (token, file) = (directory.path("\(name).join"), "people/\(name).toml")
+    try await admin.lines("member", "add", "\(site)/\(name)", "--role", roles, "--out", token)
+    let person = Person(
+      cluster: self, config: directory.path(file),
+      stateDirectory: directory.path("people/dev.\(site).\(name)"))
+    try await person.lines("login", token, "--no-passphrase")
+    try directory.write(file, text: settings + directory.text(file))
+    return person
+  }
+
+  /// Runs a cluster with a second hospital: north/mo-2, north/mu-2, and a person there with all roles.
+  static func withSecondSite(_ body: (TestCluster, _ north: Person) async throws -> Void)
+    async throws
+  {
+    try await run(slaves: 3) { cluster in
+      let owner = try await NewNode("north/mo-2", knowing: "mcs-1", "mcs-2", in: cluster)
+      let user = try await NewNode("north/mu-2", knowing: "mcs-1", "mcs-2", in: cluster)
+      defer { for node in [owner, user] { node.kill() } }
+      for node in [owner, user] { try node.start() }
+      let north = try await cluster.person(
+        "nora", at: "north", "reader,uploader,operator,officer,auditor",
+        settings: "image_owner = \"\(owner.address)\"\nimage_user = \"\(user.address)\"\n")
+      try await north.lines("status", "--wait", "120")
+      try await body(cluster, north)
+    }
+  }
+
+  /// Restarts the key control entity with the default of a real cluster.
+  func requireTwoOfficers() async throws {
+    let file = "dev/config/kce-1.toml"
+    try directory.write(file, text: directory.text(file).replacing("officers_needed = 1", with: ""))
+    try await restart("kce-1")
+  }
+
+  /// Repeats a check until it holds. The suite's time limit ends it.
+  func eventually(_ check: () async throws -> Bool) async throws {
+    while try await !check() { try await Task.sleep(for: .milliseconds(100)) }
+  }
+}
+
+/// Somebody with a copy of a member's key, who makes any call without the command line.
+final class Thief: Sendable {
+  let enrollment: Enrollment
+  let identity: Identity
+  private let cluster: TestCluster
+  private let tls: TLSContext
+  private let channels = Locked<[String: Channel]>([:])
+
+  private static let group = EventLoopGroup(count: 1)
+  private static let logger = Logger(label: "thief") { _ in SwiftLogNoOpLogHandler() }
+  static let options = CallOptions(timeout: .seconds(60))
+
+  init(of stateDirectory: String, in cluster: TestCluster) throws {
+    let copy = cluster.directory.path("thief-\(UUID().uuidString)")
+    try FileManager.default.createDirectory(atPath: copy, withIntermediateDirectories: true)
+    try FileManager.default.copyItem(
+      atPath: stateDirectory + "/identity", toPath: copy + "/identity")
+    chmod(copy + "/identity", 0o700)
+    let pem = try String(contentsOfFile: copy + "/identity/certificate.pem", encoding: .utf8)
+    identity = try #require(Certificate(pem: pem)?.identity)
+    enrollment = Enrollment(
+      stateDirectory: copy, keyControl: try #require(Address(cluster.address("kce-1"))),
+      cluster: "dev", node: identity, group: Self.group, logger: Self.logger)
+    tls = try TLSContext.client(enrollment.load().credentials)
+    self.cluster = cluster
+  }
+
+  convenience init(joiningWith token: String, in cluster: TestCluster) async throws {
+    let folder = token + ".state"
+    _ = try await Enrollment(
+      stateDirectory: folder, keyControl: try #require(Address(cluster.address("kce-1"))),
+      cluster: "dev", node: JoinFile.load(token).identity, group: Self.group, logger: Self.logger
+    ).join(token)
+    try self.init(of: folder, in: cluster)
+  }
+
+  deinit { for channel in channels.withLock({ $0.values }) { channel.close() } }
+
+  /// Stays connected.
+  func channel(to node: String) throws -> Channel {
+    if let open = channels.withLock({ $0[node] }) { return open }
+    let role = try #require(Role(rawValue: String(node.prefix { $0 != "-" })))
+    let channel = Channel(
+      address: try #require(Address(cluster.address(node))), tls: tls,
+      expecting: PeerExpectation(cluster: "dev", role: role), group: Self.group, logger: Self.logger
+    )
+    channels.withLock { $0[node] = channel }
+    return channel
+  }
+
+  func call<Request, Reply>(_ method: Method<Request, Reply>, _ request: Request, at node: String)
+    async throws -> Reply
+  {
+    try await channel(to: node).unary(method, request, Self.options)
+  }
+
+  /// The status of a call.
+  func tries<Request, Reply>(_ method: Method<Request, Reply>, _ request: Request, at node: String)
+    async -> StatusCode
+  {
+    do {
+      _ = try await call(method, request, at: node)
+      return .ok
+    } catch { return RPCError(answering: error).code }
+  }
+
+  /// Calls the leader, and again if that changes.
+  func atLeader<Value>(_ body: (String) async throws -> Value) async throws -> Value {
+    while true {
+      for master in ["mcs-1", "mcs-2"] {
+        do { return try await body(master) } catch let error as RPCError
+          where error.code == .unavailable
+        {}
+      }
+      try await Task.sleep(for: .milliseconds(100))
+    }
+  }
+
+  /// All keys that the key control entity gives to the member.
+  func keys() async throws -> KeyRing {
+    try await KeyDelivery.fetch(
+      channel: channel(to: "kce-1"), identity: identity, timeout: Self.options.timeout)
+  }
+
+  /// All records that the masters list for the member.
+  func records() async throws -> [ImageRecord] {
+    var records: [ImageRecord] = []
+    while true {
+      let request = ListImagesRequest(after: records.last?.imageID ?? [])
+      let page = try await atLeader {
+        try await call(MasterCloudMethods.listImages, request, at: $0)
+      }
+      records += page.records
+      if !page.more { return records }
+    }
+  }
+
+  /// With a master's key: the bodies of all shadows on three slaves.
+  func shadows() async throws -> Set<[UInt8]> {
+    var bodies: Set<[UInt8]> = []
+    for slave in ["scs-1", "scs-2", "scs-3"] {
+      for name in try await call(SlaveCloudMethods.listShadows, ListShadowsRequest(), at: slave)
+        .names
+      {
+        let call = try await channel(to: slave).open(SlaveCloudMethods.getShadow, Self.options)
+        try await call.sendLast(GetShadowRequest(name: name))
+        let header = try #require(await call.receiveMessage())
+        bodies.insert(try await call.receiveBulk(count: header.bodyBytes, maximum: 1 << 24))
+      }
+    }
+    return bodies
+  }
+}
+
+func contents(of path: String) throws -> [UInt8] {
+  [UInt8](try Data(contentsOf: URL(fileURLWithPath: path)))
+}

@@ -1,0 +1,160 @@
+import Base
+import Enrollment
+import Foundation
+import Messages
+import TestSupport
+import Testing
+
+/// The work of officers and auditors, with real daemons.
+@Suite(.serialized, .timeLimit(.minutes(10))) struct OfficerTests {
+  @Test func anotherSiteOpensOnlyWhatIsGrantedAndTheAuditNamesEveryReader() async throws {
+    try await TestCluster.withSecondSite { cluster, north in
+      let (admin, paths) = (
+        cluster.admin,
+        try cluster.files(in: await cluster.phantoms(6)).filter { $0.hasSuffix(".png") }
+      )
+      let id = try await admin.ids("upload", paths[0], "--tag", "patient=4711")[0]
+      try await admin.lines("collection", "add", "research")
+      let shared = try await admin.ids("upload", paths[1], "--collection", "research")
+      #expect(try await north.ids("ls", "--all") == [])
+      #expect(try await north.status("grant", "add", "mo-1:research", "north") == 77)
+      #expect(try await admin.status("grant", "add", "default", "north") == 65)
+      try await admin.lines("grant", "add", "research", "north")
+      try await cluster.eventually {
+        try await north.run(["query", paths[0]]).lines.compactMap { $0["image_id"]?.text } == shared
+      }
+      try await admin.lines("collection", "move", "research", id)
+      #expect(try await north.ids("query", paths[0], "--purpose", "tumour board") == [id] + shared)
+      try await cluster.person("rita", "reader").lines(
+        "get", id, "-o", cluster.directory.path("seen"))
+      let reads = try await admin.lines("audit", "--image", id).filter {
+        $0["action"]?.text == "opened"
+      }
+      let readers = Set(
+        reads.map {
+          "\($0["site"]?.text ?? "") \($0["person"]?.text?.suffix(4) ?? "") \($0["purpose"]?.text ?? "")"
+        })
+      #expect(readers == ["north nora tumour board", "main rita "])
+
+      try await admin.lines("study", "withhold", "--patient", "4711")
+      #expect(try await north.ids("query", paths[0]) == shared)
+      #expect(try await admin.status("collection", "move", "research", id) == 77)
+      #expect(try await cluster.get(id, like: paths[0]).isIdentical)
+      try await admin.lines("grant", "withdraw", "research", "north")
+      try await cluster.eventually { try await north.ids("ls", "--all") == [] }
+      #expect(
+        try await Thief(of: cluster.state("mu-2"), in: cluster).keys().versions(
+          .image(.init(owner: "mo-1", name: "research"))) == [])
+    }
+  }
+
+  @Test func oneOfficerAloneAddsNoMasterAndErasesNoOwner() async throws {
+    try await TestCluster.withSecondSite { cluster, north in
+      let (admin, token) = (cluster.admin, cluster.directory.path("mcs-9.join"))
+      let kept = try await admin.ids("upload", cluster.phantoms(1))
+      try await north.lines("upload", cluster.phantoms(3, seed: 2))
+      try await cluster.requireTwoOfficers()
+      for command in [
+        ["member", "add", "mcs-9", "--role", "mcs", "--out", token],
+        ["rm", "--erase", "--wait", "--owner", "north/mo-2"],
+      ] {
+        for _ in 0..<2 { #expect(try await admin.run(command).status == 75) }
+        let decision = try #require(await north.lines("decision", "list").first)
+        #expect(decision["signed_by"]?.texts == ["operator-1"])
+        #expect(try await north.ids("ls", "--all").count == 3)
+        try await north.lines("decision", "sign", #require(decision["id"]?.text))
+        let outcome = try await admin.run(command)
+        #expect(outcome.status == 0, "\(outcome.errors)")
+      }
+      #expect(try await north.ids("ls", "--all") == [])
+      #expect(try await admin.ids("ls") == kept)
+    }
+  }
+
+  @Test func anEmergencyAccessRaisesAnAlarmInEveryJournal() async throws {
+    try await TestCluster.run(slaves: 3) { cluster in
+      let ids = try await cluster.admin.ids("upload", cluster.phantoms(1))
+      let officer = try await cluster.person("olga", "officer")
+      #expect(try await officer.status("ls", "--all") == 77)
+      try await officer.lines("emergency", "--reason", "stroke unit")
+      #expect(try await officer.ids("ls", "--all") == ids)
+      try await cluster.eventually {
+        try await Set(
+          cluster.admin.lines("audit", "--alarms", "--person", "olga").compactMap {
+            $0["node"]?.text
+          }
+        ).count == 9
+      }
+      try await officer.lines("logout")
+      #expect(try await officer.status("ls", "--all") == 77)
+    }
+  }
+
+  /// SFMEDIR_REWRAPPED_IMAGES sets the number of images.
+  @Test func keysAreRotatedRewrappedAndRetiredUnderLoad() async throws {
+    let count =
+      ProcessInfo.processInfo.environment["SFMEDIR_REWRAPPED_IMAGES"].flatMap { Int($0) } ?? 10
+    try await TestCluster.run(slaves: 3) { cluster in
+      let admin = cluster.admin
+      var ids = try await cluster.upload(cluster.phantoms(count))
+      let (query, removed) = try #require(ids.first)
+      let records = try await Thief(of: cluster.state("mo-1"), in: cluster).records()
+      // The last needle also finds the records that the load adds: field 10 with the fingerprint.
+      let needles =
+        records.flatMap { [$0.wrappedDataKey, $0.pictures[0].sealedDescriptor] } + [
+          [0x52, 8] + records[0].imageKeyFingerprint
+        ]
+      func found() throws -> Int {
+        try needles.count(where: Haystack(folder: cluster.directory.path("dev")).contains)
+      }
+      #expect(try found() == 2 * count + 1)
+      try await admin.lines("rm", removed)
+      let isDone = Locked(false)
+      async let added = load(cluster, query: query, until: isDone)
+      defer { isDone.withLock { $0 = true } }
+      for kind in ["image", "index", "threshold"] {
+        let began = ContinuousClock.now
+        try await admin.lines("keys", "rotate", kind)
+        #expect(try await admin.run(["keys", "retire", kind, "1"]).status != 0)
+        try await admin.lines("keys", "rewrap", "--wait")
+        try await admin.lines("keys", "retire", kind, "1")
+        print(
+          "figure: \(kind) key of \(count) images rotated, rewrapped and retired in \(ContinuousClock.now - began)"
+        )
+        if kind == "image" { #expect(try found() == 0) }
+      }
+      isDone.withLock { $0 = true }
+      ids.merge(try await added) { $1 }
+      try await cluster.down()
+      try await cluster.up()
+      try await admin.lines("rm", "--undo", removed)
+      var identical = 0
+      for (path, id) in ids where try await cluster.get(id, like: path).isIdentical {
+        identical += 1
+      }
+      print(
+        "figure: \(identical) of \(ids.count) originals are identical; \(try found()) wraps under version 1 are left"
+      )
+      #expect(identical == ids.count)
+      #expect(try await admin.lines("query", query, "--by-code").first?["distance"]?.number == 0)
+      #expect(try await admin.ids("query", query).first == removed)
+      #expect(try await admin.lines("audit", "--alarms").count == 1)
+    }
+  }
+
+  /// Uploads and searches without a pause. No call may fail.
+  private func load(_ cluster: TestCluster, query: String, until isDone: Locked<Bool>) async throws
+    -> [String: String]
+  {
+    var ids: [String: String] = [:]
+    for seed in UInt64(1000)... {
+      if isDone.withLock({ $0 }) { break }
+      ids.merge(try await cluster.upload(cluster.phantoms(1, seed: seed))) { $1 }
+      #expect(
+        try await cluster.admin.ids(
+          "query", query, "-k", "3", "--out", cluster.directory.path("out-\(seed)")
+        ).count == 3)
+    }
+    return ids
+  }
+}

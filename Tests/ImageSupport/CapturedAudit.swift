@@ -1,0 +1,26 @@
+import Base
+import Messages
+import RPC
+
+/// Keeps audit entries in memory.
+public final class CapturedAudit: CallAuditor, AuditTrail {
+  private let events = Locked<[AuditEvent]>([])
+
+  public var alarms: [AuditEvent] { events.withLock { $0.filter(\.isAlarm) } }
+
+  /// The caller's name in each entry of the method that names the image.
+  public func callers<Request, Reply>(of method: Method<Request, Reply>, image: [UInt8]) -> [String]
+  {
+    events.withLock { $0 }.filter { $0.action == method.name && $0.images.contains(image) }.map(
+      \.person)
+  }
+
+  public func record(_ event: AuditEvent) { events.withLock { $0.append(event) } }
+
+  public func record(_ context: CallContext, images: [[UInt8]], detail: String, error: RPCError?) {
+    record(AuditEvent(action: context.method, person: context.identity.node, images: images))
+  }
+
+  public func admit(_ context: CallContext) {}
+  public func recordRefusal(_ context: CallContext, _ error: RPCError) {}
+}

@@ -1,0 +1,73 @@
+import Base
+import Enrollment
+import Messages
+import RPC
+import TestSupport
+import Testing
+
+@testable import KeyControl
+
+@Suite struct GrantTests {
+  private let rules: Rules
+  private let officer: Identity
+
+  init() throws {
+    rules = try Rules([
+      "north/mo": .imageOwner, "north/mu": .imageUser, "south/mo": .imageOwner,
+      "south/mu": .imageUser, "south/lab": .imageUser, "mcs": .master, "scs": .slave,
+    ])
+    officer = try Fixture.identity(.officer, "north/ida")
+    _ = try rules.contents.addCollection("trial", by: officer, at: rules.now)
+  }
+
+  private func keys(_ name: String) throws -> Set<String> {
+    Set(try rules.contents.keys(for: rules.identity(name)).keys.map(\.description))
+  }
+
+  private func grant(_ collection: String, to receiver: String) -> String? {
+    let request = GrantRequest(collection: collection, receiver: receiver)
+    return rules.refusal { try $0.addGrant(request, by: officer, at: $1) }
+  }
+
+  private func withdraw(_ collection: String, from receiver: String) -> String? {
+    let request = GrantRequest(collection: collection, receiver: receiver)
+    return rules.refusal { try $0.withdrawGrant(request, by: officer, at: $1) }
+  }
+
+  @Test func noNodeGetsTheKeysOfAnotherOwnerOrSite() throws {
+    let north: Set = ["index/1", "image/1 of north/mo:default", "image/1 of north/mo:trial"]
+    #expect(try keys("north/mu") == north)
+    try rules.admit(.imageOwner, "north/mo-2")
+    #expect(try keys("north/mo") == north.union(["identity/1 of north/mo"]))
+    #expect(try keys("south/mu") == ["index/1", "image/1 of south/mo:default"])
+    #expect(try keys("mcs") == ["threshold/1"])
+    #expect(try keys("scs") == [])
+  }
+
+  @Test(arguments: ["south", "south/mu"])
+  func aGrantOpensOneCollectionAndItsWithdrawalRotatesTheKey(receiver: String) throws {
+    let (before, trial) = (try keys("south/mu"), "image/1 of north/mo:trial")
+    #expect(grant("trial", to: receiver) == nil)
+    #expect(try keys("south/mu") == before.union([trial]))
+    #expect(try keys("south/lab").contains(trial) == (receiver == "south"))
+    #expect(try !keys("south/mo").contains(trial))
+    #expect(withdraw("trial", from: receiver) == nil)
+    #expect(try keys("south/mu") == before)
+    #expect(try keys("north/mo").contains("image/2 of north/mo:trial"))
+  }
+
+  @Test func officersGrantOnlyNamedCollectionsOfTheirSite() {
+    #expect(grant("south/mo:default", to: "north") == "OtherSite")
+    #expect(withdraw("south/mo:default", from: "north") == "OtherSite")
+    #expect(grant("default", to: "south") == "DefaultCollection")
+    #expect(grant("absent", to: "south") == "NoSuchCollection")
+    #expect(grant("trial", to: "south/mo") == "NoSuchMember")
+  }
+
+  @Test func rotationsCannotBlockAWithdrawal() {
+    #expect(grant("trial", to: "south") == nil)
+    let name = KeyName.image(CollectionName(owner: "north/mo", name: "trial"))
+    for _ in 0..<20 { _ = try? rules.contents.addKey(name, at: 0) }
+    #expect(withdraw("trial", from: "south") == nil)
+  }
+}

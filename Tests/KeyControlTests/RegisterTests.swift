@@ -1,0 +1,90 @@
+import Base
+import Enrollment
+import Messages
+import RPC
+import TestSupport
+import Testing
+
+@testable import KeyControl
+
+@Suite struct RegisterTests {
+  private let rules: Rules
+
+  init() throws { rules = try Rules(["eva": .officer, "scs-1": .slave]) }
+
+  @Test func thereIsNoNewCertificateBeforeTheLastThird() throws {
+    for (role, hours) in [(Role.master, 168 as UInt64), (.reader, 12)] {
+      let first = try rules.admit(role, role.rawValue)
+      #expect(first.expiresAtMilliseconds == rules.now / 1000 * 1000 + hours * TrustPolicy.hour)
+      rules.now += (hours * 2 / 3 - 1) * TrustPolicy.hour
+      #expect(try rules.renew(role.rawValue).der == first.der)
+      rules.now += TrustPolicy.hour
+      let second = try rules.renew(role.rawValue)
+      #expect(
+        rules.contents.member(named: role.rawValue)?.serials == [first.serial, second.serial])
+    }
+  }
+
+  @Test func aNameHasOneKeyAndAKeyHasOneName() throws {
+    let stolen = try rules.key("scs-1")
+    #expect(reason { try rules.admit(.slave, "scs-1") } == "NameTaken")
+    #expect(reason { try rules.admit(.reader, "scs-1") } == "NameTaken")
+    #expect(reason { try rules.admit(.slave, "scs-2", key: stolen) } == "KeyUsed")
+    try rules.revoke("scs-1")
+    #expect(reason { try rules.admit(.slave, "scs-1", key: stolen) } == "KeyUsed")
+    try rules.admit(.slave, "scs-1")
+  }
+
+  @Test func aRevokedKeyIsNotRenewedAfterItsRevocationHasLapsed() throws {
+    try rules.revoke("scs-1")
+    rules.now += 40 * TrustPolicy.day
+    try rules.contents.maintain(rules.policy, at: rules.now)
+    #expect(rules.contents.state.revocations.isEmpty)
+    #expect(reason { try rules.renew("scs-1") } == "Revoked")
+  }
+
+  @Test func aRenamedPersonKeepsSiteAndFormerName() throws {
+    for (old, new) in [("eva", "north/eva"), ("eva", "scs-1"), ("scs-1", "scs-2")] {
+      #expect(reason { try rules.contents.rename(old, to: new) } != nil)
+    }
+    _ = try rules.contents.rename("eva", to: "eve")
+    #expect(try rules.renew("eva").identity?.node == "eve")
+    #expect(reason { try rules.admit(.reader, "eva") } == "NameTaken")
+  }
+
+  private func emergency(_ name: String, _ why: String = "stroke") throws -> Certificate {
+    try rules.change { try $0.takeEmergencyAccess(rules.identity(name), reason: why, at: $1).0 }
+  }
+
+  @Test func emergencyAccessLastsAnHourAndRaisesAnAlarm() throws {
+    #expect(reason { try emergency("scs-1") } == "NotRegistered")
+    #expect(reason { try emergency("eva", " ") } != nil)
+    for _ in 0..<3 {
+      let certificate = try emergency("eva")
+      #expect(certificate.identity?.roles == [.reader, .officer])
+      #expect(certificate.isValid(at: rules.now + TrustPolicy.hour - 1000))
+      #expect(!certificate.isValid(at: rules.now + TrustPolicy.hour))
+    }
+    #expect(reason { try emergency("eva") } != nil)
+    #expect(Set(rules.contents.state.alarms.map(\.atMilliseconds)).count == 3)
+    #expect(try rules.renew("eva").identity?.roles == [.officer])
+  }
+
+  @Test func anOlderRegisterTakesBackOnlyWhatTheAuthoritySigned() throws {
+    let before = rules.contents
+    let genuine = try rules.admit(.officer, "max")
+    let others = [try emergency("max"), try Rules().admit(.officer, "max")]
+    try rules.revoke("scs-1")
+    var forged = rules.contents.state.revocations[0]
+    forged.keyDigest = try rules.key("eva").publicKey.digest
+    func isTaken(_ certificate: Certificate, from caller: Identity?) throws -> Bool {
+      var old = before
+      let report = NodeReport(certificate: certificate.der, lostRevocations: [forged])
+      try old.restore(from: report, of: #require(caller), at: rules.now)
+      return old != before
+    }
+    for other in others { #expect(try !isTaken(other, from: other.identity)) }
+    #expect(try !isTaken(genuine, from: Fixture.identity(.reader, "thief")))
+    #expect(try isTaken(genuine, from: genuine.identity))
+  }
+}

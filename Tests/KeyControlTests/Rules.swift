@@ -1,0 +1,78 @@
+import Base
+import Enrollment
+import Messages
+import RPC
+import TestSupport
+import Testing
+
+@testable import KeyControl
+
+/// The rules of a key control entity in simulated time, and the private keys of its members.
+final class Rules {
+  var contents: KeyStoreContents
+  var now: UInt64
+  let policy = TrustPolicy()
+  /// What each name got when it last joined.
+  private(set) var credentials: [String: Credentials] = [:]
+
+  init(daysAgo: UInt64 = 0, _ members: KeyValuePairs<String, Role> = [:]) throws {
+    now = SystemClock().wallMilliseconds() - daysAgo * TrustPolicy.day
+    contents = try KeyStoreContents(cluster: Fixture.cluster, at: now)
+    for (name, role) in members { try admit(role, name) }
+  }
+
+  /// Changes nothing if `body` throws, like the key store.
+  @discardableResult
+  func change<Value>(_ body: (inout KeyStoreContents, UInt64) throws -> Value) throws -> Value {
+    var changed = contents
+    let value = try body(&changed, now)
+    contents = changed
+    return value
+  }
+
+  @discardableResult
+  func admit(_ role: Role, _ name: String, key: SigningKey = SigningKey()) throws -> Certificate {
+    let certificate = try change {
+      try $0.admit(Fixture.identity(role, name), key.publicKey, addedBy: "", policy, at: $1)
+    }
+    credentials[name] = Credentials(
+      certificatePEM: certificate.pem, privateKeyPEM: key.pem,
+      authorityPEM: try contents.authority(at: now).certificate.pem)
+    return certificate
+  }
+
+  func key(_ name: String) throws -> SigningKey {
+    try #require(SigningKey(pem: credentials[name]?.privateKeyPEM ?? ""))
+  }
+
+  func identity(_ name: String) throws -> Identity {
+    try #require(Certificate(pem: credentials[name]?.certificatePEM ?? "")?.identity)
+  }
+
+  func renew(_ name: String) throws -> Certificate {
+    try change { try $0.renew(key(name).publicKey, policy, at: $1) }
+  }
+
+  func revoke(_ name: String) throws { try change { try $0.revoke(name, by: "test", at: $1) } }
+
+  /// The reason or else the status of a refused change; nil if it was made.
+  func refusal(_ body: (inout KeyStoreContents, UInt64) throws -> Any) -> String? {
+    reason { try change(body) }
+  }
+}
+
+/// The reason or else the status of an error; nil if there is none.
+func reason(_ body: () throws -> Any) -> String? {
+  do {
+    _ = try body()
+    return nil
+  } catch {
+    let error = RPCError(answering: error)
+    return error.reason.isEmpty ? "\(error.code)" : error.reason
+  }
+}
+
+extension KeyName {
+  /// The key of the default collection of mo-1.
+  static let images = KeyName.image(CollectionName(owner: "mo-1"))
+}

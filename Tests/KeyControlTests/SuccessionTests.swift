@@ -1,0 +1,62 @@
+import Base
+import Enrollment
+import Messages
+import RPC
+import TestSupport
+import Testing
+
+@testable import KeyControl
+
+@Suite(.teardown, .timeLimit(.minutes(10))) struct SuccessionTests {
+  /// A step is two days, because a node has 56 hours to renew. The person works every 30th step.
+  @Test func twentyFiveYearsOfRenewalsOutlastTwoSuccessionsOfTheAuthority() async throws {
+    let rules = try Rules()
+    var nodes = [try rules.admit(.master, "mcs-1"), try rules.admit(.slave, "scs-1")]
+    let person = try rules.admit(.reader, "eva").publicKey
+    var (serials, issued): (Set<[UInt8]>, Int) = ([], 0)
+    var trusted = [try rules.contents.authority(at: rules.now).certificate]
+    func renew(_ key: PublicKey) throws -> Certificate {
+      let new = try rules.contents.renew(key, rules.policy, at: rules.now)
+      // Peers still have the bulletin of the step before.
+      let issuer = try #require(trusted.first { new.isSigned(by: $0) })
+      try #require(new.isValid(at: rules.now) && issuer.isValid(at: new.expiresAtMilliseconds))
+      try #require(new.serial.count < 20 || (new.serial.count == 20 && new.serial[0] < 0x80))
+      serials.insert(new.serial)
+      issued += 1
+      return new
+    }
+    for step in 1...25 * 366 / 2 {
+      rules.now += 2 * TrustPolicy.day
+      try rules.contents.maintain(rules.policy, at: rules.now)
+      for (place, old) in nodes.enumerated() {
+        try #require(old.isValid(at: rules.now))
+        if old.isDue(at: rules.now) { nodes[place] = try renew(old.publicKey) }
+      }
+      if step.isMultiple(of: 30) {
+        _ = try renew(person)
+        await Task.yield()
+      }
+      guard rules.contents.trustedAuthorities != trusted.map(\.der) else { continue }
+      trusted = rules.contents.trustedAuthorities.compactMap { Certificate(der: $0) }
+      for node in nodes { #expect(trusted.contains { node.isSigned(by: $0) }) }
+    }
+    let successions = rules.contents.state.authorities.count - 1
+    print("25 years: \(issued) renewals, \(successions) successions of the authority")
+    #expect(successions == 3 && issued > 3000 && serials.count == issued)
+    #expect(rules.contents.secrets.keys.filter { $0.name == .authority }.map(\.version) == [4])
+    #expect(rules.contents.state.encoded().count < 8 << 10)
+  }
+
+  @Test func aMemberThatKnowsOnlyThePredecessorRenews() async throws {
+    let rules = try Rules(daysAgo: 60, ["mcs-1": .master])
+    try rules.change { try $0.addAuthority(usedFrom: $1 + TrustPolicy.day, at: $1) }
+    #expect(rules.refusal { try $0.addAuthority(usedFrom: $1, at: $1) } == "SuccessionPending")
+    try rules.contents.maintain(rules.policy, at: rules.now + 59 * TrustPolicy.day)
+    #expect(rules.contents.secrets[KeyID(.authority, 1)] == nil)
+    let (fixture, folder) = (try await Fixture(rules), try TemporaryDirectory())
+    try folder.install(fixture.member("mcs-1"))
+    let renewed = try await fixture.enrollment(in: folder).loadOrJoin(joinFile: nil)
+    #expect(renewed.credentials.authorityPEM == (try fixture.authority().certificate.pem))
+    try await fixture.channel(.client(renewed.credentials)).call(TrustMethods.report)
+  }
+}

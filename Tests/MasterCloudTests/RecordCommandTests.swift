@@ -1,0 +1,154 @@
+import Base
+import Enrollment
+import Messages
+import RPC
+import TestSupport
+import Testing
+
+@testable import MasterCloud
+
+/// The log commands that change stored records.
+@Suite(.timeLimit(.minutes(10))) struct RecordCommandTests {
+  private static let keys = [KeyName.index, .threshold, .image(CollectionName(owner: "mo-1"))]
+  private static let withholding = SetWithheld(owner: "mo-1", patientToken: [7], withheld: true)
+  private let state: ClusterState
+
+  init() async throws {
+    state = try ClusterState(path: ":memory:")
+    await state.fillIndex()
+  }
+
+  @discardableResult private func apply(_ command: LogCommand.Command?) async throws -> LogOutcome {
+    try await state.apply([LogCommand(command: command)], first: state.appliedIndex() + 1)[0]
+  }
+
+  private static func record(_ seed: UInt64) -> ImageRecord {
+    var record = TestImage(seed).record
+    (record.owner, record.patientToken) = ("mo-1", [7])
+    return record
+  }
+
+  private static func closing(_ name: KeyName) -> LogCommand.Command {
+    .keepInventory(KeepInventory(inventory: KeyRing.master(closed: [name]).inventory))
+  }
+
+  /// Begins an upload and returns its commit.
+  private func begin(_ record: ImageRecord, thresholdKey: UInt8 = 1) async throws
+    -> LogCommand.Command
+  {
+    let epoch = try await state.lastEpoch(of: record.imageID) + 1
+    let placements = [ShadowPlacement(index: 1, slave: "scs-1", name: record.imageID)]
+    try await apply(
+      .beginUpload(
+        BeginUpload(
+          imageID: record.imageID, epoch: epoch, placements: placements, owner: record.owner)))
+    return .commitUpload(
+      CommitUpload(
+        record: record, epoch: epoch, encryptedThreshold: [0, 0, 0, thresholdKey],
+        placements: placements))
+  }
+
+  /// One command of each kind for the image of this record.
+  private func commands(_ record: ImageRecord, thresholdKey: UInt8 = 2) async throws -> [LogCommand
+    .Command]
+  {
+    let (id, owner) = (record.imageID, record.owner)
+    let stored = try await state.image(id)
+    var new = record
+    new.wrappedDataKey = sha256(stored?.record.wrappedDataKey ?? [])
+    return [
+      .resealImage(ResealImage(record: new, previousDigest: new.wrappedDataKey)),
+      .resealThreshold(
+        ResealThreshold(
+          imageID: id, epoch: stored?.epoch ?? 0, encryptedThreshold: [0, 0, 0, thresholdKey])),
+      .deleteImage(DeleteImage(imageID: id, owner: owner)),
+      .restoreImage(RestoreImage(imageID: id, owner: owner)),
+      .eraseImage(EraseImage(imageID: id, owner: owner)),
+    ]
+  }
+
+  /// Compares all counters and the search index with the records. Returns the closed keys' usage.
+  private func checkCounts() async throws -> [UInt64] {
+    let ids = try await state.imageIDs(after: [], limit: 100)
+    let rows = try await state.read { machine in try ids.compactMap { try machine.row($0) } }
+    let usage = try await state.read { try $0.usage(of: Self.keys.map { KnownKey(KeyID($0, 1)) }) }
+    for entry in usage {
+      let key = try #require(entry.key).id
+      #expect(Int(entry.records) == rows.count { $0.keys.contains(key) })
+    }
+    let visible = rows.map(\.record).filter { !$0.isRemoved }
+    let collections = try await state.read { try $0.imageCounts() }.filter { $0.value > 0 }
+    #expect(
+      collections
+        == Dictionary(grouping: visible, by: \.collectionName).mapValues { UInt64($0.count) })
+    #expect(try await state.counts().removedImages == UInt64(rows.count - visible.count))
+    let codes = [MaskedCode(test: 0), MaskedCode(test: 0, keyVersion: 2)]
+    #expect(
+      try await state.search(codes, count: 100).map(\.record.imageID) == visible.map(\.imageID))
+    return usage.map(\.records)
+  }
+
+  @Test(arguments: 0...3) func anUploadInFlightFailsIfItsKeyClosesOrItsPatientIsWithheld(cause: Int)
+    async throws
+  {
+    let commit = try await begin(Self.record(1))
+    try await apply(cause < 3 ? Self.closing(Self.keys[cause]) : .setWithheld(Self.withholding))
+    #expect(try await apply(commit).reason == (cause < 3 ? "KeyClosed" : "PatientWithheld"))
+    #expect(try await state.counts() == StateCounts(pendingDeletions: 1))
+  }
+
+  @Test func anExpiryThatCommitsAfterARestorationErasesNothing() async throws {
+    let record = Self.record(1)
+    try await apply(begin(record))
+    try await apply(.deleteImage(DeleteImage(imageID: record.imageID, owner: "mo-1")))
+    try await apply(.restoreImage(RestoreImage(imageID: record.imageID, owner: "mo-1")))
+    try await apply(
+      .eraseImage(EraseImage(imageID: record.imageID, removedUntilMilliseconds: .max)))
+    #expect(try await state.counts().images == 1)
+  }
+
+  @Test func countsStayExactAndClosedKeysOnlyLoseRecordsUnderRandomCommands() async throws {
+    let entropy = SeededEntropy.announced()
+    func oneOrTwo() -> UInt8 { UInt8(1 + entropy.uniform(below: 2)) }
+    var before: [UInt64] = []
+    for step in 0..<300 {
+      if step == 150 { for key in Self.keys { try await apply(Self.closing(key)) } }
+      var record = Self.record(entropy.uniform(below: 8))
+      record.owner = "mo-\(oneOrTwo())"
+      if oneOrTwo() == 2 { record.collection = "research" }
+      record.imageKeyVersion = UInt32(oneOrTwo())
+      record.pictures[0].codes[0].indexKeyVersion = UInt32(oneOrTwo())
+      let choices =
+        try await commands(record, thresholdKey: oneOrTwo()) + [
+          begin(record, thresholdKey: oneOrTwo())
+        ]
+      try await apply(choices[Int(entropy.uniform(below: 6))])
+      let usage = try await checkCounts()
+      #expect(zip(usage, before).allSatisfy { $0 <= $1 })
+      before = usage
+    }
+    #expect(before.count == 3)
+  }
+
+  /// Such a command stays in the log, so an error would stop every master at every start.
+  @Test func commandsWithExtremeValuesDoNotStopAMaster() async throws {
+    let record = Self.record(1)
+    try await apply(begin(record))
+    for command in try await commands(record) + [.setWithheld(SetWithheld())] {
+      let variants = LogCommand(command: command).extremes(depth: 5)
+      // Variants of other kinds of commands start with another field number.
+      let field = LogCommand(command: command).encoded().prefix(1)
+      for var variant in variants
+      where LogCommand(command: variant.command).encoded().starts(with: field) {
+        try await apply(.eraseImage(EraseImage(imageID: record.imageID)))
+        try await apply(begin(record))
+        if case .resealThreshold(var reseal) = variant.command, reseal.epoch == 1 {
+          reseal.epoch = try await state.lastEpoch(of: record.imageID)
+          variant.command = .resealThreshold(reseal)
+        }
+        _ = try await state.apply([variant], first: state.appliedIndex() + 1)
+        _ = try await checkCounts()
+      }
+    }
+  }
+}

@@ -1,0 +1,74 @@
+import Base
+import Enrollment
+import Messages
+import RPC
+import TestSupport
+import Testing
+
+@testable import MasterCloud
+
+/// A way in which a user learns of an image.
+enum ReadPath: CaseIterable {
+  case original, record, search, list, changes, regions
+}
+
+extension TestImage {
+  /// A small image with regions.
+  init(_ seed: UInt64, in collection: String = "default") {
+    self.init(seed: seed, bytes: 100)
+    record.collection = collection
+    record.pictures[0].sealedRegions = [1, 0, 0, 0, 1] + SeededEntropy(seed: seed).bytes(604)
+  }
+
+  var id: [UInt8] { record.imageID }
+  var removal: DeleteImageRequest { DeleteImageRequest(imageID: id) }
+
+  /// A request that replaces this record by a changed one with another wrapped key.
+  func resealing(_ change: (inout ImageRecord) -> Void = { _ in }) -> ResealImageRequest {
+    var new = record
+    change(&new)
+    new.wrappedDataKey = sha256(new.encoded())
+    return ResealImageRequest(record: new, previousDigest: sha256(record.wrappedDataKey))
+  }
+}
+
+extension Channel {
+  /// The ways in which this user finds the image.
+  func paths(to image: TestImage) async throws -> [ReadPath] {
+    var paths: [ReadPath] = []
+    for path in ReadPath.allCases {
+      do {
+        if try await ids(on: path, image).contains(image.id) { paths.append(path) }
+      } catch let error as RPCError where error.reason == "NoSuchImage" {}
+    }
+    return paths
+  }
+
+  private func ids(on path: ReadPath, _ image: TestImage) async throws -> [[UInt8]] {
+    switch path {
+    case .original:
+      let found = try await fetch(image.id, on: self)
+      #expect(found.bytes == image.sealed)
+      return [found.record.imageID]
+    case .record:
+      let request = FetchImageRequest(imageID: image.id, withoutImage: true)
+      return try await collect(MasterCloudMethods.fetchImage, request).compactMap(\.record?.imageID)
+    case .search:
+      let request = SearchImagesRequest(codes: image.record.pictures[0].codes, count: 100)
+      return try await collect(MasterCloudMethods.searchImages, request).compactMap(
+        \.record?.imageID)
+    case .list:
+      // The flag is for owners and must reveal nothing to a user.
+      return try await ask(MasterCloudMethods.listImages, ListImagesRequest(removed: true)).records
+        .map(\.imageID)
+    case .changes:
+      return try await collect(MasterCloudMethods.streamChanges, StreamChangesRequest()).flatMap(
+        \.changes
+      ).map(\.imageID)
+    case .regions:
+      let request = FetchRegionsRequest(imageIDs: [image.id])
+      return try await collect(MasterCloudMethods.fetchRegions, request).flatMap(\.regions).map(
+        \.imageID)
+    }
+  }
+}
