@@ -63,7 +63,8 @@ import Testing
     }
     // If the bytes look like the beginning of a ClientHello, the server waits for the rest until
     // the timeout.
-    let ends = target.count("HandshakeFailed") + target.count("HandshakeTimeout")
+    var ends: UInt64 { target.count("HandshakeFailed") + target.count("HandshakeTimeout") }
+    await eventually { ends >= attempts.count }
     #expect(ends == attempts.count && target.count("HandshakeFailed") >= 2)
     try await target.expectRecovery(serving: false)
   }
