@@ -8,7 +8,7 @@ extension AuditLog: CallAuditor {
 
   public func admit(_ context: CallContext) async throws(RPCError) {
     if AuditPolicy.exempt.contains(context.method) { return }
-    guard takeCalls(1, context) else {
+    guard takeCall(context) else {
       throw RPCError(
         .resourceExhausted, "this caller fills the audit journal too fast; slow down",
         reason: "AuditBudget"
@@ -31,8 +31,8 @@ extension AuditLog: CallAuditor {
     if isExempt, error?.deniesPermission != true { return }
     if let error, error.notLeader != nil, !error.isAnswer { return }
     if error != nil, isExempt || context.caller == nil, !takeRefusal(context) { return }
-    if images.count >= Self.imagesPerCall {
-      _ = takeCalls(images.count / Self.imagesPerCall, context)
+    if images.count >= Self.imagesPerCall, let caller = context.caller {
+      budgets.withLock { $0.charge(images.count / Self.imagesPerCall, to: caller) }
     }
     // Auditors read flushed entries only, and must see all that precede their call.
     let flushes =
@@ -53,9 +53,9 @@ extension AuditLog: CallAuditor {
     await journal.append(entry, .written)
   }
 
-  private func takeCalls(_ count: Int, _ context: CallContext) -> Bool {
+  private func takeCall(_ context: CallContext) -> Bool {
     guard let caller = context.caller else { return true }
-    return budgets.withLock { $0.takeCalls(count, of: caller, at: clock.monotonicNanoseconds()) }
+    return budgets.withLock { $0.takeCall(of: caller, at: clock.monotonicNanoseconds()) }
   }
 
   private func takeRefusal(_ context: CallContext) -> Bool {

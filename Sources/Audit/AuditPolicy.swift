@@ -54,6 +54,7 @@ enum AuditPolicy {
     MasterCloudMethods.resealImage.name: ("resealed", .updated),
     ImageOwnerMethods.withholdPatient.name: ("changed consent", .updated),
     MasterCloudMethods.setWithheld.name: ("changed consent", .updated),
+    MasterCloudMethods.streamChanges.name: ("indexed", .query),
     MasterCloudMethods.listRecords.name: ("listed", .query),
     SlaveCloudMethods.deleteShadows.name: ("deleted shadows", .security),
     KeyControlMethods.join.name: ("joined", .security),

@@ -8,8 +8,8 @@ public struct AuditSettings: Sendable, Equatable {
   public var isRequired = false
   /// Six years (45 CFR 164.316(b)(2)).
   public var retentionDays = 2192
-  /// The rate of one person's calls. A daemon may make ten times as many.
-  public var callsPerSecond = 5000
+  /// The lasting rate of one person's calls. A daemon may make ten times as many.
+  public var callsPerSecond = 100
   public var syslog: SyslogReceiver?
 
   public init() {}

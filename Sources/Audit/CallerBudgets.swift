@@ -19,7 +19,7 @@ struct CallerBudgets {
     }
   }
 
-  static let burstSeconds = 60
+  static let burstSeconds = 3000
   static let refusalsOfMember = 10_000
   static let refusalsOfNetwork = 1000
   /// Further networks share one budget.
@@ -27,17 +27,26 @@ struct CallerBudgets {
 
   private let callsPerSecond: Int
   private var calls: [Identity: TokenBucket] = [:]
+  /// The cost of large entries that is not paid yet.
+  private var debts: [Identity: Int] = [:]
   private var refusals: [Caller: TokenBucket] = [:]
   private var counted: [Caller: Int] = [:]
 
   init(callsPerSecond: Int) { self.callsPerSecond = callsPerSecond }
 
   /// Returns false if the caller's budget is used up.
-  mutating func takeCalls(_ count: Int, of caller: Identity, at now: UInt64) -> Bool {
+  mutating func takeCall(of caller: Identity, at now: UInt64) -> Bool {
     let rate = callsPerSecond * (caller.role.isPerson ? 1 : 10)
     let full = TokenBucket(capacity: rate * Self.burstSeconds, perSecond: Double(rate), at: now)
-    return (0..<count).allSatisfy { _ in calls[caller, default: full].take(at: now) }
+    while let debt = debts[caller] {
+      guard calls[caller, default: full].take(at: now) else { return false }
+      debts[caller] = debt > 1 ? debt - 1 : nil
+    }
+    return calls[caller, default: full].take(at: now)
   }
+
+  /// Counts an entry that is written already as further calls.
+  mutating func charge(_ count: Int, to caller: Identity) { debts[caller, default: 0] += count }
 
   /// Returns false if the refusal gets no entry of its own. It is counted then.
   mutating func takeRefusal(of caller: Caller, at now: UInt64) -> Bool {

@@ -404,7 +404,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__searchable_picture__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__searchable_picture__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__image_record__field_descriptors[14] =
+static const ProtobufCFieldDescriptor sfmedir__v1__image_record__field_descriptors[15] =
 {
   {
     "image_id",
@@ -574,8 +574,21 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_record__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "alias_token",
+    15,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ImageRecord, alias_token),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__image_record__field_indices_by_name[] = {
+  14,   /* field[14] = alias_token */
   10,   /* field[10] = collection */
   0,   /* field[0] = image_id */
   9,   /* field[9] = image_key_fingerprint */
@@ -594,7 +607,7 @@ static const unsigned sfmedir__v1__image_record__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__image_record__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 14 }
+  { 0, 15 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__image_record__descriptor =
 {
@@ -604,7 +617,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__image_record__descriptor =
   "Sfmedir__V1__ImageRecord",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ImageRecord),
-  14,
+  15,
   sfmedir__v1__image_record__field_descriptors,
   sfmedir__v1__image_record__field_indices_by_name,
   1,  sfmedir__v1__image_record__number_ranges,

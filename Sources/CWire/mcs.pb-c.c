@@ -2926,7 +2926,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__delete_image_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__delete_image_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_records_request__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_records_request__field_descriptors[5] =
 {
   {
     "after",
@@ -2976,17 +2976,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_records_request__field_d
     0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "superseded_id",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__ListRecordsRequest, selection_case),
+    offsetof(Sfmedir__V1__ListRecordsRequest, superseded_id),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__list_records_request__field_indices_by_name[] = {
   0,   /* field[0] = after */
   1,   /* field[1] = image_id */
   3,   /* field[3] = outdated */
   2,   /* field[2] = patient_token */
+  4,   /* field[4] = superseded_id */
 };
 static const ProtobufCIntRange sfmedir__v1__list_records_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_records_request__descriptor =
 {
@@ -2996,7 +3009,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_records_request__descriptor =
   "Sfmedir__V1__ListRecordsRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListRecordsRequest),
-  4,
+  5,
   sfmedir__v1__list_records_request__field_descriptors,
   sfmedir__v1__list_records_request__field_indices_by_name,
   1,  sfmedir__v1__list_records_request__number_ranges,

@@ -412,6 +412,51 @@ void   sfmedir__v1__reseal_threshold__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__reseal_threshold__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   sfmedir__v1__forget_superseded__init
+                     (Sfmedir__V1__ForgetSuperseded         *message)
+{
+  static const Sfmedir__V1__ForgetSuperseded init_value = SFMEDIR__V1__FORGET_SUPERSEDED__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__forget_superseded__get_packed_size
+                     (const Sfmedir__V1__ForgetSuperseded *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__forget_superseded__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__forget_superseded__pack
+                     (const Sfmedir__V1__ForgetSuperseded *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__forget_superseded__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__forget_superseded__pack_to_buffer
+                     (const Sfmedir__V1__ForgetSuperseded *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__forget_superseded__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__ForgetSuperseded *
+       sfmedir__v1__forget_superseded__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__ForgetSuperseded *)
+     protobuf_c_message_unpack (&sfmedir__v1__forget_superseded__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__forget_superseded__free_unpacked
+                     (Sfmedir__V1__ForgetSuperseded *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__forget_superseded__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   sfmedir__v1__set_withheld__init
                      (Sfmedir__V1__SetWithheld         *message)
 {
@@ -2512,6 +2557,44 @@ const ProtobufCMessageDescriptor sfmedir__v1__reseal_threshold__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__reseal_threshold__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
+static const ProtobufCFieldDescriptor sfmedir__v1__forget_superseded__field_descriptors[1] =
+{
+  {
+    "image_ids",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__ForgetSuperseded, n_image_ids),
+    offsetof(Sfmedir__V1__ForgetSuperseded, image_ids),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__forget_superseded__field_indices_by_name[] = {
+  0,   /* field[0] = image_ids */
+};
+static const ProtobufCIntRange sfmedir__v1__forget_superseded__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__forget_superseded__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ForgetSuperseded",
+  "ForgetSuperseded",
+  "Sfmedir__V1__ForgetSuperseded",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ForgetSuperseded),
+  1,
+  sfmedir__v1__forget_superseded__field_descriptors,
+  sfmedir__v1__forget_superseded__field_indices_by_name,
+  1,  sfmedir__v1__forget_superseded__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__forget_superseded__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
 static const ProtobufCFieldDescriptor sfmedir__v1__set_withheld__field_descriptors[3] =
 {
   {
@@ -3228,7 +3311,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__accept_state__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__accept_state__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptors[23] =
+static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptors[24] =
 {
   {
     "begin_upload",
@@ -3506,6 +3589,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptor
     0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "forget_superseded",
+    24,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__LogCommand, command_case),
+    offsetof(Sfmedir__V1__LogCommand, forget_superseded),
+    &sfmedir__v1__forget_superseded__descriptor,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__log_command__field_indices_by_name[] = {
   8,   /* field[8] = abort_move */
@@ -3519,6 +3614,7 @@ static const unsigned sfmedir__v1__log_command__field_indices_by_name[] = {
   1,   /* field[1] = commit_upload */
   3,   /* field[3] = delete_image */
   19,   /* field[19] = erase_image */
+  23,   /* field[23] = forget_superseded */
   14,   /* field[14] = keep_inventory */
   5,   /* field[5] = proposed_at_milliseconds */
   17,   /* field[17] = raise_level */
@@ -3535,7 +3631,7 @@ static const unsigned sfmedir__v1__log_command__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__log_command__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 23 }
+  { 0, 24 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__log_command__descriptor =
 {
@@ -3545,7 +3641,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__log_command__descriptor =
   "Sfmedir__V1__LogCommand",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__LogCommand),
-  23,
+  24,
   sfmedir__v1__log_command__field_descriptors,
   sfmedir__v1__log_command__field_indices_by_name,
   1,  sfmedir__v1__log_command__number_ranges,

@@ -172,6 +172,7 @@ static const sfm_registered_message messages[] = {
   {"raft", &sfmedir__v1__erase_image__descriptor},
   {"raft", &sfmedir__v1__reseal_image__descriptor},
   {"raft", &sfmedir__v1__reseal_threshold__descriptor},
+  {"raft", &sfmedir__v1__forget_superseded__descriptor},
   {"raft", &sfmedir__v1__set_withheld__descriptor},
   {"raft", &sfmedir__v1__shadows_collected__descriptor},
   {"raft", &sfmedir__v1__begin_move__descriptor},

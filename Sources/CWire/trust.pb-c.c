@@ -2401,7 +2401,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__receipt__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__receipt__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__erasure__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__erasure__field_descriptors[7] =
 {
   {
     "order",
@@ -2475,6 +2475,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__erasure__field_descriptors[6]
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "slaves",
+    7,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__Erasure, n_slaves),
+    offsetof(Sfmedir__V1__Erasure, slaves),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__erasure__field_indices_by_name[] = {
   5,   /* field[5] = awaited */
@@ -2483,11 +2495,12 @@ static const unsigned sfmedir__v1__erasure__field_indices_by_name[] = {
   2,   /* field[2] = outcome */
   3,   /* field[3] = purge_round */
   4,   /* field[4] = receipt */
+  6,   /* field[6] = slaves */
 };
 static const ProtobufCIntRange sfmedir__v1__erasure__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__erasure__descriptor =
 {
@@ -2497,7 +2510,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__erasure__descriptor =
   "Sfmedir__V1__Erasure",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__Erasure),
-  6,
+  7,
   sfmedir__v1__erasure__field_descriptors,
   sfmedir__v1__erasure__field_indices_by_name,
   1,  sfmedir__v1__erasure__number_ranges,
@@ -2645,7 +2658,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__leader_report__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__leader_report__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__node_report__field_descriptors[7] =
+static const ProtobufCFieldDescriptor sfmedir__v1__node_report__field_descriptors[8] =
 {
   {
     "sequence",
@@ -2731,6 +2744,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__node_report__field_descriptor
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "voters",
+    8,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__NodeReport, n_voters),
+    offsetof(Sfmedir__V1__NodeReport, voters),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__node_report__field_indices_by_name[] = {
   3,   /* field[3] = address */
@@ -2740,11 +2765,12 @@ static const unsigned sfmedir__v1__node_report__field_indices_by_name[] = {
   4,   /* field[4] = purge */
   5,   /* field[5] = purge_problem */
   0,   /* field[0] = sequence */
+  7,   /* field[7] = voters */
 };
 static const ProtobufCIntRange sfmedir__v1__node_report__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__node_report__descriptor =
 {
@@ -2754,7 +2780,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__node_report__descriptor =
   "Sfmedir__V1__NodeReport",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__NodeReport),
-  7,
+  8,
   sfmedir__v1__node_report__field_descriptors,
   sfmedir__v1__node_report__field_indices_by_name,
   1,  sfmedir__v1__node_report__number_ranges,

@@ -24,6 +24,8 @@ public protocol NodeService: Sendable {
 
   /// Called with the stored bulletin before the start, and with each new one.
   func follow(_ bulletin: Bulletin)
+  /// The members of the masters' log, sorted; empty unless this node is one.
+  func voters() async -> [String]
   /// What the leading master reports to the key control entity; nil for all other nodes.
   ///
   /// - Parameter erasure: the order in the last reply, which the leader carries out.
@@ -41,6 +43,7 @@ extension NodeService {
   public func reload() async {}
   public func handOver() async {}
   public func stop() async {}
+  public func voters() async -> [String] { [] }
   public func follow(_ bulletin: Bulletin) {}
   public func leaderReport(erasure: ErasureOrder?) async -> LeaderReport? { nil }
   public func purge(through logIndex: UInt64) async throws -> [String] { [] }

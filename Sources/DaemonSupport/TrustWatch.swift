@@ -96,7 +96,8 @@ actor TrustWatch {
         ?? [],
       lostRevocations: Array(lostRevocations.prefix(Self.returnedAtOnce)),
       address: "\(address.reachable)", purge: purged,
-      purgeProblem: purgeProblem, leader: await service.leaderReport(erasure: erasure))
+      purgeProblem: purgeProblem, leader: await service.leaderReport(erasure: erasure),
+      voters: await service.voters())
     let reply = try await channel.unary(
       TrustMethods.report, report, CallOptions(timeout: .seconds(10)))
     lostRevocations.removeFirst(report.lostRevocations.count)

@@ -147,6 +147,12 @@ public enum KeyDelivery {
         return try await fetch(
           channel: channel, identity: identity, inventory: inventory, timeout: .seconds(10))
       } catch {
+        if error.rpcError.isCallerRevoked {
+          throw RPCError(
+            .unauthenticated,
+            "the key of \(identity.node) was revoked: delete the folder 'identity' and give it a new join file"
+          )
+        }
         let code = error.rpcError.code
         guard code == .unavailable || code == .deadlineExceeded || code == .resourceExhausted
         else { throw error }

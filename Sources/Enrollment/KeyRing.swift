@@ -82,6 +82,8 @@ public final class KeyRing: Sendable {
   /// The cluster's keys whose data must be rewrapped.
   public var closed: [KnownKey] { known.values.filter { $0.state == .closed } }
 
+  public var retired: [KeyID] { known.values.filter { $0.state == .retired }.map(\.id) }
+
   public func meets(_ need: KeyNeed) -> Bool {
     switch need {
     case .key(let name, let version): key(name, version: version) != nil

@@ -79,7 +79,9 @@ public final class ImageOwner: Sendable {
       try await change($0.imageID, by: MasterCloudMethods.deleteImage, $1)
     }
     router.unary(ImageOwnerMethods.restoreImage) { [self] in
-      try await change($0.imageID, by: MasterCloudMethods.restoreImage, $1)
+      var reply = try await change($0.imageID, by: MasterCloudMethods.restoreImage, $1)
+      if try await repair($0.imageID, $1) { reply.existed = true }
+      return reply
     }
     router.unary(ImageOwnerMethods.moveImage) { [self] in try await moveImage($0, $1) }
     router.unary(ImageOwnerMethods.withholdPatient) { [self] in try await withholdPatient($0, $1) }

@@ -47,6 +47,27 @@ extension ImageOwner {
     return WithholdReply(images: UInt64(count))
   }
 
+  /// Goes back to the superseded record if somebody with this owner's key has overwritten the image's
+  /// key. Returns whether it did.
+  func repair(_ id: [UInt8], _ context: CallContext) async throws -> Bool {
+    let request = ListRecordsRequest(selection: .supersededID(id))
+    guard
+      let earlier = try await ask(MasterCloudMethods.listRecords, request, context).records.first,
+      earlier.imageID == id
+    else { return false }
+    var isRepaired = false
+    try await update(record(id, context), context) { stored in
+      guard (try? RecordResealer(keys: keys.ring).isIntact(stored, comparedWith: earlier)) == false
+      else { return nil }
+      isRepaired = true
+      var record = earlier
+      record.withheld = stored.withheld
+      return try await resealed(record, into: CollectionName.defaultName)
+    }
+    if isRepaired { context.audit(detail: "its overwritten record is restored") }
+    return isRepaired
+  }
+
   /// Runs until the task is cancelled. Asks less and less often while nothing changes.
   func rewrapWhenNeeded() async {
     var (known, pause, waited): (Set<KeyID>, Int, Int) = ([], 0, 0)

@@ -69,11 +69,17 @@ extension ImageOwner {
 
   /// Restores a removed image with the tags and the collection of its new upload.
   private func restore(as new: ImageRecord, _ context: CallContext) async throws {
+    _ = try await repair(new.imageID, context)
     try await update(record(new.imageID, context), context) { stored in
       var record = new
       // An upload that names no patient must not end a withholding.
       if record.patientToken.isEmpty {
         (record.patientToken, record.withheld) = (stored.patientToken, stored.withheld)
+      }
+      if record.aliasToken.isEmpty, !stored.aliasToken.isEmpty {
+        (record.aliasToken, record.withheld) = (
+          stored.aliasToken, record.withheld || stored.withheld
+        )
       }
       return try await resealed(record, into: record.collection, keyOf: stored)
     }

@@ -89,7 +89,7 @@ public struct ImageSealer: Sendable {
       sealedTags: SealedTags.seal(tags.encoded(), dataKey: dataKey, entropy: entropy),
       sealedBytes: UInt64(sealed.count), sealedTag: Array(sealed.suffix(QMS1.tagBytes)),
       imageKeyFingerprint: KeyRing.fingerprint(of: current.key), collection: collection,
-      patientToken: tokens.withholding)
+      patientToken: tokens.withholding, aliasToken: tokens.alias)
     return SealedImage(record: record, bytes: sealed, tags: tags, remarks: description.remarks)
   }
 

@@ -12,6 +12,19 @@ public struct RecordResealer: Sendable {
     (self.keys, self.entropy) = (keys, entropy)
   }
 
+  /// Whether a record opens, and has the data key and the file of an earlier one.
+  public func isIntact(_ record: ImageRecord, comparedWith earlier: ImageRecord)
+    throws(PipelineError) -> Bool
+  {
+    let opener = ImageOpener(keys: keys)
+    let good = try opener.open(earlier)
+    guard let opened = try? opener.open(resealed(record, into: record.collection)) else {
+      return false
+    }
+    return opened.dataKey == good.dataKey && opened.tags.fileDigest == good.tags.fileDigest
+      && record.pictures.count == earlier.pictures.count
+  }
+
   /// - Parameters:
   ///   - collection: the record's own, or another one of its owner.
   ///   - stored: a record of the same file. The result gets its data key, and so opens its shadows.

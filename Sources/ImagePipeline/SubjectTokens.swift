@@ -15,6 +15,8 @@ struct SubjectTokens: Sendable, Equatable {
   let study: [UInt8]
   /// For the record; empty if the patient is unknown.
   let withholding: [UInt8]
+  /// The same for the tag `patient`, if the file names its patient too.
+  let alias: [UInt8]
 
   /// The patient is identified by patient ID and issuer, or else by the tag `patient`, or else by
   /// the study. The study is identified by its UID, or else by the tag `study`. Without any of
@@ -48,6 +50,9 @@ struct SubjectTokens: Sendable, Equatable {
       }
     let patientID = subject.patientID.isEmpty ? tag(Self.patientTag) : subject.patientID
     withholding = patientID.isEmpty ? [] : naming.patientToken(patientID)
+    alias =
+      [[], patientID].contains(tag(Self.patientTag))
+      ? [] : naming.patientToken(tag(Self.patientTag))
     study = naming.token(studyName)
     patient = naming.token(patientName)
   }

@@ -61,7 +61,14 @@ extension ImageUser {
     turn?.end()
     let bytes = try await call.receiveBulk(
       count: record.sealedBytes, maximum: maximumSealedBytes)
-    let file = try await offload { try opener.file(from: bytes, of: record) }
+    let file: [UInt8]
+    do { file = try await offload { try opener.file(from: bytes, of: record) } } catch {
+      // Only the owner can seal a file that is not the one in its tags.
+      if error as? PipelineError == .digestMismatch {
+        _ = try await checks.check(sealed, file: [], keys: keys)
+      }
+      throw error
+    }
     return Opened(
       record: record, file: file, memory: memory,
       match: try await checks.check(sealed, file: file, keys: keys))

@@ -51,7 +51,9 @@ public final class ImageUser: Sendable {
     imagesInMemory = AdmissionGate(
       name: "images in memory", places: limits.queueLimit, bytes: limits.memoryBytes,
       queueLimit: limits.queueLimit)
-    checks = RecordChecks(model: model, computing: computing, audit: audit, logger: logger)
+    checks = RecordChecks(
+      model: model, computing: computing, path: indexPath.map { $0.parentFolder + "/suspects" },
+      audit: audit, logger: logger)
     interceptors = [SiteGate(identity)]
     status = NodeStatus(
       identity: identity, certificateExpiresAtMilliseconds: certificateExpiresAtMilliseconds,

@@ -21,11 +21,23 @@ final class RecordChecks: Sendable {
   private let model: HashModel
   private let computing: AdmissionGate
   private let audit: (any AuditTrail)?
+  private let path: String?
   private let logger: Logger
   private let results = Locked(Results())
 
-  init(model: HashModel, computing: AdmissionGate, audit: (any AuditTrail)?, logger: Logger) {
+  /// - Parameter path: the file that keeps the suspects over restarts, one in each line.
+  init(
+    model: HashModel, computing: AdmissionGate, path: String?, audit: (any AuditTrail)?,
+    logger: Logger
+  ) {
     (self.model, self.computing, self.audit, self.logger) = (model, computing, audit, logger)
+    self.path = path
+    let bytes =
+      path.flatMap { try? PrivateFile.read($0, maximumBytes: 1 << 20, secret: false) } ?? []
+    results.withLock {
+      $0.suspects = Set(
+        String(decoding: bytes, as: UTF8.self).split(separator: "\n").map(String.init))
+    }
   }
 
   private static func digest(of record: ImageRecord) -> [UInt8] {
@@ -65,6 +77,11 @@ final class RecordChecks: Sendable {
         results.mismatching[digest] = match
         results.suspects.insert(record.owner)
       }
+    }
+    if match != .matches, let path {
+      let text = results.withLock { $0.suspects.sorted().joined(separator: "\n") }
+      // Without the file, a restart only checks less.
+      try? await offload { try PrivateFile.write(Array(text.utf8), to: path) }
     }
     return match
   }

@@ -31,7 +31,7 @@ import Testing
 
   @Test func aFloodingCallerIsRefusedAndOthersAreNot() async throws {
     let server = try await AuditedServer { $0.callsPerSecond = 1 }
-    #expect(await server.channel(alice).flood(read, count: 100) == CallerBudgets.burstSeconds)
+    #expect(await server.channel(alice).flood(read, count: 3100) == CallerBudgets.burstSeconds)
     #expect(await server.channel(bob).ask(read) == nil)
     #expect(try server.entries().count == 101)
   }

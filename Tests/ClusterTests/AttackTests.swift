@@ -123,6 +123,17 @@ import Testing
       let swap = RenewRequest(
         certificateRequest: CertificateRequest.der(for: stolen.identity, key: SigningKey()))
       #expect(await stolen.tries(KeyControlMethods.renew, swap, at: "kce-1") == .permissionDenied)
+      for var record in try await stolen.records() {
+        // Twice, so that the second change could displace the copy of the good record.
+        for _ in 0..<2 {
+          let digest = sha256(record.wrappedDataKey)
+          record.wrappedDataKey = record.wrappedDataKey.prefix(5) + SystemEntropy().bytes(60)
+          _ = try await stolen.atLeader {
+            try await stolen.call(
+              MasterCloudMethods.resealImage, .init(record: record, previousDigest: digest), at: $0)
+          }
+        }
+      }
       let daemons = [
         "kce-1", "mcs-1", "mcs-2", "witness-1", "scs-1", "scs-2", "scs-3", "mo-1", "mu-1",
       ]
@@ -144,6 +155,8 @@ import Testing
       try await cluster.kill("mo-1")
       try FileManager.default.removeItem(atPath: cluster.state("mo-1") + "/identity")
       try await cluster.restart("mo-1")
+      #expect(try await cluster.admin.status("ls") == 1)
+      try await cluster.lines(of: ["rm", "--undo"] + before.values)
       let after = try await cluster.upload(cluster.phantoms(2, seed: 2))
       #expect(try await cluster.admin.ids("ls").count == 4)
       for (path, id) in before.merging(after, uniquingKeysWith: { $1 }) {

@@ -11,7 +11,7 @@ import Testing
     try await TestCluster.withSecondSite { cluster, north in
       let (admin, paths) = (
         cluster.admin,
-        try cluster.files(in: await cluster.phantoms(6)).filter { $0.hasSuffix(".png") }
+        try cluster.files(in: await cluster.phantoms(6)).filter { $0.hasSuffix(".dcm") }
       )
       let id = try await admin.ids("upload", paths[0], "--tag", "patient=4711")[0]
       try await admin.lines("collection", "add", "research")

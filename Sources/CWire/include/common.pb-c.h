@@ -186,10 +186,14 @@ struct  Sfmedir__V1__ImageRecord
    * When the image was removed, in milliseconds since 1970; 0: it is not removed.
    */
   uint64_t removed_at_milliseconds;
+  /*
+   * Like patient_token, for the tag `patient` of a file that has another patient id of its own.
+   */
+  ProtobufCBinaryData alias_token;
 };
 #define SFMEDIR__V1__IMAGE_RECORD__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__image_record__descriptor) \
-    , {0,NULL}, (char *)protobuf_c_empty_string, 0,NULL, {0,NULL}, 0, {0,NULL}, 0, {0,NULL}, 0, {0,NULL}, (char *)protobuf_c_empty_string, {0,NULL}, 0, 0 }
+    , {0,NULL}, (char *)protobuf_c_empty_string, 0,NULL, {0,NULL}, 0, {0,NULL}, 0, {0,NULL}, 0, {0,NULL}, (char *)protobuf_c_empty_string, {0,NULL}, 0, 0, {0,NULL} }
 
 
 /*

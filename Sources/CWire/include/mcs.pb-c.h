@@ -388,7 +388,8 @@ typedef enum {
   SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION__NOT_SET = 0,
   SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION_IMAGE_ID = 2,
   SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION_PATIENT_TOKEN = 3,
-  SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION_OUTDATED = 4
+  SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION_OUTDATED = 4,
+  SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION_SUPERSEDED_ID = 5
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION__CASE)
 } Sfmedir__V1__ListRecordsRequest__SelectionCase;
 
@@ -410,6 +411,10 @@ struct  Sfmedir__V1__ListRecordsRequest
      * Records under closed versions of keys.
      */
     Sfmedir__V1__Empty *outdated;
+    /*
+     * The record that this image had before it was resealed, if that can still be undone.
+     */
+    ProtobufCBinaryData superseded_id;
   };
 };
 #define SFMEDIR__V1__LIST_RECORDS_REQUEST__INIT \

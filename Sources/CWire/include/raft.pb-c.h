@@ -26,6 +26,7 @@ typedef struct Sfmedir__V1__RestoreImage Sfmedir__V1__RestoreImage;
 typedef struct Sfmedir__V1__EraseImage Sfmedir__V1__EraseImage;
 typedef struct Sfmedir__V1__ResealImage Sfmedir__V1__ResealImage;
 typedef struct Sfmedir__V1__ResealThreshold Sfmedir__V1__ResealThreshold;
+typedef struct Sfmedir__V1__ForgetSuperseded Sfmedir__V1__ForgetSuperseded;
 typedef struct Sfmedir__V1__SetWithheld Sfmedir__V1__SetWithheld;
 typedef struct Sfmedir__V1__ShadowsCollected Sfmedir__V1__ShadowsCollected;
 typedef struct Sfmedir__V1__BeginMove Sfmedir__V1__BeginMove;
@@ -234,6 +235,20 @@ struct  Sfmedir__V1__ResealThreshold
 #define SFMEDIR__V1__RESEAL_THRESHOLD__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__reseal_threshold__descriptor) \
     , {0,NULL}, 0, {0,NULL} }
+
+
+/*
+ * Deletes the copies that ResealImage has kept of these records.
+ */
+struct  Sfmedir__V1__ForgetSuperseded
+{
+  ProtobufCMessage base;
+  size_t n_image_ids;
+  ProtobufCBinaryData *image_ids;
+};
+#define SFMEDIR__V1__FORGET_SUPERSEDED__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__forget_superseded__descriptor) \
+    , 0,NULL }
 
 
 struct  Sfmedir__V1__SetWithheld
@@ -456,7 +471,8 @@ typedef enum {
   SFMEDIR__V1__LOG_COMMAND__COMMAND_ERASE_IMAGE = 20,
   SFMEDIR__V1__LOG_COMMAND__COMMAND_RESEAL_IMAGE = 21,
   SFMEDIR__V1__LOG_COMMAND__COMMAND_RESEAL_THRESHOLD = 22,
-  SFMEDIR__V1__LOG_COMMAND__COMMAND_SET_WITHHELD = 23
+  SFMEDIR__V1__LOG_COMMAND__COMMAND_SET_WITHHELD = 23,
+  SFMEDIR__V1__LOG_COMMAND__COMMAND_FORGET_SUPERSEDED = 24
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__LOG_COMMAND__COMMAND__CASE)
 } Sfmedir__V1__LogCommand__CommandCase;
 
@@ -495,6 +511,7 @@ struct  Sfmedir__V1__LogCommand
     Sfmedir__V1__ResealImage *reseal_image;
     Sfmedir__V1__ResealThreshold *reseal_threshold;
     Sfmedir__V1__SetWithheld *set_withheld;
+    Sfmedir__V1__ForgetSuperseded *forget_superseded;
   };
 };
 #define SFMEDIR__V1__LOG_COMMAND__INIT \
@@ -1069,6 +1086,25 @@ Sfmedir__V1__ResealThreshold *
                       const uint8_t       *data);
 void   sfmedir__v1__reseal_threshold__free_unpacked
                      (Sfmedir__V1__ResealThreshold *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__ForgetSuperseded methods */
+void   sfmedir__v1__forget_superseded__init
+                     (Sfmedir__V1__ForgetSuperseded         *message);
+size_t sfmedir__v1__forget_superseded__get_packed_size
+                     (const Sfmedir__V1__ForgetSuperseded   *message);
+size_t sfmedir__v1__forget_superseded__pack
+                     (const Sfmedir__V1__ForgetSuperseded   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__forget_superseded__pack_to_buffer
+                     (const Sfmedir__V1__ForgetSuperseded   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__ForgetSuperseded *
+       sfmedir__v1__forget_superseded__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__forget_superseded__free_unpacked
+                     (Sfmedir__V1__ForgetSuperseded *message,
                       ProtobufCAllocator *allocator);
 /* Sfmedir__V1__SetWithheld methods */
 void   sfmedir__v1__set_withheld__init
@@ -1726,6 +1762,9 @@ typedef void (*Sfmedir__V1__ResealImage_Closure)
 typedef void (*Sfmedir__V1__ResealThreshold_Closure)
                  (const Sfmedir__V1__ResealThreshold *message,
                   void *closure_data);
+typedef void (*Sfmedir__V1__ForgetSuperseded_Closure)
+                 (const Sfmedir__V1__ForgetSuperseded *message,
+                  void *closure_data);
 typedef void (*Sfmedir__V1__SetWithheld_Closure)
                  (const Sfmedir__V1__SetWithheld *message,
                   void *closure_data);
@@ -1915,6 +1954,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__restore_image__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__erase_image__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__reseal_image__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__reseal_threshold__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__forget_superseded__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__set_withheld__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__shadows_collected__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__begin_move__descriptor;

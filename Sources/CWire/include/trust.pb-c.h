@@ -424,10 +424,15 @@ struct  Sfmedir__V1__Erasure
    */
   size_t n_awaited;
   char **awaited;
+  /*
+   * The slaves that had deleted their shadows when the outcome arrived.
+   */
+  size_t n_slaves;
+  char **slaves;
 };
 #define SFMEDIR__V1__ERASURE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__erasure__descriptor) \
-    , NULL, NULL, NULL, 0, NULL, 0,NULL }
+    , NULL, NULL, NULL, 0, NULL, 0,NULL, 0,NULL }
 
 
 struct  Sfmedir__V1__ListErasuresRequest
@@ -494,10 +499,15 @@ struct  Sfmedir__V1__NodeReport
    */
   char *purge_problem;
   Sfmedir__V1__LeaderReport *leader;
+  /*
+   * From masters and the witness: the voters as they know them, sorted.
+   */
+  size_t n_voters;
+  char **voters;
 };
 #define SFMEDIR__V1__NODE_REPORT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__node_report__descriptor) \
-    , 0, {0,NULL}, 0,NULL, (char *)protobuf_c_empty_string, NULL, (char *)protobuf_c_empty_string, NULL }
+    , 0, {0,NULL}, 0,NULL, (char *)protobuf_c_empty_string, NULL, (char *)protobuf_c_empty_string, NULL, 0,NULL }
 
 
 struct  Sfmedir__V1__ReportReply
@@ -508,7 +518,7 @@ struct  Sfmedir__V1__ReportReply
    */
   Sfmedir__V1__Bulletin *bulletin;
   /*
-   * For the leading master: the oldest erasure whose records still exist.
+   * For the leading master: an erasure whose records still exist.
    */
   Sfmedir__V1__ErasureOrder *erasure;
 };

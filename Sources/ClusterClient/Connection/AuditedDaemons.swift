@@ -28,7 +28,11 @@ extension ClusterConnection {
         }
         return
       }
-      if daemons.contains(where: { $0.address == address }) { return }
+      if daemons.contains(where: {
+        $0.role == role && $0.address == address && ($0.node == nil || $0.node == node)
+      }) {
+        return
+      }
       daemons.append(AuditedDaemon(role: role, node: node, address: address))
     }
     let options = CallOptions(timeout: timeout)
@@ -56,6 +60,10 @@ extension ClusterConnection {
     }
     // Owners and users of other sites refuse this person. The masters record their people too.
     let nodes = try? await keyControl().unary(TrustMethods.progress, Empty(), options).nodes
+    if nodes == nil {
+      failures.append(
+        CommandFailure(.unavailable, "the key control entity does not list the daemons"))
+    }
     for role in [Role.imageOwner, .imageUser] {
       let own =
         nodes?.filter { $0.role == role.rawValue && Identity.site(of: $0.node) == person.site }

@@ -82,6 +82,13 @@ package final class ClusterConnection: Sendable {
   private static let joiningAdvice =
     "an officer makes a join file with 'sfmedir member add'; use it with 'sfmedir login FILE'"
 
+  /// For commands that would otherwise report a refusal of each daemon.
+  package func require(_ role: Role) throws {
+    guard !person.roles.contains(role) else { return }
+    throw CommandFailure(
+      RPCError(.permissionDenied, "it needs the role \(role)"), during: "this command")
+  }
+
   /// The event loop of the connections. Tasks that mostly make calls are fastest there.
   package var executor: any TaskExecutor { group.nextLoop() }
 

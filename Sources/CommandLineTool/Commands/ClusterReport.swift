@@ -201,7 +201,7 @@ struct ClusterReport: Sendable {
       if let status = daemon.status { output.print(Self.indexText(status)) }
     }
     output.print(
-      "operator certificate until \(Units.time(milliseconds: operatorExpiresMilliseconds))")
+      "your certificate is valid until \(Units.time(milliseconds: operatorExpiresMilliseconds))")
     for daemon in daemons where !daemon.problem.isEmpty {
       output.print(
         output.styled("\(daemon.role) \(daemon.address): \(printable(daemon.problem))", .red))

@@ -36,6 +36,8 @@ struct ListCommand: ToolCommand {
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let cluster = try await connection.connect(output)
+    // A reader cannot ask the owner's daemon.
+    let all = all || (!removed && !cluster.person.roles.contains(.uploader))
     let channel = try all ? cluster.imageUser() : cluster.imageOwner()
     let method = all ? ImageUserMethods.listImages : ImageOwnerMethods.listOwnImages
     var images: [OwnImage] = []

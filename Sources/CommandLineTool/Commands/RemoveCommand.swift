@@ -33,7 +33,7 @@ struct RemoveCommand: ToolCommand {
   @OptionGroup var connection: ConnectionOptions
 
   @Argument(help: "The images' ids, 32 hexadecimal digits each.") var ids: [ImageIDArgument] = []
-  @Flag(help: "Restore removed images.") var undo = false
+  @Flag(help: "Restore removed images, and records that a thief has overwritten.") var undo = false
   @Flag(help: "As officers: erase images of your site for good, removed or not.") var erase = false
   @Option(
     help: ArgumentHelp(
@@ -59,6 +59,9 @@ struct RemoveCommand: ToolCommand {
       let request = ErasureOrder(imageIDs: ids.map(\.bytes), owner: owner?.resolved(calls) ?? "")
       let order = try await calls.call(
         TrustMethods.orderErasure, request, during: "ordering the erasure")
+      if receipt.waits {
+        output.remark("erasure \(order.number) is ordered, and continues if you interrupt this")
+      }
       return try await receipt.show(order.number, calls, output)
     }
     let cluster = try await connection.connect(output)
@@ -72,7 +75,7 @@ struct RemoveCommand: ToolCommand {
       guard reply.existed else {
         throw RPCError(
           .notFound, "this owner has no such \(undo ? "removed " : "")image",
-          reason: undo ? "NotRemoved" : "")
+          reason: "NotRemovable")
       }
       days = reply.undoDays
     }

@@ -55,6 +55,7 @@ struct StatusCommand: ToolCommand {
       do {
         let cluster: ClusterConnection
         if let open { cluster = open } else { cluster = try await connection.connect(output) }
+        try cluster.require(.operator)
         open = cluster
         let report = await ClusterReport.gather(cluster, timeout: connection.timeouts.small)
         if report.isHealthy, commitIndex == nil { commitIndex = report.newestCommitIndex }

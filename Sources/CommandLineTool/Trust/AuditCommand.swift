@@ -98,6 +98,8 @@ struct AuditShowCommand: ToolCommand {
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let cluster = try await connection.connect(output)
+    try cluster.require(.auditor)
+    await AuditCommand.remarkOnGaps(cluster, connection, person: person, output)
     let (daemons, unlisted) = await cluster.auditedDaemons(timeout: connection.timeouts.small)
     let answers = await daemons.concurrentMap { await search($0, cluster) }
     let entries = answers.flatMap(\.entries).sorted {
@@ -183,5 +185,37 @@ struct AuditShowCommand: ToolCommand {
       table.add(cells.map { cutAtEnd($0, to: 48) } + [cutAtEnd(entry.detail, to: 200)])
     }
     return table
+  }
+}
+
+extension AuditCommand {
+  /// Names the journals that this auditor cannot ask, and the other names of a person.
+  static func remarkOnGaps(
+    _ cluster: ClusterConnection, _ connection: ConnectionOptions, person: String?, _ output: Output
+  ) async {
+    let calls = TrustCalls(cluster, connection.timeouts, patience: .zero, output)
+    let members =
+      (try? await calls.list(
+        TrustMethods.listMembers, MemberRequest(), during: "listing the members")) ?? []
+    let nodes = members.filter { Role(rawValue: $0.roles)?.isPerson == false }
+    let active = nodes.filter { $0.revokedAtMilliseconds == 0 }
+    func remark(_ what: String, _ names: some Collection<String>) {
+      if !names.isEmpty {
+        output.remark("\(what): \(printable(names.sorted().joined(separator: ", ")))")
+      }
+    }
+    remark(
+      "not asked, because they are revoked", Set(nodes.map(\.name)).subtracting(active.map(\.name)))
+    remark(
+      "not asked, because they serve other sites (the masters record their people too)",
+      active.filter {
+        [Role.imageOwner, .imageUser].map(\.rawValue).contains($0.roles)
+          && Identity.site(of: $0.name) != cluster.person.site
+      }.map(\.name))
+    guard let name = person.map(Files.lastComponent(of:)) else { return }
+    for names in members.map({ [$0.name] + $0.formerNames })
+    where names.count > 1 && names.map(Files.lastComponent(of:)).contains(name) {
+      remark("this person was renamed; search each name", names)
+    }
   }
 }

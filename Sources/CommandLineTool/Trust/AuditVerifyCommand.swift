@@ -39,6 +39,8 @@ struct AuditVerifyCommand: ToolCommand {
       return Self.report(verifier, of: folder, to: output) ? .success : .someFailed
     }
     let cluster = try await connection.connect(output)
+    try cluster.require(.auditor)
+    await AuditCommand.remarkOnGaps(cluster, connection, person: nil, output)
     var (daemons, failures) = await cluster.auditedDaemons(timeout: connection.timeouts.small)
     try PrivateFile.makeDirectory(cluster.auditHeadsFolder)
     var areIntact = true

@@ -18,7 +18,7 @@ struct CollectionCommand: AsyncParsableCommand {
         sfmedir collection add research
         sfmedir collection move research 0f3a5c...e1
       """,
-    subcommands: [CollectionAddCommand.self, CollectionMoveCommand.self])
+    subcommands: [GrantListCommand.self, CollectionAddCommand.self, CollectionMoveCommand.self])
 }
 
 struct CollectionAddCommand: ToolCommand {
@@ -45,7 +45,7 @@ struct CollectionAddCommand: ToolCommand {
     try await calls.waitForDaemons()
     output.emit(key.line)
     output.print(
-      "\(printable(key.scope)) exists; make a backup now, because older ones lack its key")
+      "\(printable(key.scope)) is ready; make a backup now, because older ones lack its key")
     return .success
   }
 }
@@ -92,7 +92,7 @@ struct StudyCommand: AsyncParsableCommand {
 struct PatientOption: ParsableArguments, Sendable {
   @Option(
     help: ArgumentHelp(
-      "The DICOM patient id; for other files the value of the tag 'patient'.", valueName: "id"))
+      "The DICOM patient id, or the value of the tag 'patient'.", valueName: "id"))
   var patient: String
 
   func set(withheld: Bool, _ connection: ConnectionOptions, _ output: Output) async throws
@@ -114,10 +114,10 @@ struct PatientOption: ParsableArguments, Sendable {
     let count = Units.count(Int(clamping: reply.images), "image")
     output.print(
       withheld
-        ? "\(count) withheld, and all that this owner stores later"
+        ? "\(count) withheld, and later ones of this patient"
         : "\(count) released; they stay in their collection")
     if reply.images == 0 { output.remark("this owner has no image of that patient; check the id") }
-    return .success
+    return reply.images == 0 ? .notFound : .success
   }
 }
 

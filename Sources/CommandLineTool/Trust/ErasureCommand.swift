@@ -51,7 +51,11 @@ struct ReceiptOptions: ParsableArguments, Sendable {
   var waits: Bool { wait || receipt != nil }
 
   func validate() throws {
-    if let receipt, Files.exists(receipt) { throw ValidationError("\(receipt) exists already") }
+    guard let receipt else { return }
+    if Files.exists(receipt) { throw ValidationError("\(receipt) exists already") }
+    guard Files.exists(receipt.parentFolder) else {
+      throw ValidationError("the folder of \(receipt) does not exist")
+    }
   }
 
   /// Shows the receipt, or how far the erasure is.
@@ -71,8 +75,9 @@ struct ReceiptOptions: ParsableArguments, Sendable {
           advice: "'sfmedir erasure list' lists the last 100", code: "NOT_FOUND")
       }
       erasure = first
+      let awaited = first.awaited.isEmpty ? "the receipt" : first.awaited.joined(separator: ", ")
       return first.receipt != nil || !waits
-        ? nil : "\(first.state): waiting for \(first.awaited.joined(separator: ", "))"
+        ? nil : "\(first.state): waiting for \(awaited)"
     }
     output.emit(erasure.line)
     guard let signed = erasure.receipt else {

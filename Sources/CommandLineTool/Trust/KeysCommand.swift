@@ -29,7 +29,7 @@ enum KeyKindArgument: String, ExpressibleByArgument, CaseIterable, Sendable {
 
 struct CollectionOption: ParsableArguments, Sendable {
   @Option(
-    help: ArgumentHelp("Only the image key of this collection of your site.", valueName: "name"))
+    help: ArgumentHelp("Only this collection (default: all of your site).", valueName: "name"))
   var collection: String?
 
   func request(_ kind: KeyKindArgument?, _ calls: TrustCalls, version: UInt32 = 0) throws

@@ -127,7 +127,7 @@ struct LoginCommand: ToolCommand {
       zero(&line)
       zero(&bytes)
     } else {
-      given = try Self.ask(isNew ? "New passphrase: " : "Passphrase: ")
+      given = try Self.ask(isNew ? "New passphrase (8 characters or more): " : "Passphrase: ")
       if isNew, try Self.ask("Repeat it: ") != given {
         throw CommandFailure(.badInput, "the passphrases differ")
       }
@@ -142,14 +142,25 @@ struct LoginCommand: ToolCommand {
   }
 
   private static func ask(_ prompt: String) throws -> SecretBytes {
-    guard isatty(STDIN_FILENO) == 1, let text = getpass(prompt) else {
+    var normal = termios()
+    guard tcgetattr(STDIN_FILENO, &normal) == 0 else {
       throw CommandFailure(
         .usage, "there is no terminal to ask for the passphrase", advice: "use --passphrase-file")
     }
-    var bytes = [UInt8](UnsafeRawBufferPointer(start: text, count: strlen(text)))
+    // Not getpass(3), which ignores Ctrl-C.
+    var silent = normal
+    silent.c_lflag = silent.c_lflag & ~tcflag_t(ECHO) | tcflag_t(ECHONL)
+    tcsetattr(STDIN_FILENO, TCSAFLUSH, &silent)
+    defer { tcsetattr(STDIN_FILENO, TCSANOW, &normal) }
+    write(STDERR_FILENO, prompt, prompt.utf8.count)
+    var input = pollfd(fd: STDIN_FILENO, events: Int16(POLLIN), revents: 0)
+    while poll(&input, 1, 100) <= 0 { try Task.checkCancellation() }
+    var bytes = [UInt8](repeating: 0, count: 4096)
     defer { zero(&bytes) }
-    explicit_bzero(text, bytes.count)
-    return SecretBytes(bytes)
+    read(STDIN_FILENO, &bytes, bytes.count)
+    var line = Array(bytes.prefix { $0 != 10 && $0 != 0 })
+    defer { zero(&line) }
+    return SecretBytes(line)
   }
 }
 

@@ -12,9 +12,9 @@ struct MemberCommand: AsyncParsableCommand {
     commandName: "member",
     abstract: "Add, list and revoke people and nodes.",
     discussion: """
-      A name without SITE/ is at your own site. An officer decides alone about the readers, \
-      uploaders, auditors, owners, users and slaves of that site. Officers, operators, masters, \
-      witnesses and members of other sites take several officers.
+      A name without SITE/ is at your own site. An officer alone adds readers and uploaders \
+      there, and also revokes its auditors, owners and users. Everything else takes several \
+      officers.
 
       EXAMPLE
         sfmedir member add anna --role reader --out anna.join
@@ -177,7 +177,13 @@ struct MemberAddCommand: ToolCommand {
   var out: String
   @Option(help: "Hours until the join file expires.") var hours = 24
 
-  func validate() throws { try (1...720).check(hours, of: "--hours") }
+  func validate() throws {
+    try (1...720).check(hours, of: "--hours")
+    for name in role where Role.parse(name) == nil {
+      throw ValidationError(
+        "--role takes \(Role.joining.map(\.rawValue).joined(separator: ", ")), not '\(name)'")
+    }
+  }
 
   func execute(_ output: Output) async throws -> ExitStatus {
     guard !Files.exists(out) else { throw FileError("create", out, number: EEXIST) }
@@ -221,7 +227,7 @@ struct MemberAddCommand: ToolCommand {
 struct MemberRevokeCommand: ToolCommand {
   static let configuration = CommandConfiguration(
     commandName: "revoke",
-    abstract: "Revoke a member's key, and with it all its certificates.",
+    abstract: "Revoke a member's key, or a join file that is not used yet.",
     discussion: """
       Every daemon refuses the key within seconds and closes its connections. The name can then \
       be added again with a new key; a node must lose its folder 'identity' for that. \
@@ -245,6 +251,10 @@ struct MemberRevokeCommand: ToolCommand {
     let member = try await calls.call(
       TrustMethods.revokeMember, MemberRequest(name: name), during: "revoking \(name)")
     output.emit(member.line)
+    guard !member.keyDigest.isEmpty else {
+      output.print("\(name) has not joined yet; the join file is void")
+      return .success
+    }
     output.print("the key \(member.keyDigest.hex.prefix(16)) of \(name) is revoked")
     if ([member.name] + member.formerNames).contains(calls.cluster.person.node) { return .success }
     let daemons = try await calls.waitForDaemons()
@@ -252,6 +262,17 @@ struct MemberRevokeCommand: ToolCommand {
       "type": "summary", "daemons": JSONValue(daemons), "seconds": JSONValue(began.secondsAgo),
     ])
     output.print("\(daemons) daemons refuse it after \(Units.fixed(began.secondsAgo, digits: 1)) s")
+    let added = try await calls.list(
+      TrustMethods.listMembers, MemberRequest(), during: "listing the members"
+    )
+    .filter {
+      $0.revokedAtMilliseconds == 0 && ([member.name] + member.formerNames).contains($0.addedBy)
+    }.map(\.name)
+    if !added.isEmpty {
+      output.print(
+        printable(
+          "check the grants, and the members that \(name) added: \(added.joined(separator: ", "))"))
+    }
     let kinds = (Role(rawValue: member.roles)?.profile.keys ?? []).filter { $0 != .identity }.map(
       \.name)
     if !kinds.isEmpty {

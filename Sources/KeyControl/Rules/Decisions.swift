@@ -11,13 +11,17 @@ struct Proposal: Sendable {
   var site = ""
   /// False: the officer decides alone.
   var needsSignatures = true
-  /// A member whose signature cannot be expected, because the decision revokes it.
-  var opponent = ""
 
-  /// An officer alone decides about the members of their own site, unless they have power over the
-  /// whole cluster.
-  static func needsSignatures(for roles: Set<Role>, at site: String, by officer: Identity) -> Bool {
-    site != officer.site || !roles.isDisjoint(with: [.master, .witness, .officer, .operator])
+  /// The members of their own site that an officer adds alone. All others hold keys, or have power
+  /// over the whole cluster.
+  static let addedAlone: Set<Role> = [.reader, .uploader]
+  /// A stolen key must end quickly, but one officer must not be able to stop other sites.
+  static let revokedAlone = addedAlone.union([.auditor, .imageOwner, .imageUser])
+
+  static func needsSignatures(
+    for roles: Set<Role>, at site: String, by officer: Identity, alone: Set<Role> = addedAlone
+  ) -> Bool {
+    site != officer.site || !roles.isSubset(of: alone)
   }
 }
 
@@ -54,9 +58,6 @@ extension KeyStoreContents {
     }
     decision.site = officers.contains { $0.site == proposal.site } ? proposal.site : ""
     decision.needed = UInt32(policy.officersNeeded)
-    if officers.contains(where: { $0.name == proposal.opponent }) {
-      decision.needed = min(decision.needed, UInt32(max(1, officers.count - 1)))
-    }
     // Act on a copy first, so that nobody is asked to sign what would fail.
     var changed = self
     let value = try act(&changed, decision)

@@ -10,9 +10,6 @@ extension KeyStoreContents {
   private static let maximumOpenErasures = 32
   private static let keptReceipts = 100
 
-  /// The oldest order whose records still exist.
-  var openErasure: ErasureOrder? { state.erasures.first { $0.outcome == nil }?.order }
-
   /// Takes an order. An owner is revoked and its keys are destroyed at once.
   mutating func order(_ request: ErasureOrder, _ decision: Decision, at now: UInt64) throws
     -> ErasureOrder
@@ -46,13 +43,26 @@ extension KeyStoreContents {
     state.purge = PurgeRound(number: max(now, (state.purge?.number ?? 0) + 1), logIndex: logIndex)
   }
 
-  /// Takes the voters and the progress of an erasure from the leader, and revokes replaced voters.
-  mutating func follow(_ leader: LeaderReport, of caller: Identity, at now: UInt64) throws {
+  /// Takes the voters from the leader, and revokes those that were replaced.
+  ///
+  /// - Returns: the names of the revoked voters.
+  mutating func followVoters(of leader: LeaderReport, at now: UInt64) throws -> [String] {
+    let replaced = replacedVoters(in: leader).filter(state.voters.contains)
+    for name in replaced { try revoke(name, by: "removed from the masters' log", at: now) }
     state.voters = leader.voters
-    for name in replacedVoters(in: leader) {
-      try revoke(name, by: "replaced, says \(caller.node)", at: now)
+    return replaced
+  }
+
+  /// Takes the progress of an erasure from the leader.
+  mutating func follow(_ leader: LeaderReport, at now: UInt64) {
+    if let purge = state.purge, purge.logIndex > leader.appliedIndex {
+      // The masters were restored from a backup, which may have the records again.
+      state.purge?.logIndex = leader.appliedIndex
+      for place in state.erasures.indices where state.erasures[place].receipt == nil {
+        state.erasures[place].outcome = nil
+      }
     }
-    if let outcome = leader.erasure, outcome.awaitedSlaves.isEmpty,
+    if let outcome = leader.erasure, outcome.awaitedSlaves.allSatisfy({ member(named: $0) == nil }),
       let place = state.erasures.firstIndex(where: {
         $0.order?.number == outcome.number && $0.outcome == nil
       })
@@ -63,10 +73,9 @@ extension KeyStoreContents {
         number: outcome.number, erasedImages: outcome.erasedImages,
         unknownIDs: state.erasures[place].order?.imageIDs.filter(ids.contains) ?? [])
       state.erasures[place].purgeRound = state.purge?.number ?? 0
-    }
-    // Masters that were restored from a backup would never reach the entry.
-    if let purge = state.purge, purge.logIndex > leader.appliedIndex {
-      state.purge?.logIndex = leader.appliedIndex
+      state.erasures[place].slaves = Set(leader.slaves).subtracting(outcome.awaitedSlaves).filter {
+        member(named: $0) != nil
+      }.sorted()
     }
   }
 
@@ -105,8 +114,11 @@ extension KeyStoreContents {
       order.owner.isEmpty
         ? order.imageIDs.filter { !unknown.contains($0) }.map(\.hex)
         : ["all \(outcome.erasedImages) images of \(order.owner), and all its keys"])
-    add("Not erased, because the site had no such image:", outcome.unknownIDs.map(\.hex))
-    let purged = reports.purgingNodes(self)
+    add("No image of this site, or erased earlier:", outcome.unknownIDs.map(\.hex))
+    // A slave that was lost at that time may have purged before its deletions arrived.
+    let purged = reports.purgingNodes(self).filter {
+      erasure.slaves.contains($0) || member(named: $0)?.roleSet != [.slave]
+    }
     add("Nodes that confirmed the purge of their files:", purged)
     let disks = state.members.filter {
       !$0.roleSet.isDisjoint(with: [.master, .witness, .slave, .imageUser])

@@ -8,6 +8,7 @@ extension KeyStoreContents {
   /// A search sends a code for each version of K_IDX. The limit also keeps one officer from filling
   /// the inventory: only several together can retire a version.
   static let maximumLiveVersions = 16
+  private static let maximumLiveKeysOfSite = 256
   /// Inventory, grants and keys must fit one message.
   static let maximumInventoryBytes = 300 << 10
   private static let inventoryLabel = Array("sfmedir-key-inventory-1\n".utf8)
@@ -83,6 +84,17 @@ extension KeyStoreContents {
         .failedPrecondition, "the key store is full: it lists \(state.keys.count) keys",
         reason: "TooManyKeys")
     }
+    let site = name.owner.map(Identity.site(of:))
+    guard
+      isUrgent
+        || liveKeys.count(where: { $0.name.owner.map(Identity.site(of:)) == site })
+          < Self.maximumLiveKeysOfSite
+    else {
+      throw RPCError(
+        .failedPrecondition,
+        "the site has \(Self.maximumLiveKeysOfSite) keys; rewrap and retire old ones first",
+        reason: "TooManyVersions")
+    }
     let id = KeyID(name, (versions.map(\.version).max() ?? 0) + 1)
     let secret = SecretBytes(randomCount: KeyRing.keyBytes, entropy: SystemEntropy())
     var key = KnownKey(id, fingerprint: KeyRing.fingerprint(of: secret))
@@ -93,7 +105,7 @@ extension KeyStoreContents {
     return key
   }
 
-  /// The versions that a request selects, except retired ones.
+  /// The versions that a request selects, except retired ones and those of other sites.
   func selected(by request: KeysRequest, of caller: Identity) throws(RPCError) -> [KnownKey] {
     guard request.kind != .identity else {
       throw RPCError(
@@ -104,12 +116,13 @@ extension KeyStoreContents {
     var keys = liveKeys.filter {
       $0.kind != .identity && [.unspecified, $0.kind].contains(request.kind)
     }
+    keys.removeAll { $0.kind == .image && $0.name.collection?.site != caller.site }
     if !request.collection.isEmpty {
       let name = KeyName.image(try collection(request.collection, of: caller))
       keys.removeAll { $0.name != name }
     }
     guard !keys.isEmpty else {
-      throw RPCError(.notFound, "the cluster has no such key", reason: "NoSuchKey")
+      throw RPCError(.notFound, "your site has no such key", reason: "NoSuchKey")
     }
     return keys
   }

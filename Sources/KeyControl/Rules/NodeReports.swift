@@ -1,3 +1,4 @@
+import Base
 import Enrollment
 import Messages
 import RPC
@@ -9,6 +10,7 @@ struct NodeReports: Sendable {
     var address: String
     var purge: PurgeResult
     var purgeProblem: String
+    var voters: [UInt8]
     var atNanoseconds: UInt64
   }
 
@@ -16,6 +18,7 @@ struct NodeReports: Sendable {
 
   private var entries: [String: Entry] = [:]
   private var lastLeader: (report: LeaderReport, atNanoseconds: UInt64)?
+  private var lastOutcome: ErasureOutcome?
   /// The time of a monotonic clock. The owner sets it before each use.
   var nowNanoseconds: UInt64 = 0
 
@@ -32,10 +35,35 @@ struct NodeReports: Sendable {
       + (purge.remarks.count > 8 ? ["and more; see its log"] : [])
     entries[node] = Entry(
       sequence: report.sequence, address: tamed(report.address), purge: purge,
-      purgeProblem: tamed(report.purgeProblem), atNanoseconds: nowNanoseconds)
+      purgeProblem: tamed(report.purgeProblem), voters: Self.digest(of: report.voters),
+      atNanoseconds: nowNanoseconds)
   }
 
-  mutating func take(_ leader: LeaderReport) { lastLeader = (leader, nowNanoseconds) }
+  mutating func take(_ leader: LeaderReport) {
+    lastLeader = (leader, nowNanoseconds)
+    lastOutcome = leader.erasure ?? lastOutcome
+  }
+
+  private static func digest(of voters: [String]) -> [UInt8] {
+    sha256(Array(voters.joined(separator: " ").utf8))
+  }
+
+  /// Whether half of the known voters with a valid key name the same voters as the leader. One stolen
+  /// master's key must not have the other two revoked.
+  func confirmVoters(of leader: LeaderReport, by caller: Identity, _ contents: KeyStoreContents)
+    -> Bool
+  {
+    let known = contents.state.voters.filter { contents.member(named: $0) != nil }
+    return 2
+      * known.count { $0 == caller.node || entries[$0]?.voters == Self.digest(of: leader.voters) }
+      >= known.count
+  }
+
+  /// The open orders take turns, so that one that waits for a slave does not hold up the others.
+  func nextErasure(_ contents: KeyStoreContents) -> ErasureOrder? {
+    let open = contents.state.erasures.filter { $0.outcome == nil }.compactMap(\.order)
+    return open.first { $0.number > lastOutcome?.number ?? 0 } ?? open.first
+  }
 
   /// Nil if no leader has reported within the last seconds.
   var leader: LeaderReport? { lastLeader.flatMap { isFresh($0.atNanoseconds) ? $0.report : nil } }
@@ -46,7 +74,7 @@ struct NodeReports: Sendable {
 
   /// The members whose files have parts of images: voters, slaves in use, and users' daemons.
   func purgingNodes(_ contents: KeyStoreContents) -> [String] {
-    let inUse = Set(contents.state.voters + (leader?.slaves ?? []))
+    let inUse = Set(contents.state.voters + (leader?.voters ?? []) + (leader?.slaves ?? []))
     return contents.state.members.filter {
       $0.isActive && (inUse.contains($0.name) || $0.roleSet == [.imageUser])
     }.map(\.name).sorted()
@@ -67,10 +95,9 @@ struct NodeReports: Sendable {
   func awaited(for erasure: Erasure, _ contents: KeyStoreContents) -> [String] {
     if erasure.receipt != nil { return [] }
     if erasure.outcome != nil { return awaited(forPurge: erasure.purgeRound, contents) }
-    guard let leader else { return [Self.noLeader] }
-    return leader.erasure?.awaitedSlaves.prefix(100).map { "\($0) (has shadows to delete)" } ?? [
-      "the leading master"
-    ]
+    guard leader != nil else { return [Self.noLeader] }
+    let slaves = lastOutcome?.awaitedSlaves ?? []
+    return slaves.isEmpty ? ["the leading master"] : Array(slaves.prefix(100))
   }
 
   private static let noLeader = "the leading master (silent, or not a known voter)"

@@ -102,6 +102,13 @@ extension KeyControlService {
       let key = try await offload {
         try CertificateRequest(der: request.certificateRequest).publicKey
       }
+      // Callers without a certificate have no budget in the audit journal.
+      if context.caller == nil {
+        guard limiter.isOpen(to: key.digest.hex) else {
+          throw RPCError(.resourceExhausted, "this key renews too often")
+        }
+        limiter.recordFailure(from: key.digest.hex)
+      }
       return try await change(context) { [policy] in try $0.renew(key, policy, at: $1) }
     }
   }
@@ -133,18 +140,39 @@ extension KeyControlService {
   private func revoke(_ request: MemberRequest, _ context: CallContext) async throws -> MemberRecord
   {
     let (caller, contents) = (context.identity, store.contents)
+    if contents.member(named: request.name) == nil,
+      let identity = try await withdrawTokens(for: request.name, by: caller)
+    {
+      context.audit(detail: "the join files of \(identity.node)")
+      return MemberRecord(
+        name: identity.node, roles: identity.roleNames, revokedAtMilliseconds: now,
+        revokedBy: caller.node)
+    }
     let member = contents.state.members[try contents.place(ofMember: request.name)]
     let proposal = Proposal(
       statement: "revoke \(member.name) (\(member.roles), key \(member.keyDigest.hex.prefix(16)))",
       needsSignatures: !member.answers(to: caller.node)
-        && Proposal.needsSignatures(for: member.roleSet, at: member.site, by: caller),
-      opponent: member.name)
+        && Proposal.needsSignatures(
+          for: member.roleSet, at: member.site, by: caller, alone: Proposal.revokedAlone)
+    )
     return try await decide(proposal, context) { contents, decision, now in
       guard contents.member(named: member.name)?.keyDigest == member.keyDigest else {
         throw RPCError(.aborted, "\(member.name) was changed a moment ago")
       }
       return try contents.revoke(
         member.name, by: proposal.needsSignatures ? decision.signers : caller.node, at: now)
+    }
+  }
+
+  /// Deletes the unused tokens for a name, if they are of the officer's site or the officer's own.
+  private func withdrawTokens(for name: String, by caller: Identity) async throws -> Identity? {
+    let origin = JoinTokens.Origin.officer(keyDigest: try store.contents.officer(caller).keyDigest)
+    return try await offload { [tokens] in
+      try tokens.remove { record in
+        // Those of the seal key must work against a stolen officer.
+        guard case .officer = record.origin, record.identity.node == name else { return false }
+        return record.identity.site == caller.site || record.origin == origin
+      }.first?.identity
     }
   }
 

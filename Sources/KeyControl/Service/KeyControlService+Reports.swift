@@ -35,7 +35,7 @@ extension KeyControlService {
       }
       if let leader = report.leader, store.contents.mayLead(caller) {
         try await follow(leader, context)
-        reply.erasure = store.contents.openErasure
+        reply.erasure = reports.nextErasure(store.contents)
       }
     } catch {
       // The caller needs the bulletin even if the store cannot be written.
@@ -73,8 +73,9 @@ extension KeyControlService {
     else { throw RPCError(.invalidArgument, "the leader's report has invalid names") }
     withReports { $0.take(leader) }
     let (revoked, finished) = try await change(context) { [reports] contents, now in
-      let revoked = contents.replacedVoters(in: leader)
-      try contents.follow(leader, of: context.identity, at: now)
+      let isConfirmed = reports.confirmVoters(of: leader, by: context.identity, contents)
+      let revoked = isConfirmed ? try contents.followVoters(of: leader, at: now) : []
+      contents.follow(leader, at: now)
       return (revoked, try contents.finishErasures(reports, at: now))
     }
     for name in revoked {
@@ -107,6 +108,13 @@ extension KeyControlService {
       ? "erase the owner \(order.owner) with ALL its images and keys"
       : "erase \(ids.count) of the images of site \(site): \(ids.map(\.hex).joined(separator: " "))"
     context.audit(images: ids)
+    // The command was interrupted, and continues to wait.
+    let running = store.contents.state.erasures.filter { $0.receipt == nil }.compactMap(\.order)
+    if let same = running.first(where: {
+      ($0.site, $0.imageIDs, $0.owner) == (site, ids, order.owner)
+    }) {
+      return same
+    }
     return try await decide(Proposal(statement: statement, site: site), context) {
       try $0.order(order, $1, at: $2)
     }

@@ -40,7 +40,7 @@ extension KeyControlService {
     }
     if let signed = request.inventory {
       try await compare(signed, context)
-      if identity.role == .master { isConfirmed.withLock { $0 = true } }
+      if store.contents.mayLead(identity) { isConfirmed.withLock { $0 = true } }
     }
     if !missingKeys.isEmpty, let recipient = lost.withLock({ $0?.recipient }) {
       return FetchKeysReply(returnKey: recipient.publicKey)
@@ -112,6 +112,8 @@ extension KeyControlService {
         !present.contains($0.id) && returned[$0.id].map(KeyRing.fingerprint(of:)) == $0.fingerprint
       }
       for key in taken {
+        // The lost version may have ended a grant, which the older copy has again.
+        contents.state.grants.removeAll { $0.collection == key.scope }
         contents.state.keys.append(key)
         contents.secrets[key.id] = returned[key.id]
         contents.state.changedAtMilliseconds = now
@@ -119,7 +121,11 @@ extension KeyControlService {
       return taken
     }
     guard !taken.isEmpty else { return Empty() }
-    context.audit(detail: taken.names)
+    try await audit.record(
+      AuditEvent(
+        action: "repaired the key store",
+        detail: "\(identity.node) returned \(taken.names); the grants of these keys have ended",
+        isAlarm: true))
     try configuration.givenUp.note(missing: missingKeys)
     if missingKeys.isEmpty { logger.notice("the key store has all keys again") }
     return Empty()

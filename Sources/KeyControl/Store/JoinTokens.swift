@@ -66,7 +66,7 @@ enum JoinTokenError: Error, Equatable, Sendable, CustomStringConvertible,
 struct JoinTokens: Sendable {
   static let minimumLifetimeSeconds: UInt64 = 60
   static let maximumLifetimeSeconds: UInt64 = 30 * 86_400
-  /// Bounds the disk space that a mistake or a stolen officer's certificate can use up.
+  /// For each origin. Bounds the disk space that a mistake or a stolen officer's key can use up.
   static let maximumTokens = 1000
   private static let header = "sfmedir-token-2"
   private static let maximumFileBytes = 1024
@@ -141,7 +141,10 @@ struct JoinTokens: Sendable {
       """
     do {
       try PrivateFile.makePrivateDirectory(directory)
-      guard try sweep(clock: clock) < Self.maximumTokens else {
+      guard
+        try sweep(clock: clock) < Self.maximumTokens
+          || records().count(where: { $0.origin == origin }) < Self.maximumTokens
+      else {
         throw JoinTokenError.tooMany(maximum: Self.maximumTokens)
       }
       try PrivateFile.write(Array(text.utf8), to: path(digest), replacing: false)
@@ -185,6 +188,17 @@ struct JoinTokens: Sendable {
     } catch {
       throw .file(error)
     }
+  }
+
+  private func records() throws(PrivateFile.Failure) -> [Record] {
+    try names().filter { $0.hasSuffix(".token") }.compactMap { try? load("\(directory)/\($0)") }
+  }
+
+  /// Removes some tokens durably, and returns them.
+  func remove(where isMeant: (Record) -> Bool) throws(PrivateFile.Failure) -> [Record] {
+    let meant = try records().filter(isMeant)
+    for record in meant { try PrivateFile.remove(path(record.digest)) }
+    return meant
   }
 
   /// Removes every token.

@@ -47,7 +47,7 @@ public enum KeyStoreError: Error, Equatable, Sendable, CustomStringConvertible,
         + "name each with --share"
     case .notWaiting(let path):
       "no key control entity waits for shares in \(path): it is unsealed, or not started"
-    case .inUse(let path): "another key control entity uses \(path)"
+    case .inUse(let path): "another key control entity uses \(path); stop its daemon first"
     }
   }
 

@@ -70,6 +70,11 @@ final class ConsensusNode<Machine: ReplicatedStateMachine>: Sendable {
 
   func start() { driver.start(links) }
 
+  /// All voters, sorted.
+  var names: [String] {
+    get async { await driver.status().membership.everyone.map(\.id.name).sorted() }
+  }
+
   /// Whether the log names no other voter.
   var isAlone: Bool {
     get async { await driver.status().membership.everyone.map(\.id) == [driver.node] }

@@ -18,6 +18,9 @@ extension MasterService {
         after: position ?? ChangePosition(),
         mayBeBehind: request.maximumAgeMilliseconds > 0)
     }
+    if startsAgain, !page.items.isEmpty {
+      call.context.audit(detail: "all descriptors that it may open")
+    }
     while true {
       try await call.send(ImageChanges(page, startsAgain: startsAgain, for: access))
       if page.isLast { return }

@@ -21,6 +21,8 @@ extension MasterService {
 
   public func recordErasures(in audit: any AuditTrail) { erasing.withLock { $0.audit = audit } }
 
+  public func voters() async -> [String] { await voter.names }
+
   /// Nil unless this master leads with a sound state.
   public func leaderReport(erasure order: ErasureOrder?) async -> LeaderReport? {
     let outcome = erasing.withLock { work in
@@ -56,7 +58,7 @@ extension MasterService {
     }
   }
 
-  /// Erases the images whose removal can no longer be undone.
+  /// Erases the images whose removal can no longer be undone, and superseded records likewise.
   func eraseExpired(at now: UInt64) async throws {
     let until = now - min(now, UInt64(configuration.undoDays) * 86_400_000)
     while case let ids = try await state.read({
@@ -65,6 +67,12 @@ extension MasterService {
       try await erase(
         ids.map { EraseImage(imageID: $0, removedUntilMilliseconds: until) },
         because: "removed more than \(configuration.undoDays) days ago")
+    }
+    let retired = keys.ring.retired
+    while case let ids = try await state.read({
+      try $0.supersededIDs(before: until, orUnder: retired)
+    }), !ids.isEmpty {
+      try await propose([.forgetSuperseded(ForgetSuperseded(imageIDs: ids))])
     }
   }
 

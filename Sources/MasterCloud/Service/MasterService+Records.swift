@@ -19,7 +19,11 @@ extension MasterService {
         request, context,
         by: .restoreImage(RestoreImage(imageID: request.imageID, owner: context.identity.node)))
     }
-    router.unary(MasterCloudMethods.listRecords) { try await self.listRecords($0, $1) }
+    router.unary(MasterCloudMethods.listRecords) { request, context in
+      let reply = try await self.listRecords(request, context)
+      context.audit(images: reply.records.map(\.imageID))
+      return reply
+    }
     router.unary(MasterCloudMethods.resealImage) { try await self.resealImage($0, $1) }
     router.unary(MasterCloudMethods.setWithheld) { [self] request, context in
       guard request.patientToken.count == RecordRules.patientTokenBytes else {
@@ -59,7 +63,11 @@ extension MasterService {
       case .imageID(let id):
         let record = try await state.read { try $0.row(id)?.record }
         return ListImagesReply(records: [record].compactMap { $0?.owner == owner ? $0 : nil })
-      case .patientToken(let token): selection.includes = { $0.patientToken == token }
+      case .supersededID(let id):
+        let record = try await state.read { try $0.superseded(id) }
+        return ListImagesReply(records: [record].compactMap { $0?.owner == owner ? $0 : nil })
+      case .patientToken(let token):
+        selection.includes = { [$0.patientToken, $0.aliasToken].contains(token) }
       case .outdated:
         let keys = try await state.read { try $0.outdatedKeys(of: owner) }.filter {
           $0.name != .threshold

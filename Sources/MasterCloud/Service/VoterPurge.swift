@@ -12,7 +12,15 @@ extension MasterService {
   /// - Parameter logIndex: 0 for all entries that this master has now.
   /// - Returns: One sentence for each folder that may still contain such bytes.
   public func purge(through logIndex: UInt64) async throws -> [String] {
-    try await voter.purge(through: logIndex) { [state] in try await state.purge() }
+    try await voter.purge(through: logIndex) { [state, retired = keys.ring.retired] in
+      guard try await state.read({ try $0.supersededIDs(before: 0, orUnder: retired) }).isEmpty
+      else {
+        throw RPCError(
+          .unavailable, "old records under a retired key are still being deleted",
+          reason: "NotPurged")
+      }
+      return try await state.purge()
+    }
   }
 }
 

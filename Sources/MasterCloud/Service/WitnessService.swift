@@ -36,6 +36,8 @@ public final class WitnessService: Sendable {
       directory: directory)
   }
 
+  public func voters() async -> [String] { await voter.names }
+
   public func start() async { voter.start() }
 
   public func register(on router: inout Router) { consensus.register(on: &router) }

@@ -75,10 +75,11 @@ enum RecordRules {
       throw RPCError(
         .invalidArgument, "the name of a collection has 1 to 63 characters of a-z, 0-9 and hyphen")
     }
-    guard [0, patientTokenBytes].contains(record.patientToken.count) else {
+    for token in [record.patientToken, record.aliasToken]
+    where ![0, patientTokenBytes].contains(token.count) {
       throw RPCError(
         .invalidArgument,
-        "a patient token has \(patientTokenBytes) bytes, not \(record.patientToken.count)")
+        "a patient token has \(patientTokenBytes) bytes, not \(token.count)")
     }
     guard !record.withheld || record.collection == CollectionName.defaultName else {
       throw RPCError(.invalidArgument, "a withheld image must be in the default collection")

@@ -127,13 +127,14 @@ extension StateMachine {
         [.integer(Int64(bitPattern: erase.erasure)), .blob(erase.imageID)])
       guard database.changes == 1 else { return nothing }
     }
+    try forgetSuperseded([erase.imageID])
     try discardPlacements(of: erase.imageID, epoch: row.epoch)
     try count(images: -1, bytes: -Int64(record.sealedBytes), of: record.owner)
     try delete(row)
     return Applied(outcome: LogOutcome(existed: true), change: .deleted(erase.imageID))
   }
 
-  func apply(_ reseal: ResealImage) throws(DatabaseError) -> Applied {
+  func apply(_ reseal: ResealImage, at time: UInt64) throws(DatabaseError) -> Applied {
     guard var new = reseal.record, var row = try row(new.imageID), row.record.owner == new.owner
     else {
       return Applied(
@@ -152,6 +153,7 @@ extension StateMachine {
     new.storedAtMilliseconds = old.storedAtMilliseconds
     new.removedAtMilliseconds = old.removedAtMilliseconds
     try delete(row)
+    try keepSuperseded(old, at: time)
     row.record = new
     try insert(row)
     return Applied(outcome: LogOutcome(), change: new.isRemoved ? nil : .resealed(new))
@@ -184,8 +186,8 @@ extension StateMachine {
     }
     guard !record.withheld, !record.patientToken.isEmpty,
       try database.hasRow(
-        "withheld WHERE owner = ? AND patient = ?",
-        [.text(record.owner), .blob(record.patientToken)])
+        "withheld WHERE owner = ? AND patient IN (?, ?)",
+        [.text(record.owner), .blob(record.patientToken), .blob(record.aliasToken)])
     else { return nil }
     return LogOutcome(
       .permissionDenied, "the patient's images are withheld", reason: "PatientWithheld")

@@ -183,7 +183,8 @@ struct StateMachine {
     case .restoreImage(let restore):
       return try setRemoval(of: restore.imageID, owner: restore.owner, to: 0)
     case .eraseImage(let erase): return try apply(erase)
-    case .resealImage(let reseal): return try apply(reseal)
+    case .resealImage(let reseal): return try apply(reseal, at: time)
+    case .forgetSuperseded(let forget): try forgetSuperseded(forget.imageIDs)
     case .resealThreshold(let reseal): try apply(reseal)
     case .setWithheld(let set): try apply(set)
     case .shadowsCollected(let collected): try apply(collected)

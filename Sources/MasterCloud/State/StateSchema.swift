@@ -100,6 +100,14 @@ struct StateSchema {
       kind INTEGER NOT NULL, scope TEXT NOT NULL, version INTEGER NOT NULL,
       PRIMARY KEY (kind, scope, version)
     ) WITHOUT ROWID;
+    -- Records as they were before their owner resealed them, with the keys that they need.
+    CREATE TABLE superseded (
+      image_id BLOB NOT NULL UNIQUE, resealed_at INTEGER NOT NULL, scope TEXT NOT NULL,
+      version INTEGER NOT NULL, index_version INTEGER NOT NULL, record BLOB NOT NULL
+    );
+    CREATE INDEX superseded_by_time ON superseded (resealed_at);
+    CREATE INDEX superseded_by_key ON superseded (scope, version);
+    CREATE INDEX superseded_by_index_key ON superseded (index_version);
     CREATE TABLE withheld (
       owner TEXT NOT NULL, patient BLOB NOT NULL, PRIMARY KEY (owner, patient)
     ) WITHOUT ROWID;

@@ -77,6 +77,7 @@ public struct ImageRecord: WireMessage, Equatable {
   public var patientToken: [UInt8] = []
   public var withheld: Bool = false
   public var removedAtMilliseconds: UInt64 = 0
+  public var aliasToken: [UInt8] = []
 
   public init() {}
   public init(
@@ -84,7 +85,7 @@ public struct ImageRecord: WireMessage, Equatable {
     wrappedDataKey: [UInt8] = [], imageKeyVersion: UInt32 = 0, sealedTags: [UInt8] = [],
     sealedBytes: UInt64 = 0, sealedTag: [UInt8] = [], storedAtMilliseconds: UInt64 = 0,
     imageKeyFingerprint: [UInt8] = [], collection: String = "", patientToken: [UInt8] = [],
-    withheld: Bool = false, removedAtMilliseconds: UInt64 = 0
+    withheld: Bool = false, removedAtMilliseconds: UInt64 = 0, aliasToken: [UInt8] = []
   ) {
     self.imageID = imageID
     self.owner = owner
@@ -100,6 +101,7 @@ public struct ImageRecord: WireMessage, Equatable {
     self.patientToken = patientToken
     self.withheld = withheld
     self.removedAtMilliseconds = removedAtMilliseconds
+    self.aliasToken = aliasToken
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ImageRecord>) { sfmedir__v1__image_record__init(c) }
@@ -118,6 +120,7 @@ public struct ImageRecord: WireMessage, Equatable {
     try a.copy(&patientToken, &c.patient_token)
     try a.copy(&withheld, &c.withheld)
     try a.copy(&removedAtMilliseconds, &c.removed_at_milliseconds)
+    try a.copy(&aliasToken, &c.alias_token)
   }
 }
 

@@ -388,6 +388,7 @@ public struct ListRecordsRequest: WireMessage, Equatable {
     case imageID([UInt8])
     case patientToken([UInt8])
     case outdated(Empty)
+    case supersededID([UInt8])
   }
 
   public var after: [UInt8] = []
@@ -415,6 +416,9 @@ public struct ListRecordsRequest: WireMessage, Equatable {
       case .outdated(let v):
         c.selection_case.rawValue = 4
         c.outdated = v.wire(in: a)
+      case .supersededID(let v):
+        c.selection_case.rawValue = 5
+        c.superseded_id = v.wire(in: a)
       case nil: break
       }
     } else {
@@ -422,6 +426,7 @@ public struct ListRecordsRequest: WireMessage, Equatable {
       case 2: selection = .imageID(.init(wire: c.image_id, in: a))
       case 3: selection = .patientToken(.init(wire: c.patient_token, in: a))
       case 4: selection = .outdated(try .init(wire: c.outdated, in: a))
+      case 5: selection = .supersededID(.init(wire: c.superseded_id, in: a))
       default: break
       }
     }

@@ -212,6 +212,22 @@ public struct ResealThreshold: WireMessage, Equatable {
   }
 }
 
+public struct ForgetSuperseded: WireMessage, Equatable {
+  public var imageIDs: [[UInt8]] = []
+
+  public init() {}
+  public init(
+    imageIDs: [[UInt8]] = []
+  ) {
+    self.imageIDs = imageIDs
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ForgetSuperseded>) { sfmedir__v1__forget_superseded__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ForgetSuperseded, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&imageIDs, &c.image_ids, &c.n_image_ids)
+  }
+}
+
 public struct SetWithheld: WireMessage, Equatable {
   public var owner: String = ""
   public var patientToken: [UInt8] = []
@@ -488,6 +504,7 @@ public struct LogCommand: WireMessage, Equatable {
     case resealImage(ResealImage)
     case resealThreshold(ResealThreshold)
     case setWithheld(SetWithheld)
+    case forgetSuperseded(ForgetSuperseded)
   }
 
   public var command: Command?
@@ -570,6 +587,9 @@ public struct LogCommand: WireMessage, Equatable {
       case .setWithheld(let v):
         c.command_case.rawValue = 23
         c.set_withheld = v.wire(in: a)
+      case .forgetSuperseded(let v):
+        c.command_case.rawValue = 24
+        c.forget_superseded = v.wire(in: a)
       case nil: break
       }
     } else {
@@ -594,6 +614,7 @@ public struct LogCommand: WireMessage, Equatable {
       case 21: command = .resealImage(try .init(wire: c.reseal_image, in: a))
       case 22: command = .resealThreshold(try .init(wire: c.reseal_threshold, in: a))
       case 23: command = .setWithheld(try .init(wire: c.set_withheld, in: a))
+      case 24: command = .forgetSuperseded(try .init(wire: c.forget_superseded, in: a))
       default: break
       }
     }

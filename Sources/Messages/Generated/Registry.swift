@@ -157,6 +157,7 @@ public let registeredMessageTypes: [any WireMessage.Type] = [
   EraseImage.self,
   ResealImage.self,
   ResealThreshold.self,
+  ForgetSuperseded.self,
   SetWithheld.self,
   ShadowsCollected.self,
   BeginMove.self,

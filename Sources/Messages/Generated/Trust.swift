@@ -439,11 +439,12 @@ public struct Erasure: WireMessage, Equatable {
   public var purgeRound: UInt64 = 0
   public var receipt: Receipt?
   public var awaited: [String] = []
+  public var slaves: [String] = []
 
   public init() {}
   public init(
     order: ErasureOrder? = nil, decision: Decision? = nil, outcome: ErasureOutcome? = nil,
-    purgeRound: UInt64 = 0, receipt: Receipt? = nil, awaited: [String] = []
+    purgeRound: UInt64 = 0, receipt: Receipt? = nil, awaited: [String] = [], slaves: [String] = []
   ) {
     self.order = order
     self.decision = decision
@@ -451,6 +452,7 @@ public struct Erasure: WireMessage, Equatable {
     self.purgeRound = purgeRound
     self.receipt = receipt
     self.awaited = awaited
+    self.slaves = slaves
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__Erasure>) { sfmedir__v1__erasure__init(c) }
@@ -461,6 +463,7 @@ public struct Erasure: WireMessage, Equatable {
     try a.copy(&purgeRound, &c.purge_round)
     try a.copy(&receipt, &c.receipt)
     try a.copy(&awaited, &c.awaited, &c.n_awaited)
+    try a.copy(&slaves, &c.slaves, &c.n_slaves)
   }
 }
 
@@ -520,12 +523,13 @@ public struct NodeReport: WireMessage, Equatable {
   public var purge: PurgeResult?
   public var purgeProblem: String = ""
   public var leader: LeaderReport?
+  public var voters: [String] = []
 
   public init() {}
   public init(
     sequence: UInt64 = 0, certificate: [UInt8] = [], lostRevocations: [Revocation] = [],
     address: String = "", purge: PurgeResult? = nil, purgeProblem: String = "",
-    leader: LeaderReport? = nil
+    leader: LeaderReport? = nil, voters: [String] = []
   ) {
     self.sequence = sequence
     self.certificate = certificate
@@ -534,6 +538,7 @@ public struct NodeReport: WireMessage, Equatable {
     self.purge = purge
     self.purgeProblem = purgeProblem
     self.leader = leader
+    self.voters = voters
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__NodeReport>) { sfmedir__v1__node_report__init(c) }
@@ -545,6 +550,7 @@ public struct NodeReport: WireMessage, Equatable {
     try a.copy(&purge, &c.purge)
     try a.copy(&purgeProblem, &c.purge_problem)
     try a.copy(&leader, &c.leader)
+    try a.copy(&voters, &c.voters, &c.n_voters)
   }
 }
 

@@ -17,19 +17,19 @@ extension RPCError {
 }
 
 extension RPCError {
-  /// What a server answers to a revoked key.
-  static let callerRevoked = RPCError(
-    .unauthenticated, "the caller's key was revoked", reason: CloseReason.revoked)
+  fileprivate static let revocationText = "calls with a key that was revoked"
 
-  /// Whether the server has refused this caller's key. A go-away frame has only the text.
-  public var isCallerRevoked: Bool {
-    code == .unauthenticated && message.contains(Self.callerRevoked.message)
-  }
+  /// Whether a server has refused its caller's key. A go-away frame has only the text.
+  public var isCallerRevoked: Bool { message.contains(Self.revocationText) }
 }
 
 extension Connection {
   /// Nil unless the peer's key is revoked.
   var refusalOfKey: RPCError? {
-    transport.peerRefusal().map { side == .server ? .callerRevoked : RPCError($0) }
+    guard var refusal = transport.peerRefusal().map({ RPCError($0) }) else { return nil }
+    let name = peer?.node ?? "the peer"
+    refusal.message =
+      side == .server ? "\(name) \(RPCError.revocationText)" : "the key of \(name) was revoked"
+    return refusal
   }
 }

@@ -111,7 +111,7 @@ package struct CommandFailure: Error, Equatable, Sendable, CustomStringConvertib
     "OtherSite": "check image_owner and image_user in the configuration, or ask that site",
     "NoSuchMember": "'sfmedir member list' lists the members",
     "NameTaken": "'sfmedir member show NAME' shows its key",
-    "NotRemoved": "'sfmedir ls --removed' lists the images that can be restored",
+    "NotRemovable": "'sfmedir ls' and 'sfmedir ls --removed' list this owner's images",
     "NoSuchKey": "'sfmedir keys list' lists the keys",
     "NoSuchCollection":
       "'sfmedir grant list' lists the collections; officers add them with 'sfmedir collection add'",

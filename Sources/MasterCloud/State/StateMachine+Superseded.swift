@@ -1,0 +1,56 @@
+import Enrollment
+import Messages
+
+/// Masters cannot tell a resealed record from garbage. So they keep the old one for as long as a
+/// removal can be undone, or a thief with an owner's key could destroy its archive at once.
+extension StateMachine {
+  /// Further changes only extend the time. They must not displace the good record.
+  func keepSuperseded(_ record: ImageRecord, at time: UInt64) throws(DatabaseError) {
+    let indexVersion = record.pictures.flatMap(\.codes).map(\.indexKeyVersion).min() ?? 0
+    try database.query(
+      """
+      INSERT INTO superseded VALUES (?, ?, ?, ?, ?, ?)
+      ON CONFLICT DO UPDATE SET resealed_at = excluded.resealed_at
+      """,
+      [
+        .blob(record.imageID), .integer(Int64(time)), .text("\(record.collectionName)"),
+        .integer(Int64(record.imageKeyVersion)), .integer(Int64(indexVersion)),
+        .blob(record.encoded()),
+      ])
+  }
+
+  func forgetSuperseded(_ ids: [[UInt8]]) throws(DatabaseError) {
+    for id in ids { try database.query("DELETE FROM superseded WHERE image_id = ?", [.blob(id)]) }
+  }
+
+  func superseded(_ id: [UInt8]) throws(DatabaseError) -> ImageRecord? {
+    var record: ImageRecord?
+    try database.query("SELECT record FROM superseded WHERE image_id = ?", [.blob(id)]) {
+      (row) throws(DatabaseError) in record = try? ImageRecord(decoding: row.blob(0))
+    }
+    return record
+  }
+
+  /// Some ids whose old records were last superseded before a time, or need one of the keys.
+  func supersededIDs(before time: UInt64, orUnder keys: [KeyID]) throws(DatabaseError) -> [[UInt8]]
+  {
+    guard try database.hasRow("superseded", []) else { return [] }
+    var conditions: [(String, [DatabaseValue])] = [
+      ("resealed_at < ?", [.integer(Int64(clamping: time))])
+    ]
+    for key in keys {
+      let version = DatabaseValue.integer(Int64(key.version))
+      if key.name == .index { conditions.append(("index_version = ?", [version])) }
+      if key.name.kind == .image {
+        conditions.append(("scope = ? AND version = ?", [.text(key.name.scope), version]))
+      }
+    }
+    var ids: [[UInt8]] = []
+    for (condition, values) in conditions where ids.isEmpty {
+      try database.query("SELECT image_id FROM superseded WHERE \(condition) LIMIT 500", values) {
+        (row) throws(DatabaseError) in ids.append(row.blob(0))
+      }
+    }
+    return ids
+  }
+}
