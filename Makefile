@@ -3,7 +3,7 @@
 .PHONY: help demo test coverage build protos lint bench bench-rpc bench-shadows bench-segments \
   bench-repair bench-metadata bench-failover bench-restart bench-model eval sim chaos chaos-ci \
   soak fuzz sanitize check-monitoring check-alerts check-ec2 check-containers deb machines \
-  machines-ci machines-ec2 check-versions documentation clean
+  machines-ci machines-ec2 check-versions check-trust documentation clean
 
 # The main file of each daemon is Daemon.swift, in a folder with the daemon's name.
 DAEMONS = $(notdir $(patsubst %/Daemon.swift,%,$(wildcard Sources/*/Daemon.swift)))
@@ -13,7 +13,7 @@ CHAOS_PROGRAMS = [ -n "$$SFMEDIR_BIN" ] || for product in sfmedir sfmedir-simula
 
 # Calls between daemons have deadlines. Simulations and arithmetic take all cores, so they run apart
 # from the tests that make such calls, and of those only a few run at the same time.
-CALL_TESTS = KeyControlTests|SlaveCloudTests|EnrollmentTests|MasterCloudTests|MonitoringTests|ImageOwnerTests|ImageUserTests|ClusterTests|InteropTests
+CALL_TESTS = AuditTests|KeyControlTests|SlaveCloudTests|EnrollmentTests|MasterCloudTests|MonitoringTests|ImageOwnerTests|ImageUserTests|ClusterTests|InteropTests
 FEW_TESTS = SWT_EXPERIMENTAL_MAXIMUM_PARALLELIZATION_WIDTH=6
 # Tests of the audit export need a receiver. Debian starts it at once, so only tests install it.
 TEST_PACKAGES = rsyslog rsyslog-openssl
@@ -127,6 +127,13 @@ check-versions: ## upgrade and downgrade a cluster, with a build that has one mo
 	@cluster/install-dependencies.sh
 	@$(CHAOS_PROGRAMS)
 	@cluster/versions/check.py
+
+check-trust: ## attack real daemons, rewrap 1,000 images, and print the figures
+	@cluster/install-dependencies.sh
+	@$(CHAOS_PROGRAMS)
+	swift build --build-tests $(BUILD_OPTIONS)
+	SFMEDIR_BIN=$${SFMEDIR_BIN:-$(CURDIR)/.build/release} SFMEDIR_REWRAPPED_IMAGES=1000 \
+	  swift test --skip-build --no-parallel --filter 'ClusterTests.(Attack|Officer)|twentyFiveYears'
 
 soak: ## run random calls, cancellations and disconnects; ARGUMENTS='--seconds 60 --seed 7'
 	@cluster/install-dependencies.sh

@@ -17,7 +17,7 @@ struct BenchAuditCommand: ToolCommand {
       EXAMPLE
         sfmedir bench audit --images scans/ --originals
 
-      JSON: one line with queries_per_second_with, queries_per_second_without, ratio (the median of \
+      JSON: one line with queries_per_second_with, queries_per_second_without, ratio (median of \
       the rounds), ratio_p25, ratio_p75, rounds, build, version, date, machine.
       """)
 

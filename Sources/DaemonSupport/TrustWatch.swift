@@ -15,7 +15,8 @@ actor TrustWatch {
   private let purges: PurgeSchedule
   /// The last bulletin, with the revocations that it has lost.
   private var bulletin: Bulletin
-  /// The last bulletin that is applied completely. 0 at the start, so that the first one is fetched.
+  /// The last bulletin that is applied completely. 0 at the start, so that the first one is
+  /// fetched.
   private var sequence: UInt64 = 0
   private var keysSequence: UInt64 = 0
   private var lastAlarm: UInt64

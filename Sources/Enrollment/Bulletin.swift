@@ -43,7 +43,8 @@ extension Decision {
 
   public var isComplete: Bool { signatures.count >= Int(needed) && !awaitsSite }
 
-  /// The bytes that an officer signs. The label keeps the signature from being valid for other data.
+  /// The bytes that an officer signs. The label keeps the signature from being valid for other
+  /// data.
   public var signedBytes: [UInt8] {
     Array("sfmedir-decision-1\n\(id.hex)\n\(expiresAtMilliseconds)\n\(statement)".utf8)
   }

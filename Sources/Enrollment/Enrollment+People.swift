@@ -46,9 +46,10 @@ extension Enrollment {
 
   /// Fetches the revocations unless that was tried a moment ago, so that the command refuses a
   /// daemon with a stolen key. Commands must work without the KCE, so failures are ignored.
-  public func refreshBulletin() async {
+  public func refreshBulletin(isUrgent: Bool = false) async {
     let now = clock.wallMilliseconds()
-    guard !store.isRecent("reported", milliseconds: Self.bulletinAgeMilliseconds, at: now),
+    guard
+      isUrgent || !store.isRecent("reported", milliseconds: Self.bulletinAgeMilliseconds, at: now),
       let stored = try? stored()
     else { return }
     store.note("reported", at: now)

@@ -150,7 +150,8 @@ public enum KeyDelivery {
         if error.rpcError.isCallerRevoked {
           throw RPCError(
             .unauthenticated,
-            "the key of \(identity.node) was revoked: delete the folder 'identity' and give it a new join file"
+            "the key of \(identity.node) was revoked: delete the folder 'identity' and "
+              + "give it a new join file"
           )
         }
         let code = error.rpcError.code

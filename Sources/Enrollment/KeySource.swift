@@ -60,9 +60,10 @@ public final class KeySource: Sendable {
     _ channel: Channel, identity: Identity, inventory: SignedInventory? = nil,
     storedIn file: SealedKeyFile? = nil, logger: Logger
   ) async throws -> KeySource {
+    let writes = AdmissionGate(name: "writes of keys", places: 1, bytes: 1, queueLimit: 64)
     /// A key must be on the disk before data needs it.
     @Sendable func store(_ delivery: KeyRing) async throws -> KeyRing {
-      if let file { try await offload { file.add(delivery) } }
+      if let file { try await writes.run(for: nil) { try await offload { file.add(delivery) } } }
       return delivery
     }
     let ring: KeyRing

@@ -14,7 +14,6 @@ public final class SealedKeyFile: Sendable {
   private let logger: Logger
   /// The content of the file; nil if it is missing or cannot be opened.
   private let stored = Locked<KeyRing?>(nil)
-  private let isWriting = Locked(false)
 
   static let magic = Array("SFNK".utf8)
   static let version: UInt8 = 2
@@ -48,15 +47,10 @@ public final class SealedKeyFile: Sendable {
 
   /// Merges a delivery into the file. Blocks.
   ///
-  /// After a failure the node continues, and the next delivery tries again. So it does if another
-  /// one is being written.
+  /// After a failure the node continues, and the next delivery tries again.
+  ///
+  /// Only one call may run at a time.
   func add(_ delivery: KeyRing) {
-    let isFree = isWriting.withLock { isWriting in
-      defer { isWriting = true }
-      return !isWriting
-    }
-    guard isFree else { return }
-    defer { isWriting.withLock { $0 = false } }
     let known = stored.withLock { $0 }
     // A delivery that a later one has overtaken must not bring a retired key back.
     if let known, known.hasRetired(anyOf: delivery) { return }

@@ -47,8 +47,8 @@ extension ImageOwner {
     return WithholdReply(images: UInt64(count))
   }
 
-  /// Goes back to the superseded record if somebody with this owner's key has overwritten the image's
-  /// key. Returns whether it did.
+  /// Goes back to the superseded record if somebody with this owner's key has overwritten the
+  /// image's key. Returns whether it did.
   func repair(_ id: [UInt8], _ context: CallContext) async throws -> Bool {
     let request = ListRecordsRequest(selection: .supersededID(id))
     guard

@@ -75,7 +75,8 @@ private struct LockedStore: NodeService {
 
   func collect(into page: inout MetricsPage) async {
     page.time(
-      "sfmedir_key_store_changed_timestamp_seconds", "When a key or a grant last changed.",
+      "sfmedir_key_store_changed_timestamp_seconds",
+      "When a key, a grant or a revocation was last added.",
       milliseconds: store.contents.state.changedAtMilliseconds)
     page.time(
       "sfmedir_key_store_backup_timestamp_seconds", "When the key store was last copied.",

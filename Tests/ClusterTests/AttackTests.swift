@@ -73,7 +73,8 @@ import Testing
         let thief = try Thief(of: cluster.state(node), in: cluster)
         let (opened, named) = try await loot(thief)
         print(
-          "figure: with the keys of \(node), \(opened) of mo-2's 10 images open and \(named) ids are computed"
+          "figure: with the keys of \(node), \(opened) of mo-2's 10 images open and "
+            + "\(named) ids are computed"
         )
         #expect((opened, named) == (0, 0))
         #expect(try await thief.records().map(\.owner) == Array(repeating: "mo-1", count: 10))
@@ -207,7 +208,8 @@ import Testing
       }
       let (atOwner, all) = (entries.count { $0["node"]?.text == "mo-1" }, entries.count)
       print(
-        "figure: 4000 deletions in \(elapsed) left \(atOwner) entries at the owner and \(all - atOwner) at the masters"
+        "figure: 4000 deletions in \(elapsed) left \(atOwner) entries at the owner and "
+          + "\(all - atOwner) at the masters"
       )
       #expect(atOwner == 4000 && all >= 8000)
       #expect(
@@ -242,7 +244,8 @@ import Testing
       let (receipt, began) = (cluster.directory.path("receipt"), ContinuousClock.now)
       try await admin.lines("rm", "--erase", "--wait", id, "--receipt", receipt)
       print(
-        "figure: erased in \(ContinuousClock.now - began); \(try found()) of \(needles.count) pieces are left in all files"
+        "figure: erased in \(ContinuousClock.now - began); \(try found()) of "
+          + "\(needles.count) pieces are left in all files"
       )
       #expect(try found() == 0)
       let text = try cluster.directory.text("receipt")

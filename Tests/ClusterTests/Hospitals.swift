@@ -56,7 +56,8 @@ extension TestCluster {
     return person
   }
 
-  /// Runs a cluster with a second hospital: north/mo-2, north/mu-2, and a person there with all roles.
+  /// Runs a cluster with a second hospital: north/mo-2, north/mu-2, and a person there with all
+  /// roles.
   static func withSecondSite(_ body: (TestCluster, _ north: Person) async throws -> Void)
     async throws
   {

@@ -32,7 +32,8 @@ import Testing
       }
       let readers = Set(
         reads.map {
-          "\($0["site"]?.text ?? "") \($0["person"]?.text?.suffix(4) ?? "") \($0["purpose"]?.text ?? "")"
+          "\($0["site"]?.text ?? "") \($0["person"]?.text?.suffix(4) ?? "") "
+            + "\($0["purpose"]?.text ?? "")"
         })
       #expect(readers == ["north nora tumour board", "main rita "])
 
@@ -119,7 +120,8 @@ import Testing
         try await admin.lines("keys", "rewrap", "--wait")
         try await admin.lines("keys", "retire", kind, "1")
         print(
-          "figure: \(kind) key of \(count) images rotated, rewrapped and retired in \(ContinuousClock.now - began)"
+          "figure: \(kind) key of \(count) images rotated, rewrapped and retired in "
+            + "\(ContinuousClock.now - began)"
         )
         if kind == "image" { #expect(try found() == 0) }
       }
@@ -133,7 +135,8 @@ import Testing
         identical += 1
       }
       print(
-        "figure: \(identical) of \(ids.count) originals are identical; \(try found()) wraps under version 1 are left"
+        "figure: \(identical) of \(ids.count) originals are identical; \(try found()) "
+          + "wraps under version 1 are left"
       )
       #expect(identical == ids.count)
       #expect(try await admin.lines("query", query, "--by-code").first?["distance"]?.number == 0)

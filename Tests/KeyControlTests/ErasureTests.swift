@@ -19,15 +19,16 @@ import Testing
 
   @Test func aReceiptWaitsForAllNodesAndNamesUnreachedDisks() throws {
     try rules.revoke("stolen")
-    let (id, master) = ([UInt8](repeating: 7, count: 16), try rules.identity("mcs"))
+    let id = [UInt8](repeating: 7, count: 16)
     let order = try rules.change { try $0.order(ErasureOrder(imageIDs: [id]), Decision(), at: $1) }
     var leader = LeaderReport(
       voters: ["mcs"], slaves: ["scs"], appliedIndex: 9,
       erasure: ErasureOutcome(number: order.number, awaitedSlaves: ["scs"]))
-    try rules.contents.follow(leader, of: master, at: rules.now)
-    #expect(rules.contents.openErasure == order)
+    _ = try rules.contents.followVoters(of: leader, at: rules.now)
+    rules.contents.follow(leader, at: rules.now)
+    #expect(NodeReports().nextErasure(rules.contents) == order)
     leader.erasure?.awaitedSlaves = []
-    try rules.contents.follow(leader, of: master, at: rules.now)
+    rules.contents.follow(leader, at: rules.now)
     let round = try #require(rules.contents.state.purge)
     #expect(round.logIndex == 9)
     var reports = NodeReports()
@@ -51,6 +52,37 @@ import Testing
       #expect(receipt.text.contains(part))
     }
     #expect(!receipt.text.contains("disk of scs"))
+  }
+
+  @Test func aSilentSlaveHoldsUpNoLaterOrderAndRestoredMastersEraseAgain() throws {
+    let orders = try [1, 2].map { byte in
+      try rules.change {
+        try $0.order(
+          ErasureOrder(imageIDs: [[UInt8](repeating: byte, count: 16)]), Decision(), at: $1)
+      }
+    }
+    var reports = NodeReports()
+    let leader = LeaderReport(
+      appliedIndex: 9, erasure: ErasureOutcome(number: orders[0].number, awaitedSlaves: ["stolen"]))
+    reports.take(leader)
+    #expect(reports.nextErasure(rules.contents) == orders[1])
+    try rules.revoke("stolen")
+    rules.contents.follow(leader, at: rules.now)
+    #expect(NodeReports().nextErasure(rules.contents) == orders[1])
+    rules.contents.follow(LeaderReport(appliedIndex: 5), at: rules.now)
+    #expect(NodeReports().nextErasure(rules.contents) == orders[0])
+  }
+
+  @Test func oneOfThreeVotersCannotReportTheOthersAway() throws {
+    try rules.admit(.master, "second")
+    try rules.admit(.witness, "witness")
+    rules.contents.state.voters = ["mcs", "second", "witness"]
+    let (leader, master) = (LeaderReport(voters: ["mcs", "witness"]), try rules.identity("mcs"))
+    var reports = NodeReports()
+    for node in ["mcs", "scs"] { reports.take(NodeReport(voters: leader.voters), from: node) }
+    #expect(!reports.confirmVoters(of: leader, by: master, rules.contents))
+    reports.take(NodeReport(voters: leader.voters), from: "witness")
+    #expect(reports.confirmVoters(of: leader, by: master, rules.contents))
   }
 
   @Test func erasingAnOwnerRevokesItAndDestroysOnlyItsKeys() throws {

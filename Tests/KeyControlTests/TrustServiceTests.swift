@@ -52,10 +52,10 @@ import Testing
       await eva.refusal(TrustMethods.revokeMember, MemberRequest(name: "max")),
       await eva.refusal(TrustMethods.orderErasure, ErasureOrder(owner: "mo-1")),
     ]
-    for roles in ["mcs", "witness", "operator", "reader,officer"] {
+    for roles in ["mcs", "witness", "operator", "reader,officer", "mo", "mu", "scs", "auditor"] {
       errors.append(await eva.refusal(TrustMethods.createToken, token(roles, "new")))
     }
-    #expect(errors.map { $0?.reason } == Array(repeating: "SignaturesNeeded", count: 8))
+    #expect(errors.map { $0?.reason } == Array(repeating: "SignaturesNeeded", count: 12))
     #expect(try fixture.contents().state.revocations.isEmpty)
     try await decide(TrustMethods.createToken, token("mcs", "new"))
     #expect(try fixture.configuration.tokens.sweep(clock: fixture.clock) == 1)
@@ -96,6 +96,7 @@ import Testing
       let reply = try await lead(name, LeaderReport(voters: [name], formerVoters: ["mcs-1"]))
       #expect(reply.bulletin?.voters == ["mcs-1"] && reply.bulletin?.revocations == [])
     }
+    try await lead("mcs-1", LeaderReport(voters: ["mcs-1", "mcs-2"]))
     let reply = try await lead(
       "mcs-1", LeaderReport(voters: ["mcs-1"], formerVoters: ["mcs-2", "eva", "mo-1"]))
     let replaced = try fixture.member("mcs-2").keyDigest

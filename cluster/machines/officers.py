@@ -22,7 +22,7 @@ class Officers:
     def run(self, name, commands, check=True):
         return self._admin.run(f"export HOME=/home/{name}\n{commands}", check)
 
-    def _decide(self, command):
+    def decide(self, command):
         """Runs a command that one officer alone must not be able to finish."""
         alone = self.run("eva", command, check=False)
         signing = re.search(r"sfmedir decision sign \w+", alone.stderr)
@@ -44,9 +44,9 @@ class Officers:
     def share_and_erase(self, image):
         for name in ("eva", "omar"):
             self.run(name, f"sfmedir login {PASSPHRASE}")
-        self._decide(script(GUIDE, "## Add a second site"))
+        self.decide(script(GUIDE, "## Add a second site"))
         self.run("ida", f"sfmedir login ida.join {PASSPHRASE}")
-        self._decide(script(GUIDE, "## Erase images").replace("ID", image))
+        self.decide(script(GUIDE, "## Erase images").replace("ID", image))
         self.run("eva", script(GUIDE, "## Share images", "## Read the audit"))
 
     def split_and_restore(self):

@@ -152,7 +152,7 @@ class Test:
     def _replace_slave(self):
         self._machines.remove(self._machines["scs-4"])
         self._admin.run(script(GUIDE, "### Prepare a machine", "### Replace a slave"))
-        self._officers.run("eva", "sfmedir member revoke scs-4")
+        self._officers.decide("sfmedir member revoke scs-4")
 
     def _replace_master(self):
         self._admin.run("until sfmedir node transfer mcs-2; do sleep 1; done", seconds=60)

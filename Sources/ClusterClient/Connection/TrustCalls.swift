@@ -24,7 +24,8 @@ package struct TrustCalls: Sendable {
     self.output = output
   }
 
-  /// If the call takes the signatures of officers, adds this person's. Throws while others are missing.
+  /// If the call takes the signatures of officers, adds this person's. Throws while others are
+  /// missing.
   package func call<Request, Reply>(
     _ method: Method<Request, Reply>, _ request: Request, during action: String
   ) async throws -> Reply {
@@ -104,7 +105,8 @@ package struct TrustCalls: Sendable {
     let late = nodes.filter { !$0.isCurrent }.map(\.node)
     if !late.isEmpty {
       output.remark(
-        "not confirmed by \(printable(late.joined(separator: ", "))); they follow when they reach the key control entity"
+        "not confirmed by \(printable(late.joined(separator: ", "))); they follow when "
+          + "they reach the key control entity"
       )
     }
     return nodes.count - late.count + 1

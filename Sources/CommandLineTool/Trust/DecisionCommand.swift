@@ -34,7 +34,8 @@ extension Decision {
     output.print(printable("\(id.hex)  \(statement)"))
     output.print(
       printable(
-        "          \(progress) (\(signers)); open until \(Units.time(milliseconds: expiresAtMilliseconds))"
+        "          \(progress) (\(signers)); open until "
+          + "\(Units.time(milliseconds: expiresAtMilliseconds))"
       ))
     if isComplete {
       output.print(printable("          \(requestedBy) can run the command again now"))

@@ -209,7 +209,8 @@ struct KeysRewrapCommand: ToolCommand {
     output.emit(["type": "summary", "seconds": JSONValue(began.secondsAgo)])
     if !keys.isEmpty {
       output.print(
-        "done after \(Units.duration(seconds: began.secondsAgo)); 'sfmedir keys retire' destroys the older versions"
+        "done after \(Units.duration(seconds: began.secondsAgo)); 'sfmedir keys retire' "
+          + "destroys the older versions"
       )
     }
     return .success

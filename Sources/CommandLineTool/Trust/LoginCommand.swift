@@ -135,7 +135,8 @@ struct LoginCommand: ToolCommand {
     guard !isNew || Self.passphraseBytes.contains(given.count) else {
       throw CommandFailure(
         .badInput,
-        "a passphrase has \(Self.passphraseBytes.lowerBound) to \(Self.passphraseBytes.upperBound) characters"
+        "a passphrase has \(Self.passphraseBytes.lowerBound) to "
+          + "\(Self.passphraseBytes.upperBound) characters"
       )
     }
     return given
@@ -215,7 +216,8 @@ struct EmergencyCommand: ToolCommand {
     let end = try calls.cluster.enrollment.keep(reply)
     output.emit(["type": "emergency", "expires_at_milliseconds": JSONValue(end)])
     output.print(
-      "you may search and open images until \(Units.time(milliseconds: end)); every daemon records an alarm"
+      "you may search and open images until \(Units.time(milliseconds: end)); every "
+        + "daemon records an alarm"
     )
     return .success
   }

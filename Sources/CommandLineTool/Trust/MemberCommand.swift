@@ -134,7 +134,8 @@ struct MemberShowCommand: ToolCommand {
       output.print(printable("\(key.name): \(key.roles.replacing("+", with: ", ")), \(key.state)"))
       var facts = [
         "key        \(key.keyDigest.hex)",
-        "joined     \(Units.time(milliseconds: key.joinedAtMilliseconds)) (\(key.addedBy.isEmpty ? "with the seal key" : key.addedBy))",
+        "joined     \(Units.time(milliseconds: key.joinedAtMilliseconds)) "
+          + "(\(key.addedBy.isEmpty ? "with the seal key" : key.addedBy))",
         "expires    \(Units.time(milliseconds: key.expiresAtMilliseconds))",
       ]
       if key.revokedAtMilliseconds > 0 {
@@ -214,7 +215,8 @@ struct MemberAddCommand: ToolCommand {
       "expires_at_milliseconds": JSONValue(reply.expiresAtMilliseconds),
     ])
     output.print(
-      "\(out) admits \(name) once, until \(Units.time(milliseconds: reply.expiresAtMilliseconds)); keep it secret"
+      "\(out) admits \(name) once, until "
+        + "\(Units.time(milliseconds: reply.expiresAtMilliseconds)); keep it secret"
     )
     output.print(
       identity.role.isPerson
@@ -257,6 +259,7 @@ struct MemberRevokeCommand: ToolCommand {
     }
     output.print("the key \(member.keyDigest.hex.prefix(16)) of \(name) is revoked")
     if ([member.name] + member.formerNames).contains(calls.cluster.person.node) { return .success }
+    await calls.cluster.enrollment.refreshBulletin(isUrgent: true)
     let daemons = try await calls.waitForDaemons()
     output.emit([
       "type": "summary", "daemons": JSONValue(daemons), "seconds": JSONValue(began.secondsAgo),
@@ -277,7 +280,8 @@ struct MemberRevokeCommand: ToolCommand {
       \.name)
     if !kinds.isEmpty {
       output.print(
-        "if it was stolen, rotate, rewrap and retire the keys it held: \(kinds.joined(separator: ", "))"
+        "if it was stolen, rotate, rewrap and retire the keys it held: "
+          + "\(kinds.joined(separator: ", "))"
       )
     }
     return .success

@@ -58,10 +58,10 @@ extension KeyStoreContents {
       endorsement: Certificate(der: state.authorities[Int(version) - 1].endorsement), key: key)
   }
 
-  /// Whether any authority of this cluster, also a former one, has signed the bytes.
-  func hasSigned(_ bytes: [UInt8], signature: [UInt8]) -> Bool {
-    state.authorities.reversed().contains {
-      Certificate(der: $0.certificate)?.publicKey.isValid(signature, for: bytes) == true
+  /// Whether one of these authorities has signed the bytes; by default any, also a former one.
+  func hasSigned(_ bytes: [UInt8], signature: [UInt8], by authorities: [[UInt8]]? = nil) -> Bool {
+    (authorities ?? state.authorities.map(\.certificate)).reversed().contains {
+      Certificate(der: $0)?.publicKey.isValid(signature, for: bytes) == true
     }
   }
 

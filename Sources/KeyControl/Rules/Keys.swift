@@ -31,8 +31,8 @@ extension KeyStoreContents {
       signature: try authority(at: now).key.signature(for: Self.inventoryLabel + bytes))
   }
 
-  func hasSigned(_ signed: SignedInventory) -> Bool {
-    hasSigned(Self.inventoryLabel + signed.inventory, signature: signed.signature)
+  func hasSigned(_ signed: SignedInventory, by authorities: [[UInt8]]? = nil) -> Bool {
+    hasSigned(Self.inventoryLabel + signed.inventory, signature: signed.signature, by: authorities)
   }
 
   /// The keys that a node receives.

@@ -48,8 +48,8 @@ struct NodeReports: Sendable {
     sha256(Array(voters.joined(separator: " ").utf8))
   }
 
-  /// Whether half of the known voters with a valid key name the same voters as the leader. One stolen
-  /// master's key must not have the other two revoked.
+  /// Whether half of the known voters with a valid key name the same voters as the leader. One
+  /// stolen master's key must not have the other two revoked.
   func confirmVoters(of leader: LeaderReport, by caller: Identity, _ contents: KeyStoreContents)
     -> Bool
   {

@@ -169,6 +169,7 @@ extension KeyStoreContents {
 
   private mutating func add(_ revocation: Revocation, by: String, at now: UInt64) {
     state.revocations.append(revocation)
+    state.changedAtMilliseconds = now
     guard
       let place = state.members.firstIndex(where: {
         $0.keyDigest == revocation.keyDigest && $0.isActive

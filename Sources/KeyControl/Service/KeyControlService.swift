@@ -99,8 +99,7 @@ final class KeyControlService: Sendable {
     case .pending(let decision):
       throw RPCError(
         .failedPrecondition,
-        "decision \(decision.id.hex) has \(decision.signatures.count) "
-          + "of \(decision.needed) signatures",
+        "decision \(decision.id.hex) waits for signatures",
         reason: "SignaturesNeeded"
       )
       .with(Decision(id: decision.id))

@@ -66,7 +66,10 @@ extension KeyControlService {
     }
     let keys = signed.keys.filter { !givenUpFingerprints.contains($0.fingerprint) }
     let own = try await change(context) { contents, _ in
-      contents.adoptStates(of: keys)
+      // This destroys keys, so the stolen key of a former authority must not be enough.
+      if contents.hasSigned(signed, by: contents.trustedAuthorities) {
+        contents.adoptStates(of: keys)
+      }
       return Dictionary(contents.state.keys.map { ($0.id, $0.fingerprint) }) { first, _ in first }
     }
     // Only a person can decide which key is right. Continue to serve nodes without such keys.

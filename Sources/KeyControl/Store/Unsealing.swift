@@ -43,6 +43,7 @@ struct Unsealing: Sendable {
       }
       if let key = SealKey(shares: shares, needed: needed) {
         unlink(statusPath)
+        ServiceManager().status("unsealed")
         return key
       }
       try PrivateFile.write(Array("\(received) \(shares.count)".utf8), to: statusPath)
