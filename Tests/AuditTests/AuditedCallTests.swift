@@ -33,7 +33,7 @@ import Testing
     let server = try await AuditedServer { $0.callsPerSecond = 1 }
     #expect(await server.channel(alice).flood(read, count: 3100) == CallerBudgets.burstSeconds)
     #expect(await server.channel(bob).ask(read) == nil)
-    #expect(try server.entries().count == 101)
+    #expect(try server.entries().count == 3101)
   }
 
   @Test func anonymousFloodsAreCounted() async throws {

@@ -155,6 +155,9 @@ import Testing
 
       try await cluster.kill("mo-1")
       try FileManager.default.removeItem(atPath: cluster.state("mo-1") + "/identity")
+      try await cluster.admin.lines(
+        "member", "add", "mo-1", "--role", "mo", "--out",
+        cluster.directory.path("dev/join/mo-1.join"))
       try await cluster.restart("mo-1")
       #expect(try await cluster.admin.status("ls") == 1)
       try await cluster.lines(of: ["rm", "--undo"] + before.values)
@@ -206,7 +209,9 @@ import Testing
       let entries = try await cluster.admin.lines("audit", "--person", "ulf").filter {
         $0["action"]?.text == "removed"
       }
-      let (atOwner, all) = (entries.count { $0["node"]?.text == "mo-1" }, entries.count)
+      let (atOwner, all) = (
+        entries.count { $0["node"]?.text?.hasSuffix("/mo-1") == true }, entries.count
+      )
       print(
         "figure: 4000 deletions in \(elapsed) left \(atOwner) entries at the owner and "
           + "\(all - atOwner) at the masters"

@@ -37,7 +37,7 @@ import Testing
       #expect(try await cluster.run(["rpc", "call", "SlaveStatus"]).status == 64)
       #expect(try await cluster.run(["rpc", "call", "HasImages"]).status == 64)
       #expect(try await cluster.run(["rpc", "call", "HasImages", "--node", "mcs-2"]).status == 77)
-      let wrong = try await cluster.run(["rpc", "call", "RotateKey", "--json-in", #"{"kinds":1}"#])
+      let wrong = try await cluster.run(["rpc", "call", "RotateKeys", "--json-in", #"{"kinds":1}"#])
       #expect(wrong.status == 65)
       #expect(wrong.errors.contains("kinds"))
       #expect(try await cluster.run(["rpc", "call", "Nothing"]).status == 66)

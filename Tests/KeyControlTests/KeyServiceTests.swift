@@ -188,10 +188,10 @@ import Testing
   @Test func anOfficerMakesTokensOverTheNetwork() async throws {
     let fixture = try await Fixture()
     let channel = try fixture.channel(of: "alice")
-    let request = CreateTokenRequest(roles: "mu", name: "mu-7", lifetimeSeconds: 600)
+    let request = CreateTokenRequest(roles: "reader", name: "anna", lifetimeSeconds: 600)
     let reply = try await channel.unary(TrustMethods.createToken, request, options)
     #expect(reply.expiresAtMilliseconds == fixture.clock.wallMilliseconds() + 600_000)
-    let node = try Fixture.identity(.imageUser, "mu-7")
+    let node = try Fixture.identity(.reader, "anna")
     _ = try await fixture.stranger().join(Requests.join(SecretBytes(reply.token), node))
     let changes: [@Sendable (inout CreateTokenRequest) -> Void] = [
       { $0.roles = "kce" }, { $0.roles = "king" }, { $0.roles = "reader,mcs" },

@@ -20,7 +20,7 @@ struct RPCCallCommand: DaemonCommand {
 
       EXAMPLE
         sfmedir rpc call MasterCloud/ClusterStatus --node mcs-1
-        sfmedir rpc call KeyControl/RotateKey --json-in '{"kind": "KEY_KIND_IMAGE"}'
+        sfmedir rpc call KeyControl/RotateKeys --json-in '{"kind": "KEY_KIND_IMAGE"}'
         sfmedir rpc call Health/Watch --node mcs --timeout 60
 
       JSON: a line {"type":"reply"} for each reply with message; {"type":"bulk"} with bytes for \
