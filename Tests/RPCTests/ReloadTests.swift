@@ -81,7 +81,7 @@ import Testing
     // The call fails because its connection is closed.
     #expect(await badCall.value != nil)
     await eventually { harness.server.connectionCounters["Revoked"] == 1 }
-    await eventually { log.contains("key was revoked") }
+    await eventually { log.contains("key that was revoked") }
     let again = await ask(badChannel)
     #expect(again?.code == .unavailable || again?.code == .unauthenticated)
     await eventually { harness.server.connectionCounters["Revoked", default: 0] >= 2 }

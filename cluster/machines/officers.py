@@ -20,7 +20,7 @@ class Officers:
         self._key_control = key_control
 
     def run(self, name, commands, check=True):
-        return self._admin.run(f"export HOME=/home/{name}\n{commands}", check)
+        return self._admin.run(f"export HOME=/srv/{name}\n{commands}", check)
 
     def decide(self, command):
         """Runs a command that one officer alone must not be able to finish."""
