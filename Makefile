@@ -3,7 +3,7 @@
 .PHONY: help demo test coverage build protos lint bench bench-rpc bench-shadows bench-segments \
   bench-repair bench-metadata bench-failover bench-restart bench-model eval sim chaos chaos-ci \
   soak fuzz sanitize check-monitoring check-alerts check-ec2 check-containers deb machines \
-  machines-ci machines-ec2 check-versions check-trust documentation clean
+  machines-ci machines-ec2 check-versions check-pacs check-trust documentation clean
 
 # The main file of each daemon is Daemon.swift, in a folder with the daemon's name.
 DAEMONS = $(notdir $(patsubst %/Daemon.swift,%,$(wildcard Sources/*/Daemon.swift)))
@@ -122,6 +122,11 @@ chaos-ci: ## run a few chaos scenarios in two minutes; skip them without network
 	@cluster/install-dependencies.sh iproute2 nftables || echo 'chaos-ci: packages are missing; trying without them'
 	@$(CHAOS_PROGRAMS)
 	@cluster/chaos/run.py --ci $(ARGUMENTS)
+
+check-pacs: ## test the gateway with real DICOM peers; DATA=folder with dicom, STEPS='store tls'
+	@cluster/install-dependencies.sh
+	@$(CHAOS_PROGRAMS)
+	@cluster/pacs/check.py '$(DATA)' $(STEPS)
 
 check-versions: ## upgrade and downgrade a cluster, with a build that has one more log command
 	@cluster/install-dependencies.sh

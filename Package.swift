@@ -43,6 +43,7 @@ let package = Package(
       linkerSettings: [.linkedLibrary("openblas")]),
     .target(
       name: "CISAL", cSettings: [.unsafeFlags(["-O2"])], linkerSettings: [.linkedLibrary("isal")]),
+    .target(name: "CZlib", linkerSettings: [.linkedLibrary("z")]),
     .target(name: "CSQLite", linkerSettings: [.linkedLibrary("sqlite3")]),
     .target(
       name: "CImage", cSettings: [.unsafeFlags(["-O3"])],
@@ -51,6 +52,7 @@ let package = Package(
       name: "CDicom", cxxSettings: [.unsafeFlags(["-O2"])],
       linkerSettings: [
         .linkedLibrary("dcmdata"), .linkedLibrary("oflog"), .linkedLibrary("ofstd"),
+        .linkedLibrary("dcmjpeg"), .linkedLibrary("charls"), .linkedLibrary("openjp2"),
         .linkedLibrary("z"),
       ]),
     .target(
@@ -75,6 +77,7 @@ let package = Package(
       name: "RPC", dependencies: ["Base", "CWire", "Messages", "Monitoring", "Transport", logging],
       swiftSettings: onLoops),
     .target(name: "SegmentStore", dependencies: ["Base", metrics], swiftSettings: fast),
+    .target(name: "Dicom", dependencies: ["Base", "CZlib"], swiftSettings: fast),
     .target(name: "Raft", swiftSettings: fast),
     .target(
       name: "Shadows", dependencies: ["Base", "CISAL", "CKernels", "COpenSSL"],
@@ -89,6 +92,8 @@ let package = Package(
       name: "DeepHash", dependencies: ["Base", "CKernels", "COpenBLAS"], swiftSettings: fast),
 
     // Level 3
+    .target(
+      name: "DicomNetwork", dependencies: ["Base", "Dicom", "Transport"], swiftSettings: onLoops),
     .target(
       name: "Similarity",
       dependencies: ["Base", "CKernels", "COpenBLAS", "DeepHash", "Imaging"], swiftSettings: fast),
@@ -119,7 +124,8 @@ let package = Package(
     .target(
       name: "ImagePipeline",
       dependencies: [
-        "Base", "DeepHash", "Enrollment", "ImageCipher", "Imaging", "Messages", "RPC", "Similarity",
+        "Base", "DeepHash", "Dicom", "Enrollment", "ImageCipher", "Imaging", "Messages", "RPC",
+        "Similarity",
         logging,
       ],
       swiftSettings: house),
@@ -151,8 +157,17 @@ let package = Package(
     .target(
       name: "ImageUser",
       dependencies: [
-        "Base", "Enrollment", "ImageCipher", "ImagePipeline", "Imaging", "Messages", "RPC",
-        "Similarity", logging,
+        "Base", "Dicom", "Enrollment", "ImageCipher", "ImagePipeline", "Imaging", "Messages",
+        "Monitoring", "RPC", "Similarity", logging,
+      ],
+      resources: ["ohif.js", "page.css", "page.html", "page.js", "viewport.js"].map {
+        .embedInCode("Page/\($0)")
+      },
+      swiftSettings: house),
+    .target(
+      name: "Gateway",
+      dependencies: [
+        "Base", "DaemonSupport", "Dicom", "DicomNetwork", "Messages", "Monitoring", "RPC", logging,
       ],
       swiftSettings: house),
 
@@ -186,8 +201,13 @@ let package = Package(
     .executableTarget(
       name: "sfmedir-mu",
       dependencies: [
-        "Base", "DaemonSupport", "ImageUser", "RPC", "Similarity", argumentParser,
+        "Base", "DaemonSupport", "ImageUser", "Messages", "RPC", "Similarity", argumentParser,
+        logging,
       ],
+      swiftSettings: house),
+    .executableTarget(
+      name: "sfmedir-pacs",
+      dependencies: ["Base", "DaemonSupport", "Gateway", "RPC", argumentParser],
       swiftSettings: house),
     .target(
       name: "Terminal", dependencies: ["Base", "Imaging", "RPC", argumentParser],
@@ -222,7 +242,8 @@ let package = Package(
     .target(
       name: "CommandLineTool",
       dependencies: [
-        "Audit", "Base", "Benchmarks", "ClusterClient", "DevCluster", "Enrollment", "ImagePipeline",
+        "Audit", "Base", "Benchmarks", "ClusterClient", "DevCluster", "Dicom", "Enrollment",
+        "ImagePipeline",
         "Imaging", "Messages", "ModelCommands", "RPC", "SegmentStore", "Terminal", argumentParser,
         logging,
       ],
@@ -242,6 +263,7 @@ let package = Package(
 
     // Tests
     .testTarget(name: "TidyTests", swiftSettings: fast),
+    .testTarget(name: "DicomTests", dependencies: ["Base", "Dicom"], swiftSettings: house),
     .target(
       name: "TestSupport",
       dependencies: ["Base", "CWire", "Enrollment", "Messages", "RPC", logging],
@@ -352,15 +374,26 @@ let package = Package(
     .testTarget(
       name: "ImageOwnerTests",
       dependencies: [
-        "Base", "Enrollment", "ImageCipher", "ImageOwner", "ImagePipeline", "ImageTestSupport",
+        "Base", "Dicom", "Enrollment", "ImageCipher", "ImageOwner", "ImagePipeline",
+        "ImageTestSupport",
         "Imaging", "Messages", "RPC", "Similarity",
       ],
       swiftSettings: house),
     .testTarget(
       name: "ImageUserTests",
       dependencies: [
-        "Base", "Enrollment", "ImageCipher", "ImagePipeline", "ImageTestSupport", "ImageUser",
-        "Imaging", "Messages", "RPC", "TestSupport",
+        "Base", "Dicom", "Enrollment", "ImageCipher", "ImagePipeline", "ImageTestSupport",
+        "ImageUser", "Imaging", "Messages", "Monitoring", "RPC", "TestSupport", "Transport",
+      ],
+      swiftSettings: house),
+    .testTarget(
+      name: "DicomNetworkTests", dependencies: ["Base", "Dicom", "DicomNetwork", "Transport"],
+      swiftSettings: house),
+    .testTarget(
+      name: "GatewayTests",
+      dependencies: [
+        "Base", "DaemonSupport", "Dicom", "DicomNetwork", "Gateway", "Messages", "RPC", "Simulator",
+        "TestSupport",
       ],
       swiftSettings: house),
     .testTarget(

@@ -17,7 +17,8 @@ constexpr uint32_t modality = 0x00080060, body_part = 0x00180015, patient_id = 0
                    padding = 0x00280120, padding_limit = 0x00280121, window_center = 0x00281050,
                    window_width = 0x00281051, intercept = 0x00281052, slope = 0x00281053,
                    window_function = 0x00281056, palette_descriptors = 0x00281101,
-                   palettes = 0x00281201, modality_tables = 0x00283000,
+                   palettes = 0x00281201, segmented_palettes = 0x00281221,
+                   modality_tables = 0x00283000,
                    table_descriptor = 0x00283002, table = 0x00283006, voi_tables = 0x00283010,
                    pixel_transformations = 0x00289145, frame_windows = 0x00289132,
                    shared_groups = 0x52009229, frame_groups = 0x52009230;

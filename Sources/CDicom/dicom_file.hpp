@@ -1,6 +1,7 @@
 #pragma once
 
 #include "attributes.hpp"
+#include "frame.hpp"
 
 #include <vector>
 
@@ -22,14 +23,20 @@ struct SfmedirDicomFile {
     /// Whether bytes are swapped in pairs: an 8-bit picture written as 16-bit words in big endian
     /// order.
     bool swapped_pairs = false;
-
-    enum class Layout { gray, palette, rgb, ybr_full, ybr_full_422 } layout = Layout::gray;
+    sfmedir::Layout layout = sfmedir::Layout::gray;
+    /// NULL if the frames are not compressed.
+    sfmedir::FrameDecoder decoder = nullptr;
+    /// The items of each compressed frame.
+    std::vector<sfmedir::Range> frames;
 };
 
 namespace sfmedir {
 
 /// The stored values of one frame, for `sfmedir_dicom_stored_values`.
 void read_stored_values(const SfmedirDicomFile &file, uint32_t frame, float *values);
+
+/// The samples of one frame, for `sfmedir_dicom_samples`.
+void read_samples(const SfmedirDicomFile &file, uint32_t frame, uint8_t *bytes);
 
 /// Interprets the bits of a sample. Only the stored bits count, and the highest may be a sign.
 int64_t sample_value(const SfmedirDicomInformation &information, uint32_t raw);

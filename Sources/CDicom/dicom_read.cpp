@@ -16,8 +16,6 @@ using namespace sfmedir;
 
 namespace {
 
-using Layout = SfmedirDicomFile::Layout;
-
 [[noreturn]] void fail(SfmedirDicomStatus status, const std::string &text) {
     throw Failure{status, text};
 }
@@ -73,6 +71,7 @@ Encoding read_transfer_syntax(const std::string &uid, SfmedirDicomInformation &i
     const DcmXfer transfer_syntax(uid.c_str());
     snprintf(
         information.transfer_syntax_uid, sizeof information.transfer_syntax_uid, "%s", uid.c_str());
+    if (frame_decoder(uid) != nullptr) return {true, false};
     const bool known = transfer_syntax.getXfer() != EXS_Unknown;
     const char *name = known ? transfer_syntax.getXferName() : "unknown";
     switch (transfer_syntax.getXfer()) {
@@ -140,8 +139,14 @@ void read_information(SfmedirDicomFile &file) {
     if (!file.is_real) attributes.unsigned16(tags::bits_stored, information.bits_stored);
     information.high_bit = information.bits_stored - 1;
     if (!file.is_real) attributes.unsigned16(tags::high_bit, information.high_bit);
+    // Other readers ignore the high bit, so impossible values occur.
+    if (information.high_bit >= information.bits_allocated
+        || information.high_bit + 1 < information.bits_stored)
+        information.high_bit = information.bits_stored - 1;
     attributes.unsigned16(tags::is_signed, information.is_signed);
-    attributes.unsigned16(tags::planar, file.planar);
+    // Decoders return interleaved samples, whatever the attribute says.
+    if (information.samples_per_pixel > 1 && file.decoder == nullptr)
+        attributes.unsigned16(tags::planar, file.planar);
     double frames = 1;
     attributes.number(tags::frames, frames);
     if (!(frames >= 0 && frames <= 1e9 && frames == std::floor(frames)))
@@ -157,12 +162,12 @@ void read_layout(SfmedirDicomFile &file) {
         file.layout = Layout::gray;
     else if (photometric == "PALETTE COLOR")
         file.layout = Layout::palette;
-    else if (photometric == "RGB")
+    else if (photometric == "RGB" || photometric == "YBR_RCT" || photometric == "YBR_ICT")
         file.layout = Layout::rgb;
     else if (photometric == "YBR_FULL")
         file.layout = Layout::ybr_full;
     else if (photometric == "YBR_FULL_422")
-        file.layout = Layout::ybr_full_422;
+        file.layout = file.decoder == nullptr ? Layout::ybr_full_422 : Layout::ybr_full;
     else
         fail(SFMEDIR_DICOM_UNSUPPORTED, "photometric interpretation \"" + photometric + "\"");
     const bool is_color = file.layout != Layout::gray && file.layout != Layout::palette;
@@ -172,14 +177,13 @@ void read_layout(SfmedirDicomFile &file) {
     const uint32_t allocated = information.bits_allocated, stored = information.bits_stored;
     const bool is_supported = file.is_real
                                   ? allocated == 32 || allocated == 64
-                                  : allocated == 8 || allocated == 16
-                                        || (!is_color && (allocated == 1 || allocated == 32));
+                                  : allocated == 8 || allocated == 16 || allocated == 32
+                                        || (!is_color && allocated == 1);
     if (!is_supported || (file.is_real && file.layout != Layout::gray))
         fail(
             SFMEDIR_DICOM_UNSUPPORTED,
             std::to_string(allocated) + " bits allocated per sample of this kind");
-    if (stored < 1 || stored > allocated || information.high_bit >= allocated
-        || information.high_bit + 1 < stored)
+    if (stored < 1 || stored > allocated)
         fail(SFMEDIR_DICOM_CORRUPT, "there are more bits stored than allocated");
     if (is_color && (information.is_signed || information.high_bit + 1 != stored))
         fail(SFMEDIR_DICOM_UNSUPPORTED, "colour samples that are signed or shifted");
@@ -205,6 +209,11 @@ void check_size(SfmedirDicomFile &file, const SfmedirDicomLimits &limits) {
 }
 
 void locate_pixels(SfmedirDicomFile &file, const Element &pixel_data) {
+    if (file.decoder != nullptr) {
+        file.frames =
+            locate_frames(file.structure, pixel_data, file.information.frames, file.decoder);
+        return;
+    }
     if (pixel_data.undefined_length)
         fail(
             SFMEDIR_DICOM_CORRUPT,
@@ -245,6 +254,10 @@ void open_file(
     const Element *pixel_data = file.attributes.pixel_data();
     if (pixel_data == nullptr) fail(SFMEDIR_DICOM_NO_PIXELS, "the file contains no picture");
     file.is_real = pixel_data->tag != 0x7FE00010;
+    // Some converters decompress the pixels and do not update the transfer syntax.
+    if (!file.is_real
+        && (pixel_data->undefined_length || file.structure.starts_item(pixel_data->value_offset)))
+        file.decoder = frame_decoder(file.information.transfer_syntax_uid);
     read_information(file);
     read_layout(file);
     check_size(file, limits);
@@ -283,13 +296,36 @@ SfmedirDicomFrame describe_frame(const SfmedirDicomFile &file, uint32_t frame) {
     return description;
 }
 
+/// Expands the discrete and linear segments of a palette (PS3.3 C.7.9.2).
+void expand_segments(
+    const Structure &structure, const Element &data, bool is_wide, uint32_t count,
+    uint16_t *entries) {
+    const size_t width = is_wide ? 2 : 1;
+    size_t used = 0;
+    const auto next = [&]() -> uint16_t {
+        const size_t at = data.value_offset + used;
+        used += width;
+        if (used > data.length) fail_corrupt("a lookup table is too short");
+        return is_wide ? structure.read16(at) : structure.bytes()[at];
+    };
+    for (uint32_t done = 0; done < count;) {
+        const uint32_t kind = next(), length = next();
+        if (kind > 1) fail(SFMEDIR_DICOM_UNSUPPORTED, "a palette with indirect segments");
+        const bool is_linear = kind == 1;
+        if (is_linear && done == 0) fail_corrupt("a lookup table is malformed");
+        const double from = is_linear ? entries[done - 1] : 0, to = is_linear ? next() : 0;
+        for (uint32_t i = 1; i <= length && done < count; i++)
+            entries[done++] = is_linear ? uint16_t(from + (to - from) * i / length + 0.5) : next();
+    }
+}
+
 /// The descriptor of a lookup table: number of entries, first mapped value, bits per entry (PS3.3
 /// C.11.1.1.1).
 void read_table(
     const SfmedirDicomFile &file, const Element *descriptor, const Element *data,
     SfmedirDicomTable &table, uint16_t *entries) {
     if (descriptor == nullptr || data == nullptr)
-        fail(SFMEDIR_DICOM_UNSUPPORTED, "a lookup table that is missing or segmented");
+        fail(SFMEDIR_DICOM_CORRUPT, "a lookup table is missing");
     if (descriptor->undefined_length || descriptor->length < 6 || data->undefined_length)
         fail(SFMEDIR_DICOM_CORRUPT, "a lookup table is malformed");
     const Structure &structure = file.structure;
@@ -298,13 +334,17 @@ void read_table(
     const uint32_t first = structure.read16(descriptor->value_offset + 2);
     const bool is_signed = descriptor->has_vr("SS") || file.information.is_signed != 0
                            || file.common.intercept < 0;
+    table = {count, is_signed ? int16_t(first) : int32_t(first)};
+    if (data->tag >= tags::segmented_palettes && data->tag < tags::segmented_palettes + 3) {
+        const uint32_t bits = structure.read16(descriptor->value_offset + 4);
+        return expand_segments(structure, *data, bits > 8, count, entries);
+    }
     if (data->length < count) fail(SFMEDIR_DICOM_CORRUPT, "a lookup table is too short");
     // 8-bit entries may be packed.
     const bool is_wide = data->length >= 2 * count;
     for (uint32_t i = 0; i < count; i++)
         entries[i] = is_wide ? structure.read16(data->value_offset + 2 * i)
                              : structure.bytes()[data->value_offset + i];
-    table = {count, is_signed ? int16_t(first) : int32_t(first)};
 }
 
 void find_table(
@@ -315,9 +355,10 @@ void find_table(
     if (is_palette != (file.layout == Layout::palette)) return;
     if (is_palette) {
         const uint32_t color = uint32_t(kind - SFMEDIR_DICOM_RED);
+        const Element *data = file.attributes.find(tags::palettes + color);
+        if (data == nullptr) data = file.attributes.find(tags::segmented_palettes + color);
         read_table(
-            file, file.attributes.find(tags::palette_descriptors + color),
-            file.attributes.find(tags::palettes + color), table, entries);
+            file, file.attributes.find(tags::palette_descriptors + color), data, table, entries);
         return;
     }
     const uint32_t sequence =
@@ -359,6 +400,11 @@ SfmedirDicomStatus sfmedir_dicom_frame(
 SfmedirDicomStatus sfmedir_dicom_stored_values(
     const SfmedirDicomFile *file, uint32_t frame, float *values, SfmedirDicomMessage *message) {
     return guarded(message, [&] { read_stored_values(*file, frame, values); });
+}
+
+SfmedirDicomStatus sfmedir_dicom_samples(
+    const SfmedirDicomFile *file, uint32_t frame, uint8_t *bytes, SfmedirDicomMessage *message) {
+    return guarded(message, [&] { read_samples(*file, frame, bytes); });
 }
 
 SfmedirDicomStatus sfmedir_dicom_table(

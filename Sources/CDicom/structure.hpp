@@ -64,6 +64,11 @@ class Structure {
     Element element_at(size_t offset, size_t end) const {
         return element_at(offset, end, encoding_);
     }
+    /// Whether the header of an item is at `offset`.
+    bool starts_item(size_t offset) const {
+        return size_ - offset >= 8
+               && (uint32_t(read16(offset)) << 16 | read16(offset + 2)) == item_tag;
+    }
     /// The offset after the element, including nested items.
     size_t after(const Element &element, size_t end) const;
     /// The elements of item `index` of a sequence. False if there is no such item.

@@ -291,7 +291,7 @@ int sfm_tls_encrypt(sfm_tls *self, const void *buffer, size_t count, int more) {
   self->records_left = (count + SSL3_RT_MAX_PLAIN_LENGTH - 1) / SSL3_RT_MAX_PLAIN_LENGTH;
   self->more = more;
   self->records += self->records_left;
-  if (self->records >= records_a_key) {
+  if (self->records >= records_a_key && SSL_version(self->ssl) >= TLS1_3_VERSION) {
     // A key must not encrypt more records (RFC 8446, section 5.5). Both sides change their keys.
     self->records = 0;
     SSL_key_update(self->ssl, SSL_KEY_UPDATE_REQUESTED);
@@ -359,6 +359,12 @@ int sfm_tls_peer_key(sfm_tls *self, uint8_t *digest32, int64_t *ends) {
   EVP_PKEY *key = certificate ? X509_get0_pubkey(certificate) : NULL;
   int64_t starts;
   return key && sfm_key_digest(key, digest32) && sfm_certificate_dates(certificate, &starts, ends);
+}
+
+int sfm_tls_peer_has_name(sfm_tls *self, const char *name) {
+  X509 *certificate = SSL_get0_peer_certificate(self->ssl);
+  return certificate && (X509_check_host(certificate, name, 0, 0, NULL) == 1 ||
+                         X509_check_ip_asc(certificate, name, 0) == 1);
 }
 
 void sfm_tls_error(sfm_tls *self, char *text, size_t capacity) {

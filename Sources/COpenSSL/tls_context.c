@@ -125,6 +125,15 @@ failed:
   return NULL;
 }
 
+int sfm_tls_context_allow_foreign(sfm_tls_context *self) {
+  SSL_CTX_set_verify_depth(self->context, 6);
+  SSL_CTX_set_options(self->context, SSL_OP_NO_TICKET);
+  SSL_CTX_set_num_tickets(self->context, 0);
+  SSL_CTX_set_session_cache_mode(self->context, SSL_SESS_CACHE_OFF);
+  return SSL_CTX_set_min_proto_version(self->context, TLS1_2_VERSION) &&
+         SSL_CTX_set_cipher_list(self->context, "ECDHE+AESGCM");
+}
+
 void sfm_tls_context_free(sfm_tls_context *self) {
   if (!self) return;
   SSL_CTX_free(self->context);

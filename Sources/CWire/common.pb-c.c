@@ -142,6 +142,51 @@ void   sfmedir__v1__searchable_picture__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__searchable_picture__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   sfmedir__v1__study_tokens__init
+                     (Sfmedir__V1__StudyTokens         *message)
+{
+  static const Sfmedir__V1__StudyTokens init_value = SFMEDIR__V1__STUDY_TOKENS__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__study_tokens__get_packed_size
+                     (const Sfmedir__V1__StudyTokens *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__study_tokens__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__study_tokens__pack
+                     (const Sfmedir__V1__StudyTokens *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__study_tokens__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__study_tokens__pack_to_buffer
+                     (const Sfmedir__V1__StudyTokens *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__study_tokens__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__StudyTokens *
+       sfmedir__v1__study_tokens__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__StudyTokens *)
+     protobuf_c_message_unpack (&sfmedir__v1__study_tokens__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__study_tokens__free_unpacked
+                     (Sfmedir__V1__StudyTokens *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__study_tokens__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   sfmedir__v1__image_record__init
                      (Sfmedir__V1__ImageRecord         *message)
 {
@@ -404,7 +449,97 @@ const ProtobufCMessageDescriptor sfmedir__v1__searchable_picture__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__searchable_picture__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__image_record__field_descriptors[15] =
+static const ProtobufCFieldDescriptor sfmedir__v1__study_tokens__field_descriptors[5] =
+{
+  {
+    "study",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StudyTokens, study),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "series",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StudyTokens, series),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "instance",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StudyTokens, instance),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "accession",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StudyTokens, accession),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "rejected",
+    5,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__StudyTokens, n_rejected),
+    offsetof(Sfmedir__V1__StudyTokens, rejected),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__study_tokens__field_indices_by_name[] = {
+  3,   /* field[3] = accession */
+  2,   /* field[2] = instance */
+  4,   /* field[4] = rejected */
+  1,   /* field[1] = series */
+  0,   /* field[0] = study */
+};
+static const ProtobufCIntRange sfmedir__v1__study_tokens__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 5 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__study_tokens__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.StudyTokens",
+  "StudyTokens",
+  "Sfmedir__V1__StudyTokens",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__StudyTokens),
+  5,
+  sfmedir__v1__study_tokens__field_descriptors,
+  sfmedir__v1__study_tokens__field_indices_by_name,
+  1,  sfmedir__v1__study_tokens__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__study_tokens__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__image_record__field_descriptors[18] =
 {
   {
     "image_id",
@@ -586,6 +721,42 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_record__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "tokens",
+    16,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ImageRecord, tokens),
+    &sfmedir__v1__study_tokens__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "sealed_identity",
+    17,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ImageRecord, sealed_identity),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "sealed_remainder",
+    18,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ImageRecord, sealed_remainder),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__image_record__field_indices_by_name[] = {
   14,   /* field[14] = alias_token */
@@ -598,16 +769,19 @@ static const unsigned sfmedir__v1__image_record__field_indices_by_name[] = {
   2,   /* field[2] = pictures */
   13,   /* field[13] = removed_at_milliseconds */
   6,   /* field[6] = sealed_bytes */
+  16,   /* field[16] = sealed_identity */
+  17,   /* field[17] = sealed_remainder */
   7,   /* field[7] = sealed_tag */
   5,   /* field[5] = sealed_tags */
   8,   /* field[8] = stored_at_milliseconds */
+  15,   /* field[15] = tokens */
   12,   /* field[12] = withheld */
   3,   /* field[3] = wrapped_data_key */
 };
 static const ProtobufCIntRange sfmedir__v1__image_record__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 15 }
+  { 0, 18 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__image_record__descriptor =
 {
@@ -617,7 +791,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__image_record__descriptor =
   "Sfmedir__V1__ImageRecord",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ImageRecord),
-  15,
+  18,
   sfmedir__v1__image_record__field_descriptors,
   sfmedir__v1__image_record__field_indices_by_name,
   1,  sfmedir__v1__image_record__number_ranges,

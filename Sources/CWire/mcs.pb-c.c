@@ -1852,7 +1852,7 @@ void   sfmedir__v1__state_copy_header__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__state_copy_header__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
-static const ProtobufCFieldDescriptor sfmedir__v1__put_image_header__field_descriptors[1] =
+static const ProtobufCFieldDescriptor sfmedir__v1__put_image_header__field_descriptors[2] =
 {
   {
     "record",
@@ -1866,14 +1866,27 @@ static const ProtobufCFieldDescriptor sfmedir__v1__put_image_header__field_descr
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "replaces",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PutImageHeader, replaces),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__put_image_header__field_indices_by_name[] = {
   0,   /* field[0] = record */
+  1,   /* field[1] = replaces */
 };
 static const ProtobufCIntRange sfmedir__v1__put_image_header__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 1 }
+  { 0, 2 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__put_image_header__descriptor =
 {
@@ -1883,7 +1896,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__put_image_header__descriptor =
   "Sfmedir__V1__PutImageHeader",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__PutImageHeader),
-  1,
+  2,
   sfmedir__v1__put_image_header__field_descriptors,
   sfmedir__v1__put_image_header__field_indices_by_name,
   1,  sfmedir__v1__put_image_header__number_ranges,
@@ -1954,7 +1967,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__put_image_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__put_image_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__has_images_request__field_descriptors[1] =
+static const ProtobufCFieldDescriptor sfmedir__v1__has_images_request__field_descriptors[2] =
 {
   {
     "image_ids",
@@ -1968,14 +1981,27 @@ static const ProtobufCFieldDescriptor sfmedir__v1__has_images_request__field_des
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "instance_tokens",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__HasImagesRequest, n_instance_tokens),
+    offsetof(Sfmedir__V1__HasImagesRequest, instance_tokens),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__has_images_request__field_indices_by_name[] = {
   0,   /* field[0] = image_ids */
+  1,   /* field[1] = instance_tokens */
 };
 static const ProtobufCIntRange sfmedir__v1__has_images_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 1 }
+  { 0, 2 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__has_images_request__descriptor =
 {
@@ -1985,7 +2011,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__has_images_request__descriptor =
   "Sfmedir__V1__HasImagesRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__HasImagesRequest),
-  1,
+  2,
   sfmedir__v1__has_images_request__field_descriptors,
   sfmedir__v1__has_images_request__field_indices_by_name,
   1,  sfmedir__v1__has_images_request__number_ranges,
@@ -2811,7 +2837,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__image_regions__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__image_regions__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__delete_image_request__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__delete_image_request__field_descriptors[5] =
 {
   {
     "image_id",
@@ -2849,16 +2875,42 @@ static const ProtobufCFieldDescriptor sfmedir__v1__delete_image_request__field_d
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "for_upload",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DeleteImageRequest, for_upload),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "replaces",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DeleteImageRequest, replaces),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__delete_image_request__field_indices_by_name[] = {
   1,   /* field[1] = client */
+  3,   /* field[3] = for_upload */
   0,   /* field[0] = image_id */
+  4,   /* field[4] = replaces */
   2,   /* field[2] = sequence */
 };
 static const ProtobufCIntRange sfmedir__v1__delete_image_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__delete_image_request__descriptor =
 {
@@ -2868,7 +2920,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__delete_image_request__descriptor =
   "Sfmedir__V1__DeleteImageRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__DeleteImageRequest),
-  3,
+  5,
   sfmedir__v1__delete_image_request__field_descriptors,
   sfmedir__v1__delete_image_request__field_indices_by_name,
   1,  sfmedir__v1__delete_image_request__number_ranges,
@@ -2926,7 +2978,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__delete_image_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__delete_image_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_records_request__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_records_request__field_descriptors[7] =
 {
   {
     "after",
@@ -2953,12 +3005,12 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_records_request__field_d
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "patient_token",
+    "token",
     3,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BYTES,
     offsetof(Sfmedir__V1__ListRecordsRequest, selection_case),
-    offsetof(Sfmedir__V1__ListRecordsRequest, patient_token),
+    offsetof(Sfmedir__V1__ListRecordsRequest, token),
     NULL,
     NULL,
     0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
@@ -2988,18 +3040,44 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_records_request__field_d
     0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "limit",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListRecordsRequest, limit),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "abridged",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListRecordsRequest, abridged),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__list_records_request__field_indices_by_name[] = {
+  6,   /* field[6] = abridged */
   0,   /* field[0] = after */
   1,   /* field[1] = image_id */
+  5,   /* field[5] = limit */
   3,   /* field[3] = outdated */
-  2,   /* field[2] = patient_token */
   4,   /* field[4] = superseded_id */
+  2,   /* field[2] = token */
 };
 static const ProtobufCIntRange sfmedir__v1__list_records_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_records_request__descriptor =
 {
@@ -3009,7 +3087,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_records_request__descriptor =
   "Sfmedir__V1__ListRecordsRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListRecordsRequest),
-  5,
+  7,
   sfmedir__v1__list_records_request__field_descriptors,
   sfmedir__v1__list_records_request__field_indices_by_name,
   1,  sfmedir__v1__list_records_request__number_ranges,
@@ -3118,7 +3196,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__set_withheld_request__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__set_withheld_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_images_request__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_images_request__field_descriptors[6] =
 {
   {
     "after",
@@ -3168,17 +3246,43 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_images_request__field_de
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "study_token",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListImagesRequest, study_token),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "patient_token",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListImagesRequest, patient_token),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__list_images_request__field_indices_by_name[] = {
   0,   /* field[0] = after */
   1,   /* field[1] = limit */
   2,   /* field[2] = maximum_age_milliseconds */
+  5,   /* field[5] = patient_token */
   3,   /* field[3] = removed */
+  4,   /* field[4] = study_token */
 };
 static const ProtobufCIntRange sfmedir__v1__list_images_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_images_request__descriptor =
 {
@@ -3188,7 +3292,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_images_request__descriptor =
   "Sfmedir__V1__ListImagesRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListImagesRequest),
-  4,
+  6,
   sfmedir__v1__list_images_request__field_descriptors,
   sfmedir__v1__list_images_request__field_indices_by_name,
   1,  sfmedir__v1__list_images_request__number_ranges,

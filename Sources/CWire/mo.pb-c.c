@@ -52,6 +52,96 @@ void   sfmedir__v1__tag_entry__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__tag_entry__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   sfmedir__v1__dicom_tags__init
+                     (Sfmedir__V1__DicomTags         *message)
+{
+  static const Sfmedir__V1__DicomTags init_value = SFMEDIR__V1__DICOM_TAGS__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__dicom_tags__get_packed_size
+                     (const Sfmedir__V1__DicomTags *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__dicom_tags__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__dicom_tags__pack
+                     (const Sfmedir__V1__DicomTags *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__dicom_tags__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__dicom_tags__pack_to_buffer
+                     (const Sfmedir__V1__DicomTags *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__dicom_tags__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__DicomTags *
+       sfmedir__v1__dicom_tags__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__DicomTags *)
+     protobuf_c_message_unpack (&sfmedir__v1__dicom_tags__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__dicom_tags__free_unpacked
+                     (Sfmedir__V1__DicomTags *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__dicom_tags__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__case_outcome__init
+                     (Sfmedir__V1__CaseOutcome         *message)
+{
+  static const Sfmedir__V1__CaseOutcome init_value = SFMEDIR__V1__CASE_OUTCOME__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__case_outcome__get_packed_size
+                     (const Sfmedir__V1__CaseOutcome *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__case_outcome__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__case_outcome__pack
+                     (const Sfmedir__V1__CaseOutcome *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__case_outcome__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__case_outcome__pack_to_buffer
+                     (const Sfmedir__V1__CaseOutcome *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__case_outcome__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__CaseOutcome *
+       sfmedir__v1__case_outcome__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__CaseOutcome *)
+     protobuf_c_message_unpack (&sfmedir__v1__case_outcome__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__case_outcome__free_unpacked
+                     (Sfmedir__V1__CaseOutcome *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__case_outcome__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   sfmedir__v1__image_tags__init
                      (Sfmedir__V1__ImageTags         *message)
 {
@@ -95,6 +185,51 @@ void   sfmedir__v1__image_tags__free_unpacked
   if(!message)
     return;
   assert(message->base.descriptor == &sfmedir__v1__image_tags__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__image_identity__init
+                     (Sfmedir__V1__ImageIdentity         *message)
+{
+  static const Sfmedir__V1__ImageIdentity init_value = SFMEDIR__V1__IMAGE_IDENTITY__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__image_identity__get_packed_size
+                     (const Sfmedir__V1__ImageIdentity *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__image_identity__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__image_identity__pack
+                     (const Sfmedir__V1__ImageIdentity *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__image_identity__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__image_identity__pack_to_buffer
+                     (const Sfmedir__V1__ImageIdentity *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__image_identity__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__ImageIdentity *
+       sfmedir__v1__image_identity__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__ImageIdentity *)
+     protobuf_c_message_unpack (&sfmedir__v1__image_identity__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__image_identity__free_unpacked
+                     (Sfmedir__V1__ImageIdentity *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__image_identity__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__store_image_header__init
@@ -275,6 +410,186 @@ void   sfmedir__v1__check_images_reply__free_unpacked
   if(!message)
     return;
   assert(message->base.descriptor == &sfmedir__v1__check_images_reply__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__check_instances_request__init
+                     (Sfmedir__V1__CheckInstancesRequest         *message)
+{
+  static const Sfmedir__V1__CheckInstancesRequest init_value = SFMEDIR__V1__CHECK_INSTANCES_REQUEST__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__check_instances_request__get_packed_size
+                     (const Sfmedir__V1__CheckInstancesRequest *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__check_instances_request__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__check_instances_request__pack
+                     (const Sfmedir__V1__CheckInstancesRequest *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__check_instances_request__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__check_instances_request__pack_to_buffer
+                     (const Sfmedir__V1__CheckInstancesRequest *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__check_instances_request__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__CheckInstancesRequest *
+       sfmedir__v1__check_instances_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__CheckInstancesRequest *)
+     protobuf_c_message_unpack (&sfmedir__v1__check_instances_request__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__check_instances_request__free_unpacked
+                     (Sfmedir__V1__CheckInstancesRequest *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__check_instances_request__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__check_instances_reply__init
+                     (Sfmedir__V1__CheckInstancesReply         *message)
+{
+  static const Sfmedir__V1__CheckInstancesReply init_value = SFMEDIR__V1__CHECK_INSTANCES_REPLY__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__check_instances_reply__get_packed_size
+                     (const Sfmedir__V1__CheckInstancesReply *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__check_instances_reply__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__check_instances_reply__pack
+                     (const Sfmedir__V1__CheckInstancesReply *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__check_instances_reply__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__check_instances_reply__pack_to_buffer
+                     (const Sfmedir__V1__CheckInstancesReply *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__check_instances_reply__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__CheckInstancesReply *
+       sfmedir__v1__check_instances_reply__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__CheckInstancesReply *)
+     protobuf_c_message_unpack (&sfmedir__v1__check_instances_reply__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__check_instances_reply__free_unpacked
+                     (Sfmedir__V1__CheckInstancesReply *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__check_instances_reply__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__import_outcome_request__init
+                     (Sfmedir__V1__ImportOutcomeRequest         *message)
+{
+  static const Sfmedir__V1__ImportOutcomeRequest init_value = SFMEDIR__V1__IMPORT_OUTCOME_REQUEST__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__import_outcome_request__get_packed_size
+                     (const Sfmedir__V1__ImportOutcomeRequest *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__import_outcome_request__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__import_outcome_request__pack
+                     (const Sfmedir__V1__ImportOutcomeRequest *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__import_outcome_request__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__import_outcome_request__pack_to_buffer
+                     (const Sfmedir__V1__ImportOutcomeRequest *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__import_outcome_request__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__ImportOutcomeRequest *
+       sfmedir__v1__import_outcome_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__ImportOutcomeRequest *)
+     protobuf_c_message_unpack (&sfmedir__v1__import_outcome_request__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__import_outcome_request__free_unpacked
+                     (Sfmedir__V1__ImportOutcomeRequest *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__import_outcome_request__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__import_outcome_reply__init
+                     (Sfmedir__V1__ImportOutcomeReply         *message)
+{
+  static const Sfmedir__V1__ImportOutcomeReply init_value = SFMEDIR__V1__IMPORT_OUTCOME_REPLY__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__import_outcome_reply__get_packed_size
+                     (const Sfmedir__V1__ImportOutcomeReply *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__import_outcome_reply__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__import_outcome_reply__pack
+                     (const Sfmedir__V1__ImportOutcomeReply *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__import_outcome_reply__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__import_outcome_reply__pack_to_buffer
+                     (const Sfmedir__V1__ImportOutcomeReply *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__import_outcome_reply__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__ImportOutcomeReply *
+       sfmedir__v1__import_outcome_reply__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__ImportOutcomeReply *)
+     protobuf_c_message_unpack (&sfmedir__v1__import_outcome_reply__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__import_outcome_reply__free_unpacked
+                     (Sfmedir__V1__ImportOutcomeReply *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__import_outcome_reply__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__remove_image_request__init
@@ -733,7 +1048,317 @@ const ProtobufCMessageDescriptor sfmedir__v1__tag_entry__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__tag_entry__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors[8] =
+static const ProtobufCFieldDescriptor sfmedir__v1__dicom_tags__field_descriptors[15] =
+{
+  {
+    "patient_id",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DicomTags, patient_id),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "patient_name",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DicomTags, patient_name),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "accession",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DicomTags, accession),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "study_uid",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DicomTags, study_uid),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "series_uid",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DicomTags, series_uid),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "instance_uid",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DicomTags, instance_uid),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "class_uid",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DicomTags, class_uid),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "transfer_syntax",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DicomTags, transfer_syntax),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "modality",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DicomTags, modality),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "body_part",
+    10,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DicomTags, body_part),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "age",
+    11,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DicomTags, age),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "sex",
+    12,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DicomTags, sex),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "study_date",
+    13,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DicomTags, study_date),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "series_description",
+    14,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DicomTags, series_description),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "instance_number",
+    15,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DicomTags, instance_number),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__dicom_tags__field_indices_by_name[] = {
+  2,   /* field[2] = accession */
+  10,   /* field[10] = age */
+  9,   /* field[9] = body_part */
+  6,   /* field[6] = class_uid */
+  14,   /* field[14] = instance_number */
+  5,   /* field[5] = instance_uid */
+  8,   /* field[8] = modality */
+  0,   /* field[0] = patient_id */
+  1,   /* field[1] = patient_name */
+  13,   /* field[13] = series_description */
+  4,   /* field[4] = series_uid */
+  11,   /* field[11] = sex */
+  12,   /* field[12] = study_date */
+  3,   /* field[3] = study_uid */
+  7,   /* field[7] = transfer_syntax */
+};
+static const ProtobufCIntRange sfmedir__v1__dicom_tags__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 15 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__dicom_tags__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.DicomTags",
+  "DicomTags",
+  "Sfmedir__V1__DicomTags",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__DicomTags),
+  15,
+  sfmedir__v1__dicom_tags__field_descriptors,
+  sfmedir__v1__dicom_tags__field_indices_by_name,
+  1,  sfmedir__v1__dicom_tags__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__dicom_tags__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__case_outcome__field_descriptors[5] =
+{
+  {
+    "code",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CaseOutcome, code),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "system",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CaseOutcome, system),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "source",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CaseOutcome, source),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "date",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CaseOutcome, date),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "text",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CaseOutcome, text),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__case_outcome__field_indices_by_name[] = {
+  0,   /* field[0] = code */
+  3,   /* field[3] = date */
+  2,   /* field[2] = source */
+  1,   /* field[1] = system */
+  4,   /* field[4] = text */
+};
+static const ProtobufCIntRange sfmedir__v1__case_outcome__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 5 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__case_outcome__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.CaseOutcome",
+  "CaseOutcome",
+  "Sfmedir__V1__CaseOutcome",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__CaseOutcome),
+  5,
+  sfmedir__v1__case_outcome__field_descriptors,
+  sfmedir__v1__case_outcome__field_indices_by_name,
+  1,  sfmedir__v1__case_outcome__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__case_outcome__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors[13] =
 {
   {
     "file_name",
@@ -831,21 +1456,86 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "dicom",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ImageTags, dicom),
+    &sfmedir__v1__dicom_tags__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "outcome",
+    10,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ImageTags, outcome),
+    &sfmedir__v1__case_outcome__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "pseudonymised",
+    11,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ImageTags, pseudonymised),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "stays_at_site",
+    12,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ImageTags, stays_at_site),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "burnt_in_text",
+    13,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ImageTags, burnt_in_text),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__image_tags__field_indices_by_name[] = {
+  12,   /* field[12] = burnt_in_text */
+  8,   /* field[8] = dicom */
   5,   /* field[5] = file_bytes */
   6,   /* field[6] = file_digest */
   0,   /* field[0] = file_name */
   1,   /* field[1] = format */
   4,   /* field[4] = frames */
   3,   /* field[3] = height */
+  9,   /* field[9] = outcome */
+  10,   /* field[10] = pseudonymised */
+  11,   /* field[11] = stays_at_site */
   7,   /* field[7] = tags */
   2,   /* field[2] = width */
 };
 static const ProtobufCIntRange sfmedir__v1__image_tags__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 8 }
+  { 0, 13 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__image_tags__descriptor =
 {
@@ -855,11 +1545,101 @@ const ProtobufCMessageDescriptor sfmedir__v1__image_tags__descriptor =
   "Sfmedir__V1__ImageTags",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ImageTags),
-  8,
+  13,
   sfmedir__v1__image_tags__field_descriptors,
   sfmedir__v1__image_tags__field_indices_by_name,
   1,  sfmedir__v1__image_tags__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__image_tags__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__image_identity__field_descriptors[5] =
+{
+  {
+    "tags",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ImageIdentity, tags),
+    &sfmedir__v1__image_tags__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "content_digest",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ImageIdentity, content_digest),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "subject_digest",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ImageIdentity, subject_digest),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "lossy",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ImageIdentity, lossy),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "patient_issuer",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ImageIdentity, patient_issuer),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__image_identity__field_indices_by_name[] = {
+  1,   /* field[1] = content_digest */
+  3,   /* field[3] = lossy */
+  4,   /* field[4] = patient_issuer */
+  2,   /* field[2] = subject_digest */
+  0,   /* field[0] = tags */
+};
+static const ProtobufCIntRange sfmedir__v1__image_identity__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 5 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__image_identity__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ImageIdentity",
+  "ImageIdentity",
+  "Sfmedir__V1__ImageIdentity",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ImageIdentity),
+  5,
+  sfmedir__v1__image_identity__field_descriptors,
+  sfmedir__v1__image_identity__field_indices_by_name,
+  1,  sfmedir__v1__image_identity__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__image_identity__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__store_image_header__field_descriptors[4] =
@@ -939,7 +1719,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__store_image_header__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__store_image_header__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__store_image_reply__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__store_image_reply__field_descriptors[9] =
 {
   {
     "image_id",
@@ -1013,19 +1793,58 @@ static const ProtobufCFieldDescriptor sfmedir__v1__store_image_reply__field_desc
     0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "dropped",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoreImageReply, dropped),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "stays_at_site",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoreImageReply, stays_at_site),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "removed_ids",
+    9,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__StoreImageReply, n_removed_ids),
+    offsetof(Sfmedir__V1__StoreImageReply, removed_ids),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__store_image_reply__field_indices_by_name[] = {
+  6,   /* field[6] = dropped */
   1,   /* field[1] = existed */
   0,   /* field[0] = image_id */
   5,   /* field[5] = remarks */
+  8,   /* field[8] = removed_ids */
   2,   /* field[2] = sealed_bytes */
   3,   /* field[3] = shadow_bytes */
+  7,   /* field[7] = stays_at_site */
   4,   /* field[4] = tags */
 };
 static const ProtobufCIntRange sfmedir__v1__store_image_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 0, 9 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__store_image_reply__descriptor =
 {
@@ -1035,7 +1854,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__store_image_reply__descriptor =
   "Sfmedir__V1__StoreImageReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__StoreImageReply),
-  6,
+  9,
   sfmedir__v1__store_image_reply__field_descriptors,
   sfmedir__v1__store_image_reply__field_indices_by_name,
   1,  sfmedir__v1__store_image_reply__number_ranges,
@@ -1129,6 +1948,184 @@ const ProtobufCMessageDescriptor sfmedir__v1__check_images_reply__descriptor =
   sfmedir__v1__check_images_reply__field_indices_by_name,
   1,  sfmedir__v1__check_images_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__check_images_reply__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__check_instances_request__field_descriptors[1] =
+{
+  {
+    "instance_uids",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__CheckInstancesRequest, n_instance_uids),
+    offsetof(Sfmedir__V1__CheckInstancesRequest, instance_uids),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__check_instances_request__field_indices_by_name[] = {
+  0,   /* field[0] = instance_uids */
+};
+static const ProtobufCIntRange sfmedir__v1__check_instances_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__check_instances_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.CheckInstancesRequest",
+  "CheckInstancesRequest",
+  "Sfmedir__V1__CheckInstancesRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__CheckInstancesRequest),
+  1,
+  sfmedir__v1__check_instances_request__field_descriptors,
+  sfmedir__v1__check_instances_request__field_indices_by_name,
+  1,  sfmedir__v1__check_instances_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__check_instances_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__check_instances_reply__field_descriptors[1] =
+{
+  {
+    "stored",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BOOL,
+    offsetof(Sfmedir__V1__CheckInstancesReply, n_stored),
+    offsetof(Sfmedir__V1__CheckInstancesReply, stored),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__check_instances_reply__field_indices_by_name[] = {
+  0,   /* field[0] = stored */
+};
+static const ProtobufCIntRange sfmedir__v1__check_instances_reply__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__check_instances_reply__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.CheckInstancesReply",
+  "CheckInstancesReply",
+  "Sfmedir__V1__CheckInstancesReply",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__CheckInstancesReply),
+  1,
+  sfmedir__v1__check_instances_reply__field_descriptors,
+  sfmedir__v1__check_instances_reply__field_indices_by_name,
+  1,  sfmedir__v1__check_instances_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__check_instances_reply__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__import_outcome_request__field_descriptors[2] =
+{
+  {
+    "accession",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ImportOutcomeRequest, accession),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "outcome",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ImportOutcomeRequest, outcome),
+    &sfmedir__v1__case_outcome__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__import_outcome_request__field_indices_by_name[] = {
+  0,   /* field[0] = accession */
+  1,   /* field[1] = outcome */
+};
+static const ProtobufCIntRange sfmedir__v1__import_outcome_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__import_outcome_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ImportOutcomeRequest",
+  "ImportOutcomeRequest",
+  "Sfmedir__V1__ImportOutcomeRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ImportOutcomeRequest),
+  2,
+  sfmedir__v1__import_outcome_request__field_descriptors,
+  sfmedir__v1__import_outcome_request__field_indices_by_name,
+  1,  sfmedir__v1__import_outcome_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__import_outcome_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__import_outcome_reply__field_descriptors[2] =
+{
+  {
+    "images",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ImportOutcomeReply, images),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "changed",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ImportOutcomeReply, changed),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__import_outcome_reply__field_indices_by_name[] = {
+  1,   /* field[1] = changed */
+  0,   /* field[0] = images */
+};
+static const ProtobufCIntRange sfmedir__v1__import_outcome_reply__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__import_outcome_reply__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ImportOutcomeReply",
+  "ImportOutcomeReply",
+  "Sfmedir__V1__ImportOutcomeReply",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ImportOutcomeReply),
+  2,
+  sfmedir__v1__import_outcome_reply__field_descriptors,
+  sfmedir__v1__import_outcome_reply__field_indices_by_name,
+  1,  sfmedir__v1__import_outcome_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__import_outcome_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__remove_image_request__field_descriptors[1] =
@@ -1360,7 +2357,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__withhold_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__withhold_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_own_images_request__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_own_images_request__field_descriptors[6] =
 {
   {
     "after",
@@ -1410,17 +2407,43 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_own_images_request__fiel
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "study_uid",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListOwnImagesRequest, study_uid),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "patient",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListOwnImagesRequest, patient),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__list_own_images_request__field_indices_by_name[] = {
   0,   /* field[0] = after */
   1,   /* field[1] = limit */
   2,   /* field[2] = maximum_age_milliseconds */
+  5,   /* field[5] = patient */
   3,   /* field[3] = removed */
+  4,   /* field[4] = study_uid */
 };
 static const ProtobufCIntRange sfmedir__v1__list_own_images_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_own_images_request__descriptor =
 {
@@ -1430,7 +2453,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_own_images_request__descripto
   "Sfmedir__V1__ListOwnImagesRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListOwnImagesRequest),
-  4,
+  6,
   sfmedir__v1__list_own_images_request__field_descriptors,
   sfmedir__v1__list_own_images_request__field_indices_by_name,
   1,  sfmedir__v1__list_own_images_request__number_ranges,
@@ -1824,26 +2847,30 @@ const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__node_status_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descriptors[8] =
+static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descriptors[10] =
 {
   { "StoreImage", &sfmedir__v1__store_image_header__descriptor, &sfmedir__v1__store_image_reply__descriptor },
   { "CheckImages", &sfmedir__v1__check_images_request__descriptor, &sfmedir__v1__check_images_reply__descriptor },
+  { "CheckInstances", &sfmedir__v1__check_instances_request__descriptor, &sfmedir__v1__check_instances_reply__descriptor },
   { "RemoveImage", &sfmedir__v1__remove_image_request__descriptor, &sfmedir__v1__remove_image_reply__descriptor },
   { "RestoreImage", &sfmedir__v1__remove_image_request__descriptor, &sfmedir__v1__remove_image_reply__descriptor },
   { "MoveImage", &sfmedir__v1__move_image_request__descriptor, &sfmedir__v1__empty__descriptor },
   { "WithholdPatient", &sfmedir__v1__withhold_request__descriptor, &sfmedir__v1__withhold_reply__descriptor },
+  { "ImportOutcome", &sfmedir__v1__import_outcome_request__descriptor, &sfmedir__v1__import_outcome_reply__descriptor },
   { "ListOwnImages", &sfmedir__v1__list_own_images_request__descriptor, &sfmedir__v1__list_own_images_reply__descriptor },
   { "OwnerStatus", &sfmedir__v1__empty__descriptor, &sfmedir__v1__node_status_reply__descriptor },
 };
 const unsigned sfmedir__v1__image_owner__method_indices_by_name[] = {
   1,        /* CheckImages */
-  6,        /* ListOwnImages */
-  4,        /* MoveImage */
-  7,        /* OwnerStatus */
-  2,        /* RemoveImage */
-  3,        /* RestoreImage */
+  2,        /* CheckInstances */
+  7,        /* ImportOutcome */
+  8,        /* ListOwnImages */
+  5,        /* MoveImage */
+  9,        /* OwnerStatus */
+  3,        /* RemoveImage */
+  4,        /* RestoreImage */
   0,        /* StoreImage */
-  5         /* WithholdPatient */
+  6         /* WithholdPatient */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__image_owner__descriptor =
 {
@@ -1852,7 +2879,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__image_owner__descriptor =
   "ImageOwner",
   "Sfmedir__V1__ImageOwner",
   "sfmedir.v1",
-  8,
+  10,
   sfmedir__v1__image_owner__method_descriptors,
   sfmedir__v1__image_owner__method_indices_by_name
 };
@@ -1872,13 +2899,21 @@ void sfmedir__v1__image_owner__check_images(ProtobufCService *service,
   assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
   service->invoke(service, 1, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
+void sfmedir__v1__image_owner__check_instances(ProtobufCService *service,
+                                               const Sfmedir__V1__CheckInstancesRequest *input,
+                                               Sfmedir__V1__CheckInstancesReply_Closure closure,
+                                               void *closure_data)
+{
+  assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
+  service->invoke(service, 2, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
 void sfmedir__v1__image_owner__remove_image(ProtobufCService *service,
                                             const Sfmedir__V1__RemoveImageRequest *input,
                                             Sfmedir__V1__RemoveImageReply_Closure closure,
                                             void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
-  service->invoke(service, 2, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 3, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__image_owner__restore_image(ProtobufCService *service,
                                              const Sfmedir__V1__RemoveImageRequest *input,
@@ -1886,7 +2921,7 @@ void sfmedir__v1__image_owner__restore_image(ProtobufCService *service,
                                              void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
-  service->invoke(service, 3, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 4, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__image_owner__move_image(ProtobufCService *service,
                                           const Sfmedir__V1__MoveImageRequest *input,
@@ -1894,7 +2929,7 @@ void sfmedir__v1__image_owner__move_image(ProtobufCService *service,
                                           void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
-  service->invoke(service, 4, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 5, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__image_owner__withhold_patient(ProtobufCService *service,
                                                 const Sfmedir__V1__WithholdRequest *input,
@@ -1902,7 +2937,15 @@ void sfmedir__v1__image_owner__withhold_patient(ProtobufCService *service,
                                                 void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
-  service->invoke(service, 5, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void sfmedir__v1__image_owner__import_outcome(ProtobufCService *service,
+                                              const Sfmedir__V1__ImportOutcomeRequest *input,
+                                              Sfmedir__V1__ImportOutcomeReply_Closure closure,
+                                              void *closure_data)
+{
+  assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
+  service->invoke(service, 7, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__image_owner__list_own_images(ProtobufCService *service,
                                                const Sfmedir__V1__ListOwnImagesRequest *input,
@@ -1910,7 +2953,7 @@ void sfmedir__v1__image_owner__list_own_images(ProtobufCService *service,
                                                void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
-  service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 8, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__image_owner__owner_status(ProtobufCService *service,
                                             const Sfmedir__V1__Empty *input,
@@ -1918,7 +2961,7 @@ void sfmedir__v1__image_owner__owner_status(ProtobufCService *service,
                                             void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
-  service->invoke(service, 7, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 9, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__image_owner__init (Sfmedir__V1__ImageOwner_Service *service,
                                      Sfmedir__V1__ImageOwner_ServiceDestroy destroy)

@@ -322,6 +322,141 @@ void   sfmedir__v1__get_image_header__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__get_image_header__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   sfmedir__v1__similar_header__init
+                     (Sfmedir__V1__SimilarHeader         *message)
+{
+  static const Sfmedir__V1__SimilarHeader init_value = SFMEDIR__V1__SIMILAR_HEADER__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__similar_header__get_packed_size
+                     (const Sfmedir__V1__SimilarHeader *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__similar_header__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__similar_header__pack
+                     (const Sfmedir__V1__SimilarHeader *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__similar_header__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__similar_header__pack_to_buffer
+                     (const Sfmedir__V1__SimilarHeader *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__similar_header__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__SimilarHeader *
+       sfmedir__v1__similar_header__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__SimilarHeader *)
+     protobuf_c_message_unpack (&sfmedir__v1__similar_header__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__similar_header__free_unpacked
+                     (Sfmedir__V1__SimilarHeader *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__similar_header__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__open_page_header__init
+                     (Sfmedir__V1__OpenPageHeader         *message)
+{
+  static const Sfmedir__V1__OpenPageHeader init_value = SFMEDIR__V1__OPEN_PAGE_HEADER__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__open_page_header__get_packed_size
+                     (const Sfmedir__V1__OpenPageHeader *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__open_page_header__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__open_page_header__pack
+                     (const Sfmedir__V1__OpenPageHeader *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__open_page_header__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__open_page_header__pack_to_buffer
+                     (const Sfmedir__V1__OpenPageHeader *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__open_page_header__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__OpenPageHeader *
+       sfmedir__v1__open_page_header__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__OpenPageHeader *)
+     protobuf_c_message_unpack (&sfmedir__v1__open_page_header__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__open_page_header__free_unpacked
+                     (Sfmedir__V1__OpenPageHeader *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__open_page_header__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__open_page_reply__init
+                     (Sfmedir__V1__OpenPageReply         *message)
+{
+  static const Sfmedir__V1__OpenPageReply init_value = SFMEDIR__V1__OPEN_PAGE_REPLY__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__open_page_reply__get_packed_size
+                     (const Sfmedir__V1__OpenPageReply *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__open_page_reply__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__open_page_reply__pack
+                     (const Sfmedir__V1__OpenPageReply *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__open_page_reply__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__open_page_reply__pack_to_buffer
+                     (const Sfmedir__V1__OpenPageReply *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__open_page_reply__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__OpenPageReply *
+       sfmedir__v1__open_page_reply__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__OpenPageReply *)
+     protobuf_c_message_unpack (&sfmedir__v1__open_page_reply__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__open_page_reply__free_unpacked
+                     (Sfmedir__V1__OpenPageReply *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__open_page_reply__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 static const ProtobufCFieldDescriptor sfmedir__v1__picture_region__field_descriptors[4] =
 {
   {
@@ -991,6 +1126,159 @@ const ProtobufCMessageDescriptor sfmedir__v1__get_image_header__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__get_image_header__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
+static const ProtobufCFieldDescriptor sfmedir__v1__similar_header__field_descriptors[1] =
+{
+  {
+    "file_bytes",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SimilarHeader, file_bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__similar_header__field_indices_by_name[] = {
+  0,   /* field[0] = file_bytes */
+};
+static const ProtobufCIntRange sfmedir__v1__similar_header__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__similar_header__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.SimilarHeader",
+  "SimilarHeader",
+  "Sfmedir__V1__SimilarHeader",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__SimilarHeader),
+  1,
+  sfmedir__v1__similar_header__field_descriptors,
+  sfmedir__v1__similar_header__field_indices_by_name,
+  1,  sfmedir__v1__similar_header__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__similar_header__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__open_page_header__field_descriptors[2] =
+{
+  {
+    "file_bytes",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__OpenPageHeader, file_bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "region",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__OpenPageHeader, region),
+    &sfmedir__v1__picture_region__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__open_page_header__field_indices_by_name[] = {
+  0,   /* field[0] = file_bytes */
+  1,   /* field[1] = region */
+};
+static const ProtobufCIntRange sfmedir__v1__open_page_header__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__open_page_header__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.OpenPageHeader",
+  "OpenPageHeader",
+  "Sfmedir__V1__OpenPageHeader",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__OpenPageHeader),
+  2,
+  sfmedir__v1__open_page_header__field_descriptors,
+  sfmedir__v1__open_page_header__field_indices_by_name,
+  1,  sfmedir__v1__open_page_header__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__open_page_header__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__open_page_reply__field_descriptors[3] =
+{
+  {
+    "link",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__OpenPageReply, link),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "valid_seconds",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__OpenPageReply, valid_seconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "cases",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__OpenPageReply, cases),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__open_page_reply__field_indices_by_name[] = {
+  2,   /* field[2] = cases */
+  0,   /* field[0] = link */
+  1,   /* field[1] = valid_seconds */
+};
+static const ProtobufCIntRange sfmedir__v1__open_page_reply__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__open_page_reply__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.OpenPageReply",
+  "OpenPageReply",
+  "Sfmedir__V1__OpenPageReply",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__OpenPageReply),
+  3,
+  sfmedir__v1__open_page_reply__field_descriptors,
+  sfmedir__v1__open_page_reply__field_indices_by_name,
+  1,  sfmedir__v1__open_page_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__open_page_reply__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
 static const ProtobufCEnumValue sfmedir__v1__likeness__enum_values_by_number[5] =
 {
   { "LIKENESS_UNSPECIFIED", "SFMEDIR__V1__LIKENESS__LIKENESS_UNSPECIFIED", 0 },
@@ -1025,8 +1313,10 @@ const ProtobufCEnumDescriptor sfmedir__v1__likeness__descriptor =
   sfmedir__v1__likeness__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descriptors[5] =
+static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descriptors[7] =
 {
+  { "OpenPage", &sfmedir__v1__open_page_header__descriptor, &sfmedir__v1__open_page_reply__descriptor },
+  { "Similar", &sfmedir__v1__similar_header__descriptor, &sfmedir__v1__similar_header__descriptor },
   { "QueryImages", &sfmedir__v1__query_images_header__descriptor, &sfmedir__v1__query_reply__descriptor },
   { "GetImage", &sfmedir__v1__get_image_request__descriptor, &sfmedir__v1__get_image_header__descriptor },
   { "ListImages", &sfmedir__v1__list_own_images_request__descriptor, &sfmedir__v1__list_own_images_reply__descriptor },
@@ -1034,11 +1324,13 @@ static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descripto
   { "UserStatus", &sfmedir__v1__empty__descriptor, &sfmedir__v1__node_status_reply__descriptor },
 };
 const unsigned sfmedir__v1__image_user__method_indices_by_name[] = {
-  1,        /* GetImage */
-  2,        /* ListImages */
-  3,        /* MasterStatus */
-  0,        /* QueryImages */
-  4         /* UserStatus */
+  3,        /* GetImage */
+  4,        /* ListImages */
+  5,        /* MasterStatus */
+  0,        /* OpenPage */
+  2,        /* QueryImages */
+  1,        /* Similar */
+  6         /* UserStatus */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__image_user__descriptor =
 {
@@ -1047,17 +1339,33 @@ const ProtobufCServiceDescriptor sfmedir__v1__image_user__descriptor =
   "ImageUser",
   "Sfmedir__V1__ImageUser",
   "sfmedir.v1",
-  5,
+  7,
   sfmedir__v1__image_user__method_descriptors,
   sfmedir__v1__image_user__method_indices_by_name
 };
+void sfmedir__v1__image_user__open_page(ProtobufCService *service,
+                                        const Sfmedir__V1__OpenPageHeader *input,
+                                        Sfmedir__V1__OpenPageReply_Closure closure,
+                                        void *closure_data)
+{
+  assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
+  service->invoke(service, 0, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void sfmedir__v1__image_user__similar(ProtobufCService *service,
+                                      const Sfmedir__V1__SimilarHeader *input,
+                                      Sfmedir__V1__SimilarHeader_Closure closure,
+                                      void *closure_data)
+{
+  assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
+  service->invoke(service, 1, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
 void sfmedir__v1__image_user__query_images(ProtobufCService *service,
                                            const Sfmedir__V1__QueryImagesHeader *input,
                                            Sfmedir__V1__QueryReply_Closure closure,
                                            void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
-  service->invoke(service, 0, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 2, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__image_user__get_image(ProtobufCService *service,
                                         const Sfmedir__V1__GetImageRequest *input,
@@ -1065,7 +1373,7 @@ void sfmedir__v1__image_user__get_image(ProtobufCService *service,
                                         void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
-  service->invoke(service, 1, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 3, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__image_user__list_images(ProtobufCService *service,
                                           const Sfmedir__V1__ListOwnImagesRequest *input,
@@ -1073,7 +1381,7 @@ void sfmedir__v1__image_user__list_images(ProtobufCService *service,
                                           void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
-  service->invoke(service, 2, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 4, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__image_user__master_status(ProtobufCService *service,
                                             const Sfmedir__V1__Empty *input,
@@ -1081,7 +1389,7 @@ void sfmedir__v1__image_user__master_status(ProtobufCService *service,
                                             void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
-  service->invoke(service, 3, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 5, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__image_user__user_status(ProtobufCService *service,
                                           const Sfmedir__V1__Empty *input,
@@ -1089,7 +1397,7 @@ void sfmedir__v1__image_user__user_status(ProtobufCService *service,
                                           void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
-  service->invoke(service, 4, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__image_user__init (Sfmedir__V1__ImageUser_Service *service,
                                     Sfmedir__V1__ImageUser_ServiceDestroy destroy)

@@ -2109,7 +2109,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__begin_upload__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__begin_upload__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__commit_upload__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__commit_upload__field_descriptors[7] =
 {
   {
     "record",
@@ -2183,19 +2183,32 @@ static const ProtobufCFieldDescriptor sfmedir__v1__commit_upload__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "replaces",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CommitUpload, replaces),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__commit_upload__field_indices_by_name[] = {
   2,   /* field[2] = encrypted_threshold */
   1,   /* field[1] = epoch */
   5,   /* field[5] = placements */
   0,   /* field[0] = record */
+  6,   /* field[6] = replaces */
   4,   /* field[4] = scheme */
   3,   /* field[3] = threshold_key_version */
 };
 static const ProtobufCIntRange sfmedir__v1__commit_upload__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__commit_upload__descriptor =
 {
@@ -2205,7 +2218,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__commit_upload__descriptor =
   "Sfmedir__V1__CommitUpload",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__CommitUpload),
-  6,
+  7,
   sfmedir__v1__commit_upload__field_descriptors,
   sfmedir__v1__commit_upload__field_indices_by_name,
   1,  sfmedir__v1__commit_upload__number_ranges,
@@ -2314,7 +2327,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__delete_image__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__delete_image__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__restore_image__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__restore_image__field_descriptors[4] =
 {
   {
     "image_id",
@@ -2340,15 +2353,41 @@ static const ProtobufCFieldDescriptor sfmedir__v1__restore_image__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "for_upload",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RestoreImage, for_upload),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "replaces",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RestoreImage, replaces),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__restore_image__field_indices_by_name[] = {
+  2,   /* field[2] = for_upload */
   0,   /* field[0] = image_id */
   1,   /* field[1] = owner */
+  3,   /* field[3] = replaces */
 };
 static const ProtobufCIntRange sfmedir__v1__restore_image__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__restore_image__descriptor =
 {
@@ -2358,7 +2397,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__restore_image__descriptor =
   "Sfmedir__V1__RestoreImage",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__RestoreImage),
-  2,
+  4,
   sfmedir__v1__restore_image__field_descriptors,
   sfmedir__v1__restore_image__field_indices_by_name,
   1,  sfmedir__v1__restore_image__number_ranges,

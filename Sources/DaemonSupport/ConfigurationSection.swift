@@ -94,17 +94,24 @@ extension ConfigurationSection {
     return text
   }
 
+  public func strings(_ key: String) throws(ConfigurationError) -> [String] {
+    let value = try required(key, scope.take(key))
+    guard case .array(let elements) = value else { throw wrongType(key, "a list of texts", value) }
+    return try elements.map { element throws(ConfigurationError) in
+      guard case .string(let text) = element else {
+        throw wrongType(key, "a list of texts", element)
+      }
+      return text
+    }
+  }
+
   /// Reads a list of different names.
   public func names(
     _ key: String, default fallback: [String]? = nil, in counts: ClosedRange<Int>
   ) throws(ConfigurationError) -> [String] {
-    guard let value = scope.take(key) else { return try required(key, fallback) }
-    guard case .array(let elements) = value else { throw wrongType(key, "a list of texts", value) }
+    guard scope.take(key) != nil else { return try required(key, fallback) }
     var names: [String] = []
-    for element in elements {
-      guard case .string(let name) = element else {
-        throw wrongType(key, "a list of texts", element)
-      }
+    for name in try strings(key) {
       guard Identity.isName(name), !names.contains(name) else {
         throw invalid(
           key, "has '\(name)'; it takes different names of 1 to 63 of a-z, 0-9 and hyphens")

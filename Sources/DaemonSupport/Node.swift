@@ -38,6 +38,8 @@ public final class Node: Sendable {
   public var logger: Logger { context.logger }
   public var group: EventLoopGroup { context.group }
   public var audit: any AuditTrail { auditLog }
+  /// Nil if calls are not recorded.
+  public var auditor: (any CallAuditor)? { auditLog.auditor }
 
   /// Adds the figures of the process, this build, the disk and the certificate.
   func collect(into page: inout MetricsPage) async {

@@ -14,6 +14,8 @@ package struct DevSettings: Sendable {
   package var sharing: DevSharing?
   package var repair = DevRepair()
   package var model: String?
+  /// Add a DICOM gateway if the cluster has none.
+  package var wantsGateway = false
 
   package static let defaultSlaves = 5
 
@@ -66,6 +68,12 @@ package struct DevCluster: Sendable {
     let processes = DevProcesses(
       folder: folder, executableDirectory: try Spawn.executableDirectory())
     var plan = try plan(for: folder, settings, processes)
+    if settings.wantsGateway, plan.nodes(.gateway).isEmpty {
+      // Stopped daemons leave their ports free.
+      let port = try DevPorts.choose(plan.nodes.count + 1)
+        .filter { !plan.nodes.map(\.port).contains($0) }[0]
+      plan.nodes.append(DevNode(name: "gateway-1", role: .gateway, port: port))
+    }
     try processes.checkExecutables(plan.nodes)
     try folder.create()
     let outdated = plan.nodes.filter { processes.running($0) != nil && folder.isOutdated($0, plan) }

@@ -56,7 +56,22 @@ struct DevConfigurationText {
     case .sharing: return sharing
     case .voters: return voters
     case .masters: return masters
+    case .dicom: return dicom
     }
+  }
+
+  /// The PACS has Orthanc's default port. Any program on this machine may send.
+  private var dicom: [String] {
+    [
+      "image_owner = \(quoted("\(plan.nodes(.imageOwner)[0].address)"))",
+      "image_user = \(quoted("\(plan.nodes(.imageUser)[0].address)"))",
+      "image_owner_node = \(quoted(plan.nodes(.imageOwner)[0].name))",
+      "image_user_node = \(quoted(plan.nodes(.imageUser)[0].name))",
+      "dicom_listen = \(quoted(DevPlan.dicomAddress))", #"purpose = "research""#,
+      "reserve_free_mib = \(Self.reserveMebibytes)",
+      "", "[[pacs]]", #"title = "PACS""#, #"from = ["127.0.0.1"]"#, #"address = "127.0.0.1:4242""#,
+      "", "[[senders]]", #"title = "*""#, #"from = ["127.0.0.1"]"#,
+    ]
   }
 
   static let graceSeconds = 5
@@ -92,6 +107,9 @@ struct DevConfigurationText {
     let (owner, user) = (
       owners[min(number, owners.count) - 1], users[min(number, users.count) - 1]
     )
+    let gateways = plan.nodes(.gateway).flatMap {
+      ["gateway = \(quoted("\($0.address)"))", "gateway_node = \(quoted($0.name))"]
+    }
     let lines =
       [
         "# Settings of the command line for the cluster in \(printable(folder.path)).",
@@ -103,7 +121,7 @@ struct DevConfigurationText {
         "image_owner_node = \(quoted(owner.name))",
         "image_user = \(quoted("\(user.address)"))",
         "image_user_node = \(quoted(user.name))",
-      ] + masters
+      ] + gateways + masters
     return lines.joined(separator: "\n") + "\n"
   }
 

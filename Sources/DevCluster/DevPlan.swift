@@ -49,6 +49,7 @@ package struct DevPlan: Sendable, Equatable {
   package static let cluster = "dev"
   /// The one person, who has all roles.
   static let operatorNode = "operator-1"
+  package static let dicomAddress = "127.0.0.1:11112"
   package static let format: Int64 = 1
 
   package var nodes: [DevNode]
@@ -66,6 +67,8 @@ package struct DevPlan: Sendable, Equatable {
       .slave: slaves, .master: masters, .imageOwner: owners, .imageUser: users,
       // Two masters need a third voter for a quorum.
       .witness: masters == 2 ? 1 : 0,
+      // Added on request.
+      .gateway: 0,
     ]
     return Role.startOrder.joined().flatMap { role in
       (0..<counts[role, default: 1]).map { ("\(role)-\($0 + 1)", role) }

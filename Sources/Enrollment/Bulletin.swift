@@ -22,7 +22,7 @@ extension Bulletin {
 
 extension Credentials {
   /// The same certificate and key, with the authorities and revocations of the bulletin.
-  func following(_ bulletin: Bulletin) -> Credentials {
+  package func following(_ bulletin: Bulletin) -> Credentials {
     var credentials = self
     let authorities = bulletin.authorityCertificates
     if !authorities.isEmpty {

@@ -26,6 +26,8 @@ public struct RoleProfile: Sendable {
     /// The masters and the witness, if there are several masters.
     case voters
     case masters
+    /// The DICOM port, the peers, and the daemons of the site.
+    case dicom
   }
 }
 
@@ -58,6 +60,8 @@ extension Role {
       RoleProfile(
         title: "image user", program: "sfmedir-mu", stage: 4, keys: [.image, .index],
         settings: [.model, .masters])
+    case .gateway:
+      RoleProfile(title: "DICOM gateway", program: "sfmedir-pacs", stage: 5, settings: [.dicom])
     case .reader: RoleProfile(title: "searches and opens images", program: "sfmedir")
     case .uploader: RoleProfile(title: "stores, lists and removes images", program: "sfmedir")
     case .operator: RoleProfile(title: "maintains slaves and masters", program: "sfmedir")
@@ -119,8 +123,10 @@ extension PermissionTable {
       TrustMethods.orderErasure.name: [.officer],
       TrustMethods.listErasures.name: [.officer, .auditor],
 
-      ImageOwnerMethods.storeImage.name: [.uploader],
+      ImageOwnerMethods.storeImage.name: [.uploader, .gateway],
       ImageOwnerMethods.checkImages.name: [.uploader],
+      ImageOwnerMethods.importOutcome.name: [.uploader],
+      ImageOwnerMethods.checkInstances.name: [.uploader, .gateway],
       ImageOwnerMethods.removeImage.name: [.uploader],
       ImageOwnerMethods.restoreImage.name: [.uploader],
       ImageOwnerMethods.moveImage.name: [.uploader],
@@ -129,10 +135,18 @@ extension PermissionTable {
       ImageOwnerMethods.ownerStatus.name: [.uploader, .operator],
 
       ImageUserMethods.queryImages.name: [.reader],
+      ImageUserMethods.openPage.name: [.reader],
+      ImageUserMethods.similar.name: [.gateway],
       ImageUserMethods.getImage.name: [.reader],
       ImageUserMethods.listImages.name: [.reader],
       ImageUserMethods.masterStatus.name: [.operator],
       ImageUserMethods.userStatus.name: [.reader, .operator],
+
+      PacsGatewayMethods.gatewayStatus.name: [.uploader, .operator],
+      PacsGatewayMethods.retryRefused.name: [.uploader, .operator],
+      PacsGatewayMethods.discardRefused.name: [.uploader],
+      PacsGatewayMethods.syncDay.name: [.uploader],
+      PacsGatewayMethods.sendInstance.name: [.uploader],
 
       MasterCloudMethods.putImage.name: [.imageOwner],
       MasterCloudMethods.hasImages.name: [.imageOwner],

@@ -91,6 +91,11 @@ public struct CollectionAccess: Sendable {
 
 extension ImageRecord {
   public var collectionName: CollectionName { CollectionName(owner: owner, name: collection) }
+
+  /// The key of the sealed identity and remainder: a version of the owner's default collection.
+  public var siteKey: KeyID? {
+    UInt32(bigEndian: sealedIdentity, at: 1).map { KeyID(.image(CollectionName(owner: owner)), $0) }
+  }
 }
 
 extension KnownKey {

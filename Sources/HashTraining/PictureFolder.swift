@@ -223,12 +223,8 @@ public struct PictureFolder: Sendable {
     _ directory: String, _ split: SplitProtocol
   ) throws(PictureFolderError) -> ([Found], Int?) {
     let path = directory + "/manifest.csv"
-    var text = try text(of: path)
-    // Spreadsheets write a byte order mark.
-    if text.first == "\u{FEFF}" { text.removeFirst() }
-    // Swift treats a carriage return and a line feed as one character.
-    var lines = text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)[...]
-    let columns = Self.fields(lines.popFirst() ?? "")
+    var rows = CSVReader(try text(of: path))
+    let columns = rows.next()?.fields ?? []
     let wanted = split == .group ? "split" : "random_split"
     guard let pathColumn = columns.firstIndex(of: "path"),
       let classColumn = columns.firstIndex(of: "class")
@@ -241,11 +237,11 @@ public struct PictureFolder: Sendable {
     var ungrouped = 0
     var found: [Found] = []
     var seen: Set<String> = []
-    for (index, line) in lines.enumerated() where !line.allSatisfy(\.isWhitespace) {
+    for row in rows where row.fields.count != 1 || !row.fields[0].allSatisfy(\.isWhitespace) {
       func bad(_ reason: String) -> PictureFolderError {
-        .badManifest(line: index + 2, reason: reason)
+        .badManifest(line: row.line, reason: reason)
       }
-      let fields = Self.fields(line)
+      let fields = row.fields
       guard fields.count == columns.count else {
         throw bad("\(fields.count) fields instead of \(columns.count)")
       }
@@ -278,27 +274,6 @@ public struct PictureFolder: Sendable {
       found.append((path, name, isForTraining, groupColumn.map { fields[$0] } ?? ""))
     }
     return (found, groupColumn.map { _ in ungrouped })
-  }
-
-  /// The fields of a line as in RFC 4180, but without line breaks inside fields.
-  private static func fields(_ line: Substring) -> [String] {
-    var fields: [String] = []
-    var field = ""
-    var isQuoted = false
-    var previous: Character = " "
-    for character in line {
-      if character == "\"" {
-        if !isQuoted && previous == "\"" { field.append("\"") }
-        isQuoted.toggle()
-      } else if character == "," && !isQuoted {
-        fields.append(field)
-        field = ""
-      } else {
-        field.append(character)
-      }
-      previous = character
-    }
-    return fields + [field]
   }
 
   private static func text(of path: String) throws(PictureFolderError) -> String {

@@ -15,12 +15,17 @@ public final class ImageOwner: Sendable {
   let master: ServiceClient
   let limits: ImageOwnerLimits
   let rules: [CollectionRule]
+  let pseudonymises: Bool
   let entropy: any Entropy
+  let audit: (any AuditTrail)?
   let logger: Logger
+  let gatewayRemovals = Locked(GatewayRemovals())
   /// Limits the uploads from the first byte of a file to the master's reply.
   let imagesInWork: AdmissionGate
   /// Limits the images that are decoded, hashed and encrypted at the same time.
   let computing: AdmissionGate
+  /// Counts the passes that spread an outcome, so that a concurrent upload notices them.
+  let outcomePasses = Locked<UInt64>(0)
   /// Identifies this process in requests to the masters, which detect repeated requests.
   private let requests: [UInt8]
   private let nextRequest = Locked<UInt64>(1)
@@ -34,6 +39,7 @@ public final class ImageOwner: Sendable {
     identity: Identity, certificateExpiresAtMilliseconds: @escaping @Sendable () -> UInt64,
     model: HashModel, keys: KeySource, master: ServiceClient, anyMaster: ServiceClient? = nil,
     limits: ImageOwnerLimits = ImageOwnerLimits(), rules: [CollectionRule] = [],
+    pseudonymises: Bool = true, audit: (any AuditTrail)? = nil,
     entropy: any Entropy = SystemEntropy(), logger: Logger
   ) {
     self.identity = identity
@@ -42,6 +48,8 @@ public final class ImageOwner: Sendable {
     self.master = master
     self.limits = limits
     self.rules = rules
+    self.pseudonymises = pseudonymises
+    self.audit = audit
     self.entropy = entropy
     self.logger = logger
     requests = entropy.bytes(16)
@@ -75,6 +83,8 @@ public final class ImageOwner: Sendable {
   public func register(in router: inout Router) {
     router.streaming(ImageOwnerMethods.storeImage) { [self] in try await storeImage($0) }
     router.unary(ImageOwnerMethods.checkImages) { [self] in try await checkImages($0, $1) }
+    router.unary(ImageOwnerMethods.checkInstances) { [self] in try await checkInstances($0, $1) }
+    router.unary(ImageOwnerMethods.importOutcome) { [self] in try await importOutcome($0, $1) }
     router.unary(ImageOwnerMethods.removeImage) { [self] in
       try await change($0.imageID, by: MasterCloudMethods.deleteImage, $1)
     }
@@ -99,31 +109,50 @@ public final class ImageOwner: Sendable {
     for digest in request.fileDigests where digest.count != 32 {
       throw RPCError(.invalidArgument, "a file digest has 32 bytes, not \(digest.count)")
     }
-    let naming = try ImageNaming(owner: identity.node, keys: keys.ring)
-    var reply = CheckImagesReply(
-      imageIDs: request.fileDigests.map {
-        naming.imageID(fileDigest: $0).bytes
-      })
-    for start in stride(from: 0, to: reply.imageIDs.count, by: Self.idsPerQuestion) {
-      let question = HasImagesRequest(
-        imageIDs: Array(reply.imageIDs[start...].prefix(Self.idsPerQuestion)))
-      let stored = try await Retry.briefly.run(within: context) {
+    let naming = try naming
+    let ids = request.fileDigests.map { naming.imageID(fileDigest: $0).bytes }
+    return CheckImagesReply(
+      stored: try await areStored(ids, as: \.imageIDs, context), imageIDs: ids)
+  }
+
+  var naming: ImageNaming {
+    get throws { try ImageNaming(owner: identity.node, keys: keys.ring) }
+  }
+
+  func opened(_ record: ImageRecord) async throws -> OpenedRecord {
+    try await ImageOpener(for: record, keys: keys).open(record)
+  }
+
+  /// Asks the leader about image ids or instance tokens.
+  func areStored(
+    _ names: [[UInt8]], as field: WritableKeyPath<HasImagesRequest, [[UInt8]]>,
+    _ context: CallContext
+  ) async throws -> [Bool] {
+    var answers: [Bool] = []
+    for start in stride(from: 0, to: names.count, by: Self.idsPerQuestion) {
+      let asked = Array(names[start...].prefix(Self.idsPerQuestion))
+      var question = HasImagesRequest()
+      question[keyPath: field] = asked
+      let stored = try await Retry.briefly.run(within: context) { [question] in
         try await master.unary(
           MasterCloudMethods.hasImages, question, CallOptions(within: context))
       }.stored
-      guard stored.count == question.imageIDs.count else {
+      guard stored.count == asked.count else {
         throw RPCError(
           .internalError,
-          "the master answered for \(stored.count) images instead of \(question.imageIDs.count)")
+          "the master answered for \(stored.count) images instead of \(asked.count)")
       }
-      reply.stored += stored
+      answers += stored
     }
-    return reply
+    return answers
   }
 
   /// Removes or restores an image.
+  ///
+  /// - Parameter replaced: for an upload, the id of the copy that it has compared, or empty.
   func change(
-    _ id: [UInt8], by method: Method<DeleteImageRequest, DeleteImageReply>, _ context: CallContext
+    _ id: [UInt8], by method: Method<DeleteImageRequest, DeleteImageReply>,
+    replacing replaced: [UInt8]? = nil, _ context: CallContext
   ) async throws -> RemoveImageReply {
     guard let imageID = ImageID(id) else {
       throw RPCError(.invalidArgument, "an image id has 16 bytes, but \(id.count) were given")
@@ -136,7 +165,8 @@ public final class ImageOwner: Sendable {
     // Identify the request, so that a new leader answers a retry like the first attempt. The reply
     // says whether the image existed.
     let command = DeleteImageRequest(
-      imageID: imageID.bytes, client: requests, sequence: sequence)
+      imageID: imageID.bytes, client: requests, sequence: sequence, forUpload: replaced != nil,
+      replaces: replaced ?? [])
     let answer = try await ask(method, command, context)
     if !answer.existed { context.audit(detail: "no such image") }
     return RemoveImageReply(existed: answer.existed, undoDays: answer.undoDays)

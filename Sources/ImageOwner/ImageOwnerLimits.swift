@@ -8,6 +8,8 @@ public struct ImageOwnerLimits: Sendable {
   public var workers = max(1, Int(sysconf(Int32(_SC_NPROCESSORS_ONLN))))
   /// Number of uploads that may wait. Further uploads are refused.
   public var queueLimit = 256
+  /// Number of images that all gateways together may remove or replace in a day.
+  public var gatewayRemovalsPerDay = 2000
 
   public init() {}
 
@@ -16,8 +18,8 @@ public struct ImageOwnerLimits: Sendable {
 
   /// Limit for files and encrypted images in memory. Decoded pictures need additional memory: one
   /// for each worker, limited by the decoder.
-  var memoryBytes: Int { max(1 << 30, 3 * maximumImageBytes) }
+  var memoryBytes: Int { max(1 << 30, Self.memoryBytes(ofFile: maximumImageBytes)) }
 
-  /// Memory for the file and its encrypted form during an upload.
-  static func memoryBytes(ofFile sizeBytes: Int) -> Int { 2 * sizeBytes + (1 << 20) }
+  /// Memory for the file, its pseudonymised form and its encrypted form during an upload.
+  static func memoryBytes(ofFile sizeBytes: Int) -> Int { 3 * sizeBytes + (1 << 20) }
 }

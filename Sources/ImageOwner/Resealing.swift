@@ -19,6 +19,10 @@ extension ImageOwner {
         throw RPCError(
           .permissionDenied, "the patient's images are withheld", reason: "PatientWithheld")
       }
+      if let reason = rules.objection(to: try await opened(record).tags, in: request.collection) {
+        throw RPCError(
+          .invalidArgument, "the image stays at this site: \(reason)", reason: "StaysAtSite")
+      }
       return try await resealed(record, into: request.collection)
     }
     return Empty()
@@ -31,13 +35,12 @@ extension ImageOwner {
     guard (1...TagLimits.maximumTagBytes).contains(request.patient.utf8.count) else {
       throw RPCError(.invalidArgument, "a patient's id has 1 to \(TagLimits.maximumTagBytes) bytes")
     }
-    let token = try ImageNaming(owner: identity.node, keys: keys.ring).patientToken(
-      Array(request.patient.utf8))
+    let token = try naming.patientToken(Array(request.patient.utf8))
     context.audit(detail: "\(request.withheld ? "withheld" : "released") patient \(token.hex)")
     _ = try await ask(
       MasterCloudMethods.setWithheld,
       SetWithheldRequest(patientToken: token, withheld: request.withheld), context)
-    let count = try await updateAll(.patientToken(token), within: context) { [self] stored in
+    let count = try await updateAll(.token(token), within: context) { [self] stored in
       context.audit(images: [stored.imageID])
       if stored.withheld == request.withheld { return nil }
       var record = stored
@@ -115,12 +118,17 @@ extension ImageOwner {
   }
 
   /// A withheld record always goes to the default collection.
-  func resealed(_ record: ImageRecord, into collection: String, keyOf stored: ImageRecord? = nil)
+  func resealed(
+    _ record: ImageRecord, into collection: String, keyOf stored: ImageRecord? = nil,
+    outcome: CaseOutcome? = nil
+  )
     async throws -> ImageRecord
   {
     let target = record.withheld ? CollectionName.defaultName : collection
     let resealer = RecordResealer(keys: try await ring(with: target), entropy: entropy)
-    return try await offload { try resealer.resealed(record, into: target, keyOf: stored) }
+    return try await offload {
+      try resealer.resealed(record, into: target, keyOf: stored, outcome: outcome)
+    }
   }
 
   func record(_ id: [UInt8], _ context: CallContext) async throws -> ImageRecord {
@@ -163,7 +171,7 @@ extension ImageOwner {
   }
 
   /// Updates the selected records and returns their number. A failure does not stop the others.
-  private func updateAll(
+  func updateAll(
     _ selection: ListRecordsRequest.Selection, within makeContext: @autoclosure () -> CallContext,
     _ change: @escaping @Sendable (ImageRecord) async throws -> ImageRecord?
   ) async throws -> Int {

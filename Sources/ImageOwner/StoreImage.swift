@@ -1,3 +1,4 @@
+import Enrollment
 import ImagePipeline
 import Logging
 import Messages
@@ -8,6 +9,9 @@ extension ImageOwner {
   /// always gets the same identifier.
   func storeImage(_ call: ServerCall<StoreImageHeader, StoreImageReply>) async throws {
     let header = try await call.receiveMessage()
+    guard !call.context.isFromGateway || (header.collection.isEmpty && header.tags.isEmpty) else {
+      throw RPCError(.permissionDenied, "a gateway may choose neither a collection nor tags")
+    }
     guard header.fileBytes <= UInt64(limits.maximumImageBytes) else {
       throw PipelineError.imageTooLarge(
         sizeBytes: header.fileBytes, maximumBytes: limits.maximumImageBytes)
@@ -19,71 +23,139 @@ extension ImageOwner {
     let file = try await offload {
       try PlainImage(bytes: bytes, path: header.fileName, tags: header.tags)
     }
-    let collection =
-      header.collection.isEmpty ? rules.collection(for: file.tags) : header.collection
-    let sealed = try await sealed(file, into: collection)
-    call.context.audit(images: [sealed.record.imageID])
-    var reply = StoreImageReply(imageID: sealed.record.imageID)
-    let answer = try await store(sealed, call.context)
-    reply.existed = answer.existed
-    if !answer.existed {
-      reply.sealedBytes = UInt64(sealed.bytes.count)
-      reply.shadowBytes = answer.shadowBytes
-      reply.tags = sealed.tags
-      reply.remarks = sealed.remarks
+    let reply: StoreImageReply
+    do {
+      reply = try await store(file, into: header.collection, call.context)
+    } catch {
+      // A PACS would keep a refused object in its queue for ever.
+      let refusal = RPCError(answering: error)
+      guard ["OwnAnswer", "InstanceRejected", "InstanceErased"].contains(refusal.reason) else {
+        throw error
+      }
+      call.context.audit(detail: "dropped: \(refusal.message)")
+      return try await call.send(StoreImageReply(dropped: refusal.message))
     }
     try await call.send(reply)
   }
 
+  /// - Parameter requested: a collection. If it is empty, the rules decide.
+  private func store(_ file: PlainImage, into requested: String, _ context: CallContext)
+    async throws -> StoreImageReply
+  {
+    var image = try await sealed(
+      file, into: requested.isEmpty ? CollectionName.defaultName : requested)
+    context.audit(images: [image.record.imageID])
+    let chosen = requested.isEmpty ? rules.collection(for: image.tags) : requested
+    let objection = rules.objection(to: image.tags, in: chosen)
+    let collection = objection == nil ? chosen : CollectionName.defaultName
+    // An uploader does not send a stored file again. So its effects must come before its commit.
+    var removed = try await removeInstances(rejectedBy: image, context)
+    let passes = outcomePasses.withLock { $0 }
+    let outcome = try await outcome(for: image, context)
+    if outcome != nil || collection != image.record.collection {
+      image.record = try await resealed(image.record, into: collection, outcome: outcome)
+    }
+    var reply = try await commit(image, followsRules: requested.isEmpty, context)
+    // Other uploads and imports may have committed meanwhile.
+    removed += try await removeInstances(rejectedBy: image, context)
+    if outcomePasses.withLock({ $0 }) != passes,
+      let late = try await self.outcome(for: image, context)
+    {
+      try await update(record(reply.imageID, context), context) { try await adding(late, to: $0) }
+    }
+    reply.removedIDs += removed
+    if !reply.existed { reply.staysAtSite = objection ?? "" }
+    return reply
+  }
+
   private func sealed(_ file: PlainImage, into collection: String) async throws -> SealedImage {
     let sealer = ImageSealer(
-      owner: identity.node, model: model, keys: try await ring(with: collection), entropy: entropy)
+      owner: identity.node, model: model, keys: try await ring(with: collection),
+      pseudonymises: pseudonymises, entropy: entropy)
     let pass = try await computing.enter()
     defer { pass.leave() }
     return try await offload { try sealer.seal(file, into: collection) }
   }
 
   /// Sends the image, and does what the leader's refusals ask for.
-  private func store(_ sealed: SealedImage, _ context: CallContext) async throws -> PutImageReply {
+  private func commit(_ sealed: SealedImage, followsRules: Bool, _ context: CallContext)
+    async throws -> StoreImageReply
+  {
     var image = sealed
-    for _ in 0..<Self.attempts {
+    var replaced: [UInt8] = []
+    // Each concurrent copy of the instance can win once.
+    for _ in 0..<Self.attempts + limits.imagesInWork {
       do {
-        let answer = try await put(image, context)
-        context.audit(
-          detail: answer.existed ? "was stored already" : "in \(image.record.collection)")
-        return answer
+        let answer = try await putOrRestore(image, replacing: replaced, context)
+        if answer.existed { return StoreImageReply(imageID: image.record.imageID, existed: true) }
+        let removed = replaced.isEmpty || replaced == image.record.imageID ? [] : [replaced]
+        if !removed.isEmpty {
+          context.audit(
+            images: removed, detail: "in \(image.record.collection), replaces another copy")
+        }
+        return StoreImageReply(
+          imageID: image.record.imageID, sealedBytes: UInt64(image.bytes.count),
+          shadowBytes: answer.shadowBytes,
+          tags: image.tags, remarks: image.remarks, removedIDs: removed)
       } catch let refusal as RPCError {
+        var collection = image.record.collection
         switch refusal.reason {
         case "KeyClosed": try await keys.refresh()
         case "PatientWithheld": image.record.withheld = true
-        case "ImageRemoved":
-          try await restore(as: image.record, context)
-          return PutImageReply()
+        // An upload that names itself overrides an erasure.
+        case "InstanceErased" where !context.isFromGateway: replaced = image.record.imageID
+        case "InstanceExists":
+          guard let present = try await instance(image.record.tokens?.instance ?? [], context)
+          else { continue }
+          guard try await supersedes(image.record, present) else {
+            context.audit(images: [present.imageID], detail: "its instance was stored already")
+            return StoreImageReply(imageID: present.imageID, existed: true)
+          }
+          try await admitRemoval(of: present.imageID, context)
+          replaced = present.imageID
+          // A correction in the PACS must not share what a person has taken back.
+          if present.withheld { image.record.withheld = true }
+          if followsRules, present.isInDefault { collection = present.collection }
+          if image.record.patientToken.isEmpty || image.record.patientToken == present.patientToken
+          {
+            image.record.keepWithholding(of: present)
+          }
         default: throw refusal
         }
-        image.record = try await resealed(image.record, into: image.record.collection)
+        image.record = try await resealed(image.record, into: collection)
       }
     }
     throw Self.keepsChanging
   }
 
+  private func putOrRestore(
+    _ image: SealedImage, replacing replaced: [UInt8], _ context: CallContext
+  ) async throws -> PutImageReply {
+    do {
+      let answer = try await put(image, replacing: replaced, context)
+      context.audit(detail: answer.existed ? "was stored already" : "in \(image.record.collection)")
+      return answer
+    } catch let refusal as RPCError where refusal.reason == "ImageRemoved" {
+      try await restore(as: image.record, replacing: replaced, context)
+      return PutImageReply()
+    }
+  }
+
   /// Restores a removed image with the tags and the collection of its new upload.
-  private func restore(as new: ImageRecord, _ context: CallContext) async throws {
+  private func restore(as new: ImageRecord, replacing replaced: [UInt8], _ context: CallContext)
+    async throws
+  {
     _ = try await repair(new.imageID, context)
     try await update(record(new.imageID, context), context) { stored in
       var record = new
-      // An upload that names no patient must not end a withholding.
-      if record.patientToken.isEmpty {
-        (record.patientToken, record.withheld) = (stored.patientToken, stored.withheld)
-      }
-      if record.aliasToken.isEmpty, !stored.aliasToken.isEmpty {
-        (record.aliasToken, record.withheld) = (
-          stored.aliasToken, record.withheld || stored.withheld
-        )
-      }
-      return try await resealed(record, into: record.collection, keyOf: stored)
+      record.keepWithholding(of: stored)
+      if context.isFromGateway, stored.withheld { record.withheld = true }
+      let stays = context.isFromGateway && stored.isInDefault
+      return try await resealed(
+        record, into: stays ? stored.collection : record.collection, keyOf: stored)
     }
-    _ = try await change(new.imageID, by: MasterCloudMethods.restoreImage, context)
+    _ = try await change(
+      new.imageID, by: MasterCloudMethods.restoreImage, replacing: replaced, context)
     let restored = try await record(new.imageID, context)
     guard restored.removedAtMilliseconds == 0 else { throw Self.keepsChanging }
     context.audit(detail: "restored in \(restored.collection)")
@@ -91,13 +163,13 @@ extension ImageOwner {
 
   /// Sends the image to the leader. Retries with the same bytes until the deadline.
   private func put(
-    _ image: SealedImage, _ context: CallContext
+    _ image: SealedImage, replacing replaced: [UInt8], _ context: CallContext
   ) async throws -> PutImageReply {
     try await Retry.untilDeadline.run(within: context) { [master] in
       let call = try await master.open(
         MasterCloudMethods.putImage, CallOptions(within: context))
       do throws(RPCError) {
-        try await call.send(PutImageHeader(record: image.record))
+        try await call.send(PutImageHeader(record: image.record, replaces: replaced))
         try await call.send(bulk: image.bytes)
         try await call.finishSending()
       } catch {
@@ -106,6 +178,20 @@ extension ImageOwner {
         guard error.code == .cancelled, !Task.isCancelled else { throw error }
       }
       return try await call.receiveOnly()
+    }
+  }
+}
+
+extension ImageRecord {
+  fileprivate var isInDefault: Bool { collection == CollectionName.defaultName }
+
+  /// An upload that names no patient must not end a withholding.
+  fileprivate mutating func keepWithholding(of stored: ImageRecord) {
+    if patientToken.isEmpty {
+      (patientToken, withheld) = (stored.patientToken, withheld || stored.withheld)
+    }
+    if aliasToken.isEmpty, !stored.aliasToken.isEmpty {
+      (aliasToken, withheld) = (stored.aliasToken, withheld || stored.withheld)
     }
   }
 }

@@ -17,9 +17,11 @@ public struct ImageListing: Sendable {
     self.keys = keys
   }
 
-  /// - Parameter owner: lists only images of this owner, or all images if nil.
+  /// - Parameters:
+  ///   - owner: lists only images of this owner, or all images if nil.
+  ///   - study: a token from a record. If it is not empty, lists only that study.
   public func page(
-    _ request: ListOwnImagesRequest, owner: String?, _ context: CallContext
+    _ request: ListOwnImagesRequest, owner: String?, study: [UInt8] = [], _ context: CallContext
   ) async throws -> ListOwnImagesReply {
     guard request.after.isEmpty || request.after.count == ImageID.byteCount else {
       throw RPCError(
@@ -30,12 +32,24 @@ public struct ImageListing: Sendable {
     var replyBytes = 0
     var question = ListImagesRequest(
       after: request.after, maximumAgeMilliseconds: request.maximumAgeMilliseconds,
-      removed: request.removed)
+      removed: request.removed, studyToken: study)
+    if !request.studyUid.isEmpty || !request.patient.isEmpty {
+      guard let owner else {
+        throw RPCError(.invalidArgument, "only an owner can list a study or a patient")
+      }
+      let naming = try ImageNaming(owner: owner, keys: keys.ring)
+      question.studyToken = naming.token(.study, request.studyUid)
+      if !request.patient.isEmpty {
+        question.patientToken = naming.patientToken(Array(request.patient.utf8))
+      }
+    }
     repeat {
       question.limit = limit
       let records = try await ask(question, context)
       for record in records.records where owner == nil || record.owner == owner {
         let image = await opened(record)
+        // A master could list any record. An entry without tags reports its problem.
+        if let tags = image.tags, !request.selects(tags) { continue }
         let size = image.encoded().count
         guard reply.images.count < Int(limit), replyBytes + size <= Self.maximumReplyBytes else {
           reply.more = true
@@ -70,13 +84,19 @@ public struct ImageListing: Sendable {
       imageID: record.imageID, owner: record.owner, sealedBytes: record.sealedBytes,
       storedAtMilliseconds: record.storedAtMilliseconds, collection: record.collection,
       withheld: record.withheld, removedAtMilliseconds: record.removedAtMilliseconds)
-    let ring = await keys.ring(
-      holding: .image(record.collectionName), version: record.imageKeyVersion)
     do {
-      image.tags = try ImageOpener(keys: ring).open(record).tags
+      image.tags = try await ImageOpener(for: record, keys: keys).open(record).tags
     } catch {
       image.problem = "\(error)"
     }
     return image
+  }
+}
+
+extension ListOwnImagesRequest {
+  fileprivate func selects(_ image: ImageTags) -> Bool {
+    guard studyUid.isEmpty || image.dicom?.studyUid == studyUid else { return false }
+    return patient.isEmpty || image.dicom?.patientID == patient
+      || image.tags.contains(TagEntry(key: SubjectTokens.patientTag, value: patient))
   }
 }

@@ -1,4 +1,5 @@
 import Base
+import Dicom
 import Enrollment
 import ImageCipher
 import Messages
@@ -14,6 +15,7 @@ public struct ImageNaming: Sendable {
   private let owner: String
   private let key: SecretBytes
   private let tokenKey: SecretBytes
+  private let pseudonymKey: SecretBytes
 
   /// Throws ``PipelineError/keyMissing(_:version:)`` if the ring lacks the owner's id secret.
   public init(owner: String, keys: KeyRing) throws(PipelineError) {
@@ -23,6 +25,23 @@ public struct ImageNaming: Sendable {
     self.owner = owner
     key = root.derived(for: "SFMedIR/image-id/1")
     tokenKey = root.derived(for: "SFMedIR/subject-token/1")
+    pseudonymKey = root.derived(for: "SFMedIR/pseudonym/1")
+  }
+
+  public enum Attribute: UInt8, Sendable {
+    case study = 1
+    case series = 8
+    case instance = 9
+    case accession = 10
+  }
+
+  /// The 16 bytes by which masters find a UID or an accession number. Empty for an empty value.
+  public func token(_ attribute: Attribute, _ value: String) -> [UInt8] {
+    value.isEmpty ? [] : token([[attribute.rawValue], Array(value.utf8)], byteCount: 16)
+  }
+
+  func pseudonymiser(allowing risks: Set<BurnedInRisk> = []) -> Pseudonymiser {
+    pseudonymKey.withBytes { Pseudonymiser(secret: $0, allowing: risks) }
   }
 
   /// The 16 bytes by which a patient is withheld. The issuer is ignored, so no image is missed.
@@ -41,7 +60,7 @@ public struct ImageNaming: Sendable {
     return Array(code.prefix(byteCount))
   }
 
-  /// - Parameter fileDigest: SHA-256 of the file.
+  /// - Parameter fileDigest: SHA-256 of the original file, not of the pseudonymised one.
   public func imageID(fileDigest: [UInt8]) -> ImageID {
     precondition(fileDigest.count == 32, "a SHA-256 has 32 bytes, not \(fileDigest.count)")
     let code = key.withBytes { hmacSHA256(key: $0, parts: [Array(owner.utf8), [0], fileDigest]) }

@@ -1,4 +1,5 @@
 import Base
+import Dicom
 import Enrollment
 import ImageCipher
 import Messages
@@ -6,9 +7,14 @@ import Messages
 /// A record whose seals have been verified. Owner and tags are authentic.
 public struct OpenedRecord: Sendable {
   public let owner: String
-  public let tags: ImageTags
+  let contents: RecordContents
   public let sealedBytes: UInt64
   let dataKey: SecretBytes
+
+  /// The original tags at the owner's site, and the pseudonymised ones elsewhere.
+  public var tags: ImageTags { contents.tags }
+  /// Nil at other sites.
+  public var identity: ImageIdentity? { contents.identity }
 }
 
 /// Decrypts records and images from the masters. Nothing in a record is trusted before its seal is
@@ -17,6 +23,13 @@ public struct ImageOpener: Sendable {
   private let keys: KeyRing
 
   public init(keys: KeyRing) { self.keys = keys }
+
+  /// Fetches newer keys if the record needs them.
+  public init(for record: ImageRecord, keys source: KeySource) async {
+    var needs: Set<KeyNeed> = [.key(.image(record.collectionName), version: record.imageKeyVersion)]
+    if let key = record.siteKey { needs.insert(.key(key.name, version: key.version)) }
+    keys = (try? await source.ring(meeting: needs)) ?? source.ring
+  }
 
   /// Decrypts the tags of an image. This is fast enough for an event loop.
   ///
@@ -27,13 +40,14 @@ public struct ImageOpener: Sendable {
       throw .malformedRecord("it has an image id of \(record.imageID.count) bytes")
     }
     let dataKey = try dataKey(of: record, imageID)
-    let tags = try tags(of: record, dataKey)
+    var contents = RecordContents(shared: try tags(of: record, dataKey))
+    try addIdentity(of: record, imageID, to: &contents)
     return OpenedRecord(
-      owner: record.owner, tags: tags, sealedBytes: record.sealedBytes, dataKey: dataKey)
+      owner: record.owner, contents: contents, sealedBytes: record.sealedBytes, dataKey: dataKey)
   }
 
-  /// Decrypts the original file. This takes time in proportion to its size, so do not call it on an
-  /// event loop.
+  /// Decrypts the file that the record's tags describe. This takes time in proportion to its size,
+  /// so do not call it on an event loop.
   public func file(
     from sealed: [UInt8], of record: OpenedRecord
   ) throws(PipelineError) -> [UInt8] {
@@ -45,8 +59,40 @@ public struct ImageOpener: Sendable {
     } catch {
       throw .malformedRecord("\(error)")
     }
-    guard sha256(file) == record.tags.fileDigest else { throw .digestMismatch }
-    return file
+    guard sha256(file) == record.contents.shared.fileDigest else { throw .digestMismatch }
+    guard record.contents.needsRemainder else { return file }
+    guard let original = try? Pseudonymiser.restore(file, remainder: record.contents.remainder),
+      sha256(original) == record.tags.fileDigest
+    else { throw .malformedRecord("its remainder does not give the original file") }
+    return original
+  }
+
+  /// Does nothing at other sites, which never have the key of a default collection.
+  private func addIdentity(of record: ImageRecord, _ id: ImageID, to contents: inout RecordContents)
+    throws(PipelineError)
+  {
+    guard keys.meets(.current(.image(CollectionName(owner: record.owner)))) else { return }
+    guard let name = record.siteKey else {
+      // A master must not pass the pseudonymised file off as the original.
+      if contents.shared.pseudonymised { throw .malformedRecord("it lacks its identity") }
+      return
+    }
+    guard let key = keys.key(name.name, version: name.version) else {
+      throw .keyMissing(name.name, version: name.version)
+    }
+    func opened(_ sealed: [UInt8], _ part: SealedIdentity) throws(PipelineError) -> [UInt8] {
+      if sealed.isEmpty { return [] }
+      return try Self.opening("the identity") { () throws(SealedRecordError) in
+        try part.open(sealed, of: id, under: key)
+      }
+    }
+    let text = try opened(record.sealedIdentity, .description)
+    guard let identity = try? ImageIdentity(decoding: text), let tags = identity.tags else {
+      throw .malformedRecord("its identity has no tags")
+    }
+    try Self.check(tags)
+    contents.identity = identity
+    contents.remainder = try opened(record.sealedRemainder, .remainder)
   }
 
   /// Size of the encrypted form of the largest accepted file.
@@ -89,6 +135,11 @@ public struct ImageOpener: Sendable {
     } catch {
       throw .malformedRecord("its tags: \(error)")
     }
+    try Self.check(tags)
+    return tags
+  }
+
+  private static func check(_ tags: ImageTags) throws(PipelineError) {
     guard tags.fileDigest.count == 32 else {
       throw .malformedRecord("its tags have a digest of \(tags.fileDigest.count) bytes")
     }
@@ -101,7 +152,6 @@ public struct ImageOpener: Sendable {
     } catch {
       throw .malformedRecord("its tags: \(error)")
     }
-    return tags
   }
 
   static func opening<Opened>(

@@ -36,6 +36,7 @@ public struct SealedImage: Sendable {
   public let tags: ImageTags
   /// Warnings about the picture, for the person who uploads it.
   public let remarks: [PictureRemark]
+  public let effects: StudyEffects
 }
 
 /// Encrypts files, and creates the records that masters and slaves may see.
@@ -43,6 +44,7 @@ public struct ImageSealer: Sendable {
   private let owner: String
   private let model: HashModel
   private let keys: KeyRing
+  private let pseudonymises: Bool
   private let entropy: any Entropy
 
   /// Larger images are encrypted on all cores. Smaller ones use one core each, in parallel with
@@ -51,12 +53,14 @@ public struct ImageSealer: Sendable {
 
   /// - Parameter owner: the owner's node name.
   public init(
-    owner: String, model: HashModel, keys: KeyRing, entropy: any Entropy = SystemEntropy()
+    owner: String, model: HashModel, keys: KeyRing, pseudonymises: Bool = true,
+    entropy: any Entropy = SystemEntropy()
   ) {
     self.owner = owner
     self.keys = keys
     self.entropy = entropy
     self.model = model
+    self.pseudonymises = pseudonymises
   }
 
   /// Decodes the file, computes and masks its hash code, and encrypts everything. This is
@@ -68,38 +72,51 @@ public struct ImageSealer: Sendable {
     let imageID = naming.imageID(fileDigest: file.digest)
     let name = KeyName.image(CollectionName(owner: owner, name: collection))
     guard let current = keys.current(name) else { throw .keyMissing(name, version: 0) }
-    let picture = try ImageDecoder.picture(of: file.bytes)
-    let description = model.description(of: picture.image)
-    let tags = Self.tags(of: file, picture)
-    let dataKey = SecretBytes(randomCount: QMS1.keyBytes, entropy: entropy)
-    let sealed = QMS1.encrypt(
-      plaintext: file.bytes, key: dataKey, width: UInt32(picture.image.width),
-      height: UInt32(picture.image.height), channels: 1,
-      bitsPerSample: UInt8(picture.image.bitsPerSample), digest: file.digest, entropy: entropy,
-      cores: file.bytes.count > Self.parallelBytes ? QMS1.availableCores : 1)
+    let pictures = try FilePictures(file.bytes)
+    var prepared = try PreparedFile(file, pictures, naming: naming, pseudonymises: pseudonymises)
     let tokens = SubjectTokens(
-      of: picture.subject, tags: file.tags, owner: owner, imageID: imageID, naming: naming)
-    let record = ImageRecord(
+      of: prepared.subject, tags: file.tags, owner: owner, imageID: imageID, naming: naming)
+    let dataKey = SecretBytes(randomCount: QMS1.keyBytes, entropy: entropy)
+    var record = ImageRecord(
       imageID: imageID.bytes, owner: owner,
-      pictures: [try searchable(picture, description, tokens, imageID: imageID, under: current)],
       wrappedDataKey: DataKeyWrap.wrap(
         dataKey, under: current.key, keyVersion: current.version, imageID: imageID,
         entropy: entropy),
       imageKeyVersion: current.version,
-      sealedTags: SealedTags.seal(tags.encoded(), dataKey: dataKey, entropy: entropy),
-      sealedBytes: UInt64(sealed.count), sealedTag: Array(sealed.suffix(QMS1.tagBytes)),
       imageKeyFingerprint: KeyRing.fingerprint(of: current.key), collection: collection,
-      patientToken: tokens.withholding, aliasToken: tokens.alias)
-    return SealedImage(record: record, bytes: sealed, tags: tags, remarks: description.remarks)
+      patientToken: tokens.withholding, aliasToken: tokens.alias, tokens: prepared.tokens)
+    var (remarks, bits): ([PictureRemark], Int) = ([], 0)
+    for frame in pictures.indexed {
+      guard let image = try pictures.image(frame: frame) else { continue }
+      let description = model.description(of: image)
+      record.pictures.append(
+        try searchable(frame, description, tokens, imageID: imageID, under: current))
+      prepared.setSize(of: image)
+      bits = image.bitsPerSample
+      // The middle frame speaks for the file.
+      if frame <= pictures.count / 2 { remarks = description.remarks }
+    }
+    let shared = prepared.contents.shared
+    let sealed = QMS1.encrypt(
+      plaintext: prepared.bytes, key: dataKey, width: shared.width, height: shared.height,
+      channels: 1,
+      bitsPerSample: UInt8(bits), digest: shared.fileDigest, entropy: entropy,
+      cores: file.bytes.count > Self.parallelBytes ? QMS1.availableCores : 1)
+    (record.sealedBytes, record.sealedTag) = (UInt64(sealed.count), sealed.suffix(QMS1.tagBytes))
+    try prepared.contents.seal(
+      into: &record, imageID, dataKey: dataKey, keys: keys, entropy: entropy)
+    return SealedImage(
+      record: record, bytes: sealed, tags: prepared.contents.tags, remarks: remarks,
+      effects: prepared.effects)
   }
 
   /// The part of the record by which masters and users find the picture.
   private func searchable(
-    _ picture: DecodedImage, _ description: PictureDescription, _ tokens: SubjectTokens,
+    _ frame: Int, _ description: PictureDescription, _ tokens: SubjectTokens,
     imageID: ImageID, under current: (version: UInt32, key: SecretBytes)
   ) throws(PipelineError) -> SearchablePicture {
     var searchable = SearchablePicture(
-      frame: UInt32(picture.frameIndex),
+      frame: UInt32(frame),
       codes: [try CodeMasker(codeSpace: model.codeSpace, keys: keys).current(description.code)])
     let place = SealedDescriptor.Place(
       imageID: imageID, frame: searchable.frame, codeSpace: model.codeSpace)
@@ -112,13 +129,6 @@ public struct ImageSealer: Sendable {
       description.descriptor.bytes + tokens.patient + tokens.study, .whole)
     searchable.sealedRegions = sealed(PictureRegions(canvas: description.canvas).bytes, .regions)
     return searchable
-  }
-
-  private static func tags(of file: PlainImage, _ picture: DecodedImage) -> ImageTags {
-    ImageTags(
-      fileName: file.fileName, format: picture.format.rawValue, width: UInt32(picture.image.width),
-      height: UInt32(picture.image.height), frames: UInt32(clamping: picture.frameCount),
-      fileBytes: UInt64(file.bytes.count), fileDigest: file.digest, tags: file.tags)
   }
 }
 

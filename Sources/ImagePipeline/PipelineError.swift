@@ -26,6 +26,8 @@ public enum PipelineError: Error, Equatable, Sendable, CustomStringConvertible {
   case foreignRecord(String)
   /// The decrypted file does not have the digest that its owner sealed.
   case digestMismatch
+  /// The file is a summary picture of similar cases. It shows other patients.
+  case ownAnswer
 
   public var description: String {
     switch self {
@@ -43,6 +45,7 @@ public enum PipelineError: Error, Equatable, Sendable, CustomStringConvertible {
         + "the key that wrapped them"
     case .malformedRecord(let why): "the image's record is invalid: \(why)"
     case .foreignRecord(let why): "the master returned the record of another image: \(why)"
+    case .ownAnswer: "it is an answer of SFMedIR, which is never stored"
     case .digestMismatch: "the decrypted file is not the one that its owner stored"
     }
   }
@@ -63,6 +66,7 @@ extension PipelineError: RPCErrorConvertible {
     case .sealBroken: RPCError(.dataLoss, description, reason: "SealBroken")
     case .malformedRecord: RPCError(.dataLoss, description, reason: "MalformedRecord")
     case .foreignRecord: RPCError(.dataLoss, description, reason: "ForeignRecord")
+    case .ownAnswer: RPCError(.invalidArgument, description, reason: "OwnAnswer")
     case .digestMismatch: RPCError(.dataLoss, description, reason: "DigestMismatch")
     }
   }

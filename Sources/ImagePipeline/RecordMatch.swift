@@ -21,18 +21,18 @@ public enum RecordMatch: Sendable {
   {
     self = .matches
     guard let id = ImageID(record.imageID), !record.pictures.isEmpty else { return }
-    let decoded: DecodedImage
-    do { decoded = try ImageDecoder.picture(of: file) } catch {
+    let pictures: FilePictures
+    do { pictures = try FilePictures(file) } catch {
       if case .undecodable(.outOfMemory) = error { throw error }
       self = .otherPicture
       return
     }
-    let actual = model.description(of: decoded.image)
     for picture in record.pictures {
       let text = try? DescriptorOpener(keys).open(
         picture.sealedDescriptor, .whole, of: picture.place(in: id), owner: record.owner,
         collection: record.collection)
-      guard Int(picture.frame) == decoded.frameIndex,
+      guard let image = try pictures.image(frame: Int(picture.frame)),
+        case let actual = model.description(of: image),
         let claimed = text.flatMap(Descriptor.init(bytes:)),
         Similarity.Likeness(
           distance: claimed.withoutContent.distance(to: actual.descriptor.withoutContent))

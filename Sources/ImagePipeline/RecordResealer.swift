@@ -22,20 +22,33 @@ public struct RecordResealer: Sendable {
       return false
     }
     return opened.dataKey == good.dataKey && opened.tags.fileDigest == good.tags.fileDigest
+      && opened.contents.shared.fileDigest == good.contents.shared.fileDigest
+      && opened.contents.remainder == good.contents.remainder
       && record.pictures.count == earlier.pictures.count
   }
 
   /// - Parameters:
-  ///   - collection: the record's own, or another one of its owner.
+  ///   - collection: the record's own, or another one of its owner. A file that could not be
+  ///     pseudonymised goes to the default collection instead.
   ///   - stored: a record of the same file. The result gets its data key, and so opens its shadows.
+  ///   - outcome: replaces the outcome of a DICOM object.
   public func resealed(
-    _ record: ImageRecord, into collection: String, keyOf stored: ImageRecord? = nil
+    _ record: ImageRecord, into collection: String, keyOf stored: ImageRecord? = nil,
+    outcome: CaseOutcome? = nil
   ) throws(PipelineError) -> ImageRecord {
     let opener = ImageOpener(keys: keys)
     let opened = try opener.open(record)
     var (new, dataKey) = (record, opened.dataKey)
-    if let stored { dataKey = try opener.open(stored).dataKey }
-    new.collection = collection
+    var contents = opened.contents
+    if let stored {
+      let earlier = try opener.open(stored)
+      dataKey = earlier.dataKey
+      contents.adoptFile(of: earlier.contents)
+    }
+    if let outcome {
+      contents.set(outcome, naming: try ImageNaming(owner: record.owner, keys: keys))
+    }
+    new.collection = contents.shared.staysAtSite.isEmpty ? collection : CollectionName.defaultName
     let name = KeyName.image(new.collectionName)
     guard let id = ImageID(record.imageID), let (version, key) = keys.current(name) else {
       throw .keyMissing(name, version: 0)
@@ -43,7 +56,7 @@ public struct RecordResealer: Sendable {
     new.wrappedDataKey = DataKeyWrap.wrap(
       dataKey, under: key, keyVersion: version, imageID: id, entropy: entropy)
     (new.imageKeyVersion, new.imageKeyFingerprint) = (version, KeyRing.fingerprint(of: key))
-    new.sealedTags = SealedTags.seal(opened.tags.encoded(), dataKey: dataKey, entropy: entropy)
+    try contents.seal(into: &new, id, dataKey: dataKey, keys: keys, entropy: entropy)
     let descriptors = DescriptorOpener(keys)
     for (number, picture) in record.pictures.enumerated() {
       let place = picture.place(in: id)

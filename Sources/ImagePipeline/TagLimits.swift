@@ -9,6 +9,10 @@ public enum TagLimits {
   public static let maximumTagBytes = 1024
   /// Size of all tags together. The masters accept 64 KiB of sealed tags.
   public static let maximumTotalBytes = 60 << 10
+  /// Size of all tags of a DICOM object. It leaves room for an outcome.
+  static let maximumDicomBytes = 48 << 10
+  /// Longer texts of outcomes are cut, because each image of the study carries a copy.
+  public static let maximumOutcomeBytes = 8 << 10
 
   /// The last component of a path. The rest would reveal the owner's folders.
   ///

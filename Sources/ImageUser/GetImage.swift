@@ -7,6 +7,8 @@ extension ImageUser {
   /// A decrypted image.
   struct Opened: Sendable {
     let record: OpenedRecord
+    /// As the masters sent it.
+    let sealed: ImageRecord
     /// The original file. Empty if only the record was requested.
     var file: [UInt8] = []
     /// Released after the file has been sent.
@@ -25,6 +27,7 @@ extension ImageUser {
     let opened = try await fetch(
       imageID, request.maximumAgeMilliseconds, withFile: true, call.context)
     defer { opened.memory?.leave() }
+    try await countHeadSlices(of: imageID, opened)
     let header = GetImageHeader(
       imageID: imageID.bytes, owner: opened.record.owner, tags: opened.record.tags,
       fileBytes: UInt64(opened.file.count))
@@ -43,21 +46,21 @@ extension ImageUser {
   ) async throws -> Opened {
     let (sealed, call) = try await ask(
       for: imageID, maximumAgeMilliseconds, withFile: withFile, context)
-    // Fetches newer keys if necessary.
-    let opener = ImageOpener(
-      keys: await keys.ring(holding: .image(sealed.collectionName), version: sealed.imageKeyVersion)
-    )
+    let opener = await ImageOpener(for: sealed, keys: keys)
     let record = try opener.open(sealed)
     opened(record)
-    guard withFile else { return Opened(record: record, match: checks.result(for: sealed)) }
+    guard withFile else {
+      return Opened(record: record, sealed: sealed, match: checks.result(for: sealed))
+    }
     guard record.sealedBytes <= UInt64(maximumSealedBytes) else {
       throw PipelineError.imageTooLarge(
         sizeBytes: record.sealedBytes, maximumBytes: maximumSealedBytes)
     }
     await turn?.wait()
-    // For the encrypted image and its original.
+    // For the encrypted image, its plain form, and the original of a pseudonymised file.
     let memory = try await imagesInMemory.enter(
-      sizeBytes: 2 * Int(record.sealedBytes), for: context.caller)
+      sizeBytes: (sealed.sealedRemainder.isEmpty ? 2 : 3) * Int(record.sealedBytes),
+      for: context.caller)
     turn?.end()
     let bytes = try await call.receiveBulk(
       count: record.sealedBytes, maximum: maximumSealedBytes)
@@ -70,7 +73,7 @@ extension ImageUser {
       throw error
     }
     return Opened(
-      record: record, file: file, memory: memory,
+      record: record, sealed: sealed, file: file, memory: memory,
       match: try await checks.check(sealed, file: file, keys: keys))
   }
 

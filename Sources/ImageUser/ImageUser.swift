@@ -10,6 +10,7 @@ import Similarity
 ///
 /// Decrypted images are never written to disk.
 public final class ImageUser: Sendable {
+  let identity: Identity
   let model: HashModel
   let keys: KeySource
   let master: ServiceClient
@@ -22,11 +23,12 @@ public final class ImageUser: Sendable {
   let imagesInMemory: AdmissionGate
   let index: PictureIndex
   let checks: RecordChecks
+  let headSlices = Locked(HeadSlices())
   /// The server must use them.
   public let interceptors: [any ServerInterceptor]
   private let following = Locked<Task<Void, Never>?>(nil)
   private let status: NodeStatus
-  private let listing: ImageListing
+  let listing: ImageListing
 
   /// Interval between updates of the index without queries.
   private static let followingInterval = Duration.seconds(5)
@@ -39,6 +41,7 @@ public final class ImageUser: Sendable {
     limits: ImageUserLimits = ImageUserLimits(), indexPath: String? = nil,
     audit: (any AuditTrail)? = nil, logger: Logger
   ) {
+    self.identity = identity
     self.model = model
     self.keys = keys
     self.master = master
@@ -109,7 +112,17 @@ public final class ImageUser: Sendable {
   /// Metadata for the log message at the start of the daemon.
   public var facts: Logger.Metadata { status.facts }
 
-  public func register(in router: inout Router) {
+  /// - Parameter page: nil if the daemon serves none.
+  public func register(in router: inout Router, page: WebPage? = nil) {
+    router.streaming(ImageUserMethods.similar) { [self] in try await similar($0, page: page) }
+    router.streaming(ImageUserMethods.openPage) { [identity] call in
+      guard let page else {
+        throw RPCError(
+          .failedPrecondition,
+          "\(identity.node) serves no page; its administrator must set listen in [web]")
+      }
+      try await page.open(call)
+    }
     router.streaming(ImageUserMethods.queryImages) { [self] in try await queryImages($0) }
     router.streaming(ImageUserMethods.getImage) { [self] in try await getImage($0) }
     router.unary(ImageUserMethods.listImages) { [self] request, context in
@@ -127,6 +140,8 @@ public final class ImageUser: Sendable {
       return reply
     }
   }
+
+  var site: String { identity.site }
 
   var maximumSealedBytes: Int {
     ImageOpener.maximumSealedBytes(maximumImageBytes: limits.maximumImageBytes)

@@ -16,7 +16,7 @@ actor PictureIndex {
     var images: Int
     /// False during the initial fill.
     var isComplete: Bool
-    /// Number of stored images according to the masters.
+    /// Number of stored images according to the masters, except those without a picture.
     var storedImages: UInt64
     var unreadablePictures: UInt64
     /// Why the last update failed. Empty if it succeeded.
@@ -100,18 +100,23 @@ actor PictureIndex {
     return snapshot
   }
 
+  /// Reports and other objects without a picture are not missing from the index.
+  private var searchableImages: UInt64 {
+    storedImages - min(storedImages, UInt64(unreadable.values.count { $0 == 0 }))
+  }
+
   private var snapshot: Snapshot {
     let searched = previous ?? table
     return Snapshot(
       pictures: searched.pictures, images: searched.imageCount,
-      isComplete: isComplete || previous != nil, storedImages: storedImages,
+      isComplete: isComplete || previous != nil, storedImages: searchableImages,
       unreadablePictures: unreadable.values.reduce(0, +), problem: problem)
   }
 
   /// For the daemon's status.
   func describe(in reply: inout NodeStatusReply) {
     reply.indexedImages = UInt64(table.imageCount)
-    reply.storedImages = storedImages
+    reply.storedImages = searchableImages
     reply.indexCompleteMilliseconds = completedAtMilliseconds
     reply.indexProblem = problem
   }

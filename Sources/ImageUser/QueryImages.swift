@@ -28,7 +28,9 @@ extension ImageUser {
     guard !header.byCode || header.region == nil else {
       throw RPCError(.invalidArgument, "a search by codes cannot compare regions")
     }
-    let query = try await query(of: call, header)
+    let query = try await receiveQuery(header.fileBytes, of: call) { [self] in
+      try analyse(ImageDecoder.picture(of: $0).image, region: header.region)
+    }
     let ranking = try await ranking(for: query, header, call.context)
     call.context.audit(
       images: ranking.candidates.prefix(Int(header.count)).map(\.image.bytes),
@@ -38,28 +40,30 @@ extension ImageUser {
     try await relay.run(to: call)
   }
 
-  private func query(
-    of call: QueryCall, _ header: QueryImagesHeader
-  ) async throws -> AnalysedQuery {
-    guard header.fileBytes <= UInt64(limits.maximumImageBytes) else {
+  /// Receives the file of a query, and reads it within the limits for memory and processors.
+  func receiveQuery<Request, Reply, Query: Sendable>(
+    _ fileBytes: UInt64, of call: ServerCall<Request, Reply>,
+    read: @escaping @Sendable ([UInt8]) throws -> Query
+  ) async throws -> Query {
+    guard fileBytes <= UInt64(limits.maximumImageBytes) else {
       throw PipelineError.imageTooLarge(
-        sizeBytes: header.fileBytes, maximumBytes: limits.maximumImageBytes)
+        sizeBytes: fileBytes, maximumBytes: limits.maximumImageBytes)
     }
     let (bytes, memory) = try await call.receiveBulk(
-      count: header.fileBytes, maximum: limits.maximumImageBytes, entering: imagesInMemory,
-      workBytes: Int(header.fileBytes))
+      count: fileBytes, maximum: limits.maximumImageBytes, entering: imagesInMemory,
+      workBytes: Int(fileBytes))
     defer { memory.leave() }
     let place = try await computing.enter()
     defer { place.leave() }
-    let (model, ring) = (model, keys.ring)
-    return try await offload {
-      let picture = try ImageDecoder.picture(of: bytes).image
-      let (description, descriptor) = model.query(for: picture)
-      return AnalysedQuery(
-        codes: try CodeMasker(codeSpace: model.codeSpace, keys: ring).all(description.code),
-        descriptor: descriptor, region: try header.region.map { try RegionQuery($0, of: picture) },
-        remarks: description.remarks, kind: description.kind)
-    }
+    return try await offload { try read(bytes) }
+  }
+
+  func analyse(_ picture: GrayImage, region: PictureRegion?) throws -> AnalysedQuery {
+    let (description, descriptor) = model.query(for: picture)
+    return AnalysedQuery(
+      codes: try CodeMasker(codeSpace: model.codeSpace, keys: keys.ring).all(description.code),
+      descriptor: descriptor, region: try region.map { try RegionQuery($0, of: picture) },
+      remarks: description.remarks, kind: description.kind)
   }
 }
 

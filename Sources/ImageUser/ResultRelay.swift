@@ -35,8 +35,13 @@ struct ResultRelay: Sendable {
   /// A result with its original, and the pass for its memory.
   private struct Fetched: Sendable {
     var result: QueryResult
-    var file: [UInt8] = []
-    var memory: AdmissionPass?
+    var opened: ImageUser.Opened?
+
+    mutating func fail(_ error: RPCError) {
+      opened?.file = []
+      (result.fileBytes, result.imageStatus) = (0, error.code.rawValue)
+      result.problem = error.reason.isEmpty ? error.message : "\(error.message) (\(error.reason))"
+    }
   }
 
   func run(to call: ImageUser.QueryCall) async throws {
@@ -66,13 +71,20 @@ struct ResultRelay: Sendable {
         if fetched == nil { gone += 1 }
         startNext()
         guard var fetched else { continue }
+        // Counted here, so that the best results get the slices that are left.
+        if header.withImages, let opened = fetched.opened {
+          do { try await user.countHeadSlices(of: ranking.candidates[number].image, opened) } catch
+          {
+            fetched.fail(RPCError(answering: error))
+          }
+        }
         sent += 1
         fetched.result.rank = UInt32(sent)
         // The entry of the search names the first candidates already.
         if number >= Int(header.count) { context.audit(images: [fetched.result.imageID]) }
         try await call.send(QueryReply(content: .result(fetched.result)))
-        try await call.send(bulk: fetched.file)
-        fetched.memory?.leave()
+        try await call.send(bulk: fetched.opened?.file ?? [])
+        fetched.opened?.memory?.leave()
       }
       group.cancelAll()
     }
@@ -110,15 +122,13 @@ struct ResultRelay: Sendable {
         opened.memory?.leave()
         return nil
       }
-      (fetched.file, fetched.memory) = (opened.file, opened.memory)
+      fetched.opened = opened
       fetched.result.fileBytes = UInt64(opened.file.count)
     } catch {
       let answer = RPCError(answering: error)
       if answer.code == .notFound { return nil }
       if Task.isCancelled || Self.endsQuery(answer) { throw answer }
-      fetched.result.imageStatus = answer.code.rawValue
-      fetched.result.problem =
-        answer.reason.isEmpty ? answer.message : "\(answer.message) (\(answer.reason))"
+      fetched.fail(answer)
       // If the masters cannot reconstruct the original, they do not send the record either. Fetch
       // it separately.
       if header.withImages, fetched.result.tags == nil,
@@ -137,7 +147,7 @@ struct ResultRelay: Sendable {
     "NotEnoughShadows", "KeyControlUnreachable", "KeysNotFresh",
   ]
 
-  private static func endsQuery(_ error: RPCError) -> Bool {
+  static func endsQuery(_ error: RPCError) -> Bool {
     switch error.code {
     case .cancelled, .deadlineExceeded: true
     case .unavailable: !imageReasons.contains(error.reason)

@@ -1,6 +1,7 @@
+import Base
 import CDicom
 
-/// An uncompressed DICOM file in memory.
+/// A DICOM file in memory.
 ///
 /// Frames are decoded one at a time, when they are requested.
 public struct DicomFile: Sendable {
@@ -37,18 +38,13 @@ public struct DicomFile: Sendable {
   /// Owns the C++ parser's handle and the bytes that it borrows.
   private final class Owner: @unchecked Sendable {
     // Immutable after init, so any thread may read.
-    let bytes: UnsafeMutableBufferPointer<UInt8>
+    // Invariant: the array is never changed, so its storage stays where the parser saw it.
+    let bytes: [UInt8]
     var handle: OpaquePointer?
 
-    init(_ source: [UInt8]) {
-      bytes = .allocate(capacity: source.count)
-      _ = bytes.initialize(from: source)
-    }
+    init(_ bytes: [UInt8]) { self.bytes = bytes }
 
-    deinit {
-      sfmedir_dicom_close(handle)
-      bytes.deallocate()
-    }
+    deinit { sfmedir_dicom_close(handle) }
   }
 
   /// Parses the file and checks the size of the picture and the length of the pixel data. Pixels
@@ -61,8 +57,9 @@ public struct DicomFile: Sendable {
       maximum_side: UInt32(limits.maximumSide), maximum_pixels: UInt64(limits.maximumPixels),
       maximum_total_pixels: UInt64(limits.maximumTotalPixels),
       maximum_inflated_bytes: UInt64(limits.maximumInflatedBytes))
-    let status = sfmedir_dicom_open(
-      owner.bytes.baseAddress, owner.bytes.count, cLimits, &owner.handle, &information, &message)
+    let status = owner.bytes.withUnsafeBufferPointer {
+      sfmedir_dicom_open($0.baseAddress, $0.count, cLimits, &owner.handle, &information, &message)
+    }
     try Self.check(status, information, message)
     self.owner = owner
     padding =
@@ -86,7 +83,7 @@ public struct DicomFile: Sendable {
 
   /// The rescale and the window for one frame.
   public func valueMapping(frame: Int) throws(ImageError) -> ValueMapping {
-    checkFrame(frame)
+    try checkFrame(frame)
     var description = SfmedirDicomFrame()
     var message = SfmedirDicomMessage()
     let status = sfmedir_dicom_frame(owner.handle, UInt32(frame), &description, &message)
@@ -109,7 +106,7 @@ public struct DicomFile: Sendable {
   /// `rows * columns` stored values, exact up to 24 bits. Luma for colour pictures, indices for
   /// pictures with a palette.
   public func storedValues(frame: Int) throws(ImageError) -> [Float] {
-    checkFrame(frame)
+    try checkFrame(frame)
     var status = SFMEDIR_DICOM_OK
     var message = SfmedirDicomMessage()
     let count = metadata.rows * metadata.columns
@@ -120,6 +117,26 @@ public struct DicomFile: Sendable {
     }
     try Self.check(status, SfmedirDicomInformation(), message)
     return values
+  }
+
+  /// The SHA-256 of the size of the picture and of the stored samples of all frames.
+  ///
+  /// It is the same in all lossless transfer syntaxes, and does not depend on byte order, planar
+  /// configuration or unused bits. It decodes all frames, one at a time.
+  public func pixelDigest() throws(ImageError) -> [UInt8] {
+    let sampleBytes = (metadata.bitsAllocated + 7) / 8
+    let shape = [metadata.rows, metadata.columns, metadata.samplesPerPixel, sampleBytes]
+    var hasher = SHA256Hasher()
+    let header = (shape + [metadata.isSigned ? 1 : 0]).map { UInt32($0).littleEndian }
+    header.withUnsafeBytes { hasher.update($0) }
+    var samples = [UInt8](repeating: 0, count: shape.reduce(1, *))
+    var message = SfmedirDicomMessage()
+    for frame in 0..<metadata.frameCount {
+      let status = sfmedir_dicom_samples(owner.handle, UInt32(frame), &samples, &message)
+      try Self.check(status, SfmedirDicomInformation(), message)
+      hasher.update(samples)
+    }
+    return hasher.finalize()
   }
 
   /// Converts stored values to those of the modality (Hounsfield units for CT), with the file's
@@ -146,9 +163,8 @@ public struct DicomFile: Sendable {
     return entries.isEmpty ? nil : LookupTable(first: Int(table.first), entries: entries)
   }
 
-  private func checkFrame(_ frame: Int) {
-    precondition(
-      (0..<metadata.frameCount).contains(frame), "frame \(frame) of \(metadata.frameCount)")
+  private func checkFrame(_ frame: Int) throws(ImageError) {
+    guard (0..<metadata.frameCount).contains(frame) else { throw .noSuchFrame(frame) }
   }
 
   static func check(

@@ -40,7 +40,7 @@ extension DicomFile.Window {
 }
 
 extension DicomFile {
-  /// The frame as a 16-bit picture; see ``ImageDecoder/decode(_:limits:)``.
+  /// The frame as a 16-bit picture; see ``ImageDecoder/decode(_:frame:limits:)``.
   public func grayImage(frame: Int) throws(ImageError) -> GrayImage {
     let stored = try storedValues(frame: frame)
     let samples: [UInt16]

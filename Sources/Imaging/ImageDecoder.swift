@@ -13,18 +13,26 @@ public enum ImageDecoder {
   /// - DICOM becomes 16 bits after rescale and the first window. If there is no window, or if it
   ///   shows a uniform square, the VOI lookup table is used, and then the frame's own range: from
   ///   minimum to maximum for 8 bits, without padding and outliers for more. MONOCHROME1 is
-  ///   inverted. A multi-frame file is represented by its middle frame, `frameCount / 2`. Only
-  ///   uncompressed transfer syntaxes are supported; the error names any other.
+  ///   inverted. Pixels may be compressed with JPEG, JPEG-LS, JPEG 2000, HTJ2K or RLE.
   ///
   /// Harmless defects are accepted: a missing end marker, damaged metadata, padding between parts.
   /// A file that ends within its picture, or is damaged there, is an error, never a partial
   /// picture.
+  ///
+  /// ``ImageError/empty`` and ``ImageError/unrecognisedFormat`` mean that the file has no known
+  /// format. After any other error, ``ImageFormat/sniffed(from:)`` names the format: with `.dicom`,
+  /// the file is a DICOM object without a usable picture.
+  ///
+  /// - Parameter frame: starts at 0. Nil is the middle frame, `frameCount / 2`. Only this frame is
+  ///   decoded, but each call inflates a deflated file again; ``DicomFile`` does that once.
   public static func decode(
-    _ bytes: [UInt8], limits: ImageLimits = .default
+    _ bytes: [UInt8], frame: Int? = nil, limits: ImageLimits = .default
   ) throws(ImageError) -> DecodedImage {
     if bytes.isEmpty { throw .empty }
     guard let format = ImageFormat.sniffed(from: bytes) else { throw .unrecognisedFormat }
-    return try format.codec.decode(bytes, limits)
+    let decoded = try format.codec.decode(bytes, frame, limits)
+    if let frame, frame != decoded.frameIndex { throw .noSuchFrame(frame) }
+    return decoded
   }
 }
 
@@ -37,9 +45,9 @@ extension DecodedImage {
 }
 
 extension DicomFile {
-  /// The middle frame, which represents the file.
-  func representativeImage() throws(ImageError) -> DecodedImage {
-    let frame = metadata.frameCount / 2
+  /// Decodes a frame, or for nil the middle one, which represents the file.
+  func decoded(frame: Int?) throws(ImageError) -> DecodedImage {
+    let frame = frame ?? metadata.frameCount / 2
     return DecodedImage(
       format: .dicom, image: try grayImage(frame: frame), frameCount: metadata.frameCount,
       frameIndex: frame, dicom: metadata, subject: subject)

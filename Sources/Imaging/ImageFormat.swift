@@ -16,7 +16,7 @@ public enum ImageFormat: String, Sendable, Equatable, CaseIterable {
       ImageCodec(
         name: "PNG", fileEndings: ["png"],
         matches: { $0.starts(with: [0x89, 0x50, 0x4E, 0x47, 0x0D, 0x0A, 0x1A, 0x0A]) },
-        decode: { (bytes: [UInt8], limits: ImageLimits) throws(ImageError) -> DecodedImage in
+        decode: { (bytes, _, limits) throws(ImageError) -> DecodedImage in
           DecodedImage(.png, try RasterDecoder.png.decode(bytes, limits: limits))
         })
     case .jpeg:
@@ -24,7 +24,7 @@ public enum ImageFormat: String, Sendable, Equatable, CaseIterable {
       ImageCodec(
         name: "JPEG", fileEndings: ["jpg", "jpeg"],
         matches: { $0.starts(with: [0xFF, 0xD8, 0xFF]) },
-        decode: { (bytes: [UInt8], limits: ImageLimits) throws(ImageError) -> DecodedImage in
+        decode: { (bytes, _, limits) throws(ImageError) -> DecodedImage in
           DecodedImage(.jpeg, try RasterDecoder.jpeg.decode(bytes, limits: limits))
         })
     case .dicom:
@@ -36,8 +36,8 @@ public enum ImageFormat: String, Sendable, Equatable, CaseIterable {
             sfmedir_dicom_recognises($0.baseAddress, $0.count) != 0
           }
         },
-        decode: { (bytes: [UInt8], limits: ImageLimits) throws(ImageError) -> DecodedImage in
-          try DicomFile(bytes, limits: limits).representativeImage()
+        decode: { (bytes, frame, limits) throws(ImageError) -> DecodedImage in
+          try DicomFile(bytes, limits: limits).decoded(frame: frame)
         })
     }
   }
@@ -65,7 +65,7 @@ struct ImageCodec: Sendable {
   /// Lower-case endings of file names. A file that has one but is no image may be damaged.
   let fileEndings: [String]
   let matches: @Sendable ([UInt8]) -> Bool
-  let decode: @Sendable ([UInt8], ImageLimits) throws(ImageError) -> DecodedImage
+  let decode: @Sendable ([UInt8], _ frame: Int?, ImageLimits) throws(ImageError) -> DecodedImage
 }
 
 extension RasterDecoder {
@@ -93,6 +93,8 @@ public enum ImageError: Error, Sendable, Equatable, CustomStringConvertible {
   case tooLarge(width: Int, height: Int, frames: Int)
   /// The file has no picture, or one without pixels.
   case noPixels
+  /// The caller asked for a frame that the file does not have.
+  case noSuchFrame(Int)
   case outOfMemory
 
   public var description: String {
@@ -108,6 +110,7 @@ public enum ImageError: Error, Sendable, Equatable, CustomStringConvertible {
       "the picture is larger than the limit: \(width) x \(height)"
         + (frames == 1 ? "" : " in \(frames) frames")
     case .noPixels: "the file contains no picture"
+    case .noSuchFrame(let frame): "the file has no frame \(frame)"
     case .outOfMemory: "not enough memory for the picture"
     }
   }

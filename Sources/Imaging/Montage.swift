@@ -97,7 +97,7 @@ public enum Montage {
     return sheet.file
   }
 
-  private enum Palette {
+  enum Palette {
     static let background = Color(0x101317)
     static let card = Color(0x1A1F26)
     static let empty = Color(0x14181D)
@@ -264,7 +264,7 @@ extension Canvas {
       Color(0xF5B041), lineWidth: 1.5, cornerRadius: 1)
   }
 
-  fileprivate mutating func draw(
+  mutating func draw(
     _ text: String, centredIn rectangle: Rectangle, style: TextStyle
   ) {
     let x = Double(rectangle.x) + (Double(rectangle.width) - style.width(of: text)) / 2

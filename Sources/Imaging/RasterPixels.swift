@@ -11,7 +11,7 @@ struct RasterPixels {
   var orientation: Int
 
   /// The picture for display, upright and with visible contrast; see
-  /// ``ImageDecoder/decode(_:limits:)``.
+  /// ``ImageDecoder/decode(_:frame:limits:)``.
   func image() -> GrayImage {
     var readable = self
     if bits == 16 { readable.useScale() }

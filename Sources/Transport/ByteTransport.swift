@@ -48,12 +48,22 @@ open class ByteTransport {
   /// unread data is closed, the connection is reset and the last output is lost.
   open func closeAfterFlush() { close() }
 
-  /// The end of the peer's certificate; nil if it has none.
-  package var peerExpiresAtMilliseconds: UInt64? { nil }
+  /// Nil if the peer has no certificate. It does not change after the handshake.
+  package var peerKey: PeerKey? { nil }
   /// Why the peer must be disconnected; nil if it may stay.
   package func peerRefusal() -> TransportError? { nil }
   /// Whether the handshake resumed an earlier session.
   package var isResumed: Bool { false }
+
+  /// Whether the peer has a verified certificate for this host name or IP address.
+  package func peerHasName(_ name: String) -> Bool { false }
+
+  // MARK: input
+
+  /// Stops or resumes reading: back-pressure for protocols without flow control of their own.
+  package func pauseReading(_ isPaused: Bool) {}
+  /// Sends the TCP acknowledgement now. A peer with Nagle's algorithm would wait 40 ms for it.
+  package func acknowledgeNow() {}
 
   // MARK: output
 

@@ -22,10 +22,11 @@ package protocol Connector: Sendable {
 /// confined to.
 package final class SocketConnector: Connector, @unchecked Sendable {
   private let address: Address
-  private let tls: TLSContext
+  private let tls: TLSContext?
   private let session = TLSSession()
 
-  package init(address: Address, tls: TLSContext) {
+  /// - Parameter tls: nil connects without encryption.
+  package init(address: Address, tls: TLSContext?) {
     self.address = address
     self.tls = tls
   }
@@ -57,6 +58,7 @@ package final class SocketConnector: Connector, @unchecked Sendable {
       throw TransportError(
         .unreachable, "cannot connect to \(address): \(systemMessage(descriptor))")
     }
+    guard let tls else { return PlainTransport(loop: loop, descriptor: descriptor) }
     guard let stream = TLSStream(context: tls, descriptor: descriptor, session: session) else {
       sfm_close(descriptor)
       throw TransportError(.unreachable, "cannot connect to \(address): no memory")

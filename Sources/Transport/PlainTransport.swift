@@ -15,6 +15,7 @@ final class PlainTransport: ByteTransport, DescriptorHandler {
   private let descriptor: Int32
   private var state = State.created
   private var wantsWritable = false
+  private var isPaused = false
   private lazy var name = SocketTransport.peerName(descriptor)
   /// The rest of a piece that the socket did not accept.
   private var unsent: [UInt8] = []
@@ -90,6 +91,12 @@ final class PlainTransport: ByteTransport, DescriptorHandler {
 
   private static let peerClosed = TransportError(.peerClosed, "the peer closed the connection")
 
+  /// The first read or write of an outgoing connection reports that it could not connect.
+  private static func failure(_ code: Int32) -> TransportError {
+    code == ECONNRESET || code == EPIPE
+      ? peerClosed : TransportError(.unreachable, systemMessage(-code))
+  }
+
   /// Reads once. If there is more, epoll reports it again after other connections had their turn.
   private func read() {
     let buffer = loop.buffers.read
@@ -97,7 +104,7 @@ final class PlainTransport: ByteTransport, DescriptorHandler {
     if count > 0 {
       owner?.transportReceived(UnsafeRawBufferPointer(start: buffer.baseAddress, count: count))
     } else if count == 0 || errno != EAGAIN && errno != EINTR {
-      fail(Self.peerClosed)
+      fail(count == 0 ? Self.peerClosed : Self.failure(errno))
     }
   }
 
@@ -105,30 +112,46 @@ final class PlainTransport: ByteTransport, DescriptorHandler {
     guard state == .open || state == .lingering else { return }
     // A copy, because send() replaces `unsent`.
     let rest = unsent
-    var isOpen = rest.isEmpty || rest.withUnsafeBytes(send)
+    var failure = rest.isEmpty ? nil : rest.withUnsafeBytes(send)
     var hasOutput = true
-    while isOpen, unsent.isEmpty, hasOutput {
-      hasOutput = output.takeNext(limit: Self.pieceBytes) { bytes, _ in isOpen = send(bytes) }
+    while failure == nil, unsent.isEmpty, hasOutput {
+      hasOutput = output.takeNext(limit: Self.pieceBytes) { bytes, _ in failure = send(bytes) }
     }
-    guard isOpen else {
-      fail(Self.peerClosed)
+    if let failure {
+      fail(failure)
       return
     }
     wantWritable(!unsent.isEmpty)
     owner?.transportHasRoom()
   }
 
-  /// Keeps in `unsent` what the socket does not accept. False if the peer is gone.
-  private func send(_ bytes: UnsafeRawBufferPointer) -> Bool {
+  /// Keeps in `unsent` what the socket does not accept.
+  private func send(_ bytes: UnsafeRawBufferPointer) -> TransportError? {
     let sent = Glibc.send(descriptor, bytes.baseAddress!, bytes.count, Int32(MSG_NOSIGNAL))
-    guard sent >= 0 || errno == EAGAIN || errno == EINTR else { return false }
+    guard sent >= 0 || errno == EAGAIN || errno == EINTR else { return Self.failure(errno) }
     unsent = Array(bytes.dropFirst(max(0, sent)))
-    return true
+    return nil
   }
 
   private func wantWritable(_ wanted: Bool) {
     guard wanted != wantsWritable, state != .closed else { return }
     wantsWritable = wanted
-    loop.modify(descriptor, events: EPOLLIN.rawValue | (wanted ? EPOLLOUT.rawValue : 0))
+    updateEvents()
+  }
+
+  private func updateEvents() {
+    loop.modify(
+      descriptor,
+      events: (isPaused ? 0 : EPOLLIN.rawValue) | (wantsWritable ? EPOLLOUT.rawValue : 0))
+  }
+
+  override func pauseReading(_ isPaused: Bool) {
+    guard isPaused != self.isPaused, state == .open else { return }
+    self.isPaused = isPaused
+    updateEvents()
+  }
+
+  override func acknowledgeNow() {
+    if state == .open { SocketTransport.acknowledgeNow(descriptor) }
   }
 }

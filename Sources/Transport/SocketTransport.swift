@@ -21,6 +21,7 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
   private let tls: TLSStream
   private var state: State
   private var wantsWritable = false
+  private var isPaused = false
   private var isWarm = false
   private var recentEvents = 0
   private var readIsScheduled = false
@@ -128,6 +129,11 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
       handshake()
       return
     }
+    // These events cannot be turned off, and would wake the loop again and again.
+    if isPaused, events & (EPOLLHUP.rawValue | EPOLLERR.rawValue) != 0 {
+      fail(Self.peerClosed)
+      return
+    }
     recentEvents += 1
     if recentEvents >= Self.busyEvents, !isWarm {
       isWarm = true
@@ -184,7 +190,7 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
 
   private func read() {
     for _ in 0..<Self.readsPerTurn {
-      if state == .closed { return }
+      if state == .closed || isPaused { return }
       var outcome = TLSStream.Outcome.wantsRead
       if let owner, owner.transportWantsFilling {
         owner.transportFill { destination in
@@ -218,7 +224,11 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
       }
     }
     sendAnswersOfTLS()
-    // OpenSSL may hold more data, which epoll does not report.
+    scheduleRead()
+  }
+
+  /// OpenSSL may hold more data, which epoll does not report.
+  private func scheduleRead() {
     guard !readIsScheduled else { return }
     readIsScheduled = true
     _ = loop.schedule(afterMilliseconds: 0) { [weak self] in
@@ -287,10 +297,36 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
   private func wantWritable(_ wanted: Bool) {
     guard wanted != wantsWritable, state != .closed else { return }
     wantsWritable = wanted
-    loop.modify(descriptor, events: EPOLLIN.rawValue | (wanted ? EPOLLOUT.rawValue : 0))
+    updateEvents()
   }
 
-  override var peerExpiresAtMilliseconds: UInt64? { tls.peerExpiresAtMilliseconds }
+  private func updateEvents() {
+    loop.modify(
+      descriptor,
+      events: (isPaused ? 0 : EPOLLIN.rawValue) | (wantsWritable ? EPOLLOUT.rawValue : 0))
+  }
+
+  override func pauseReading(_ isPaused: Bool) {
+    guard isPaused != self.isPaused, state == .open else { return }
+    self.isPaused = isPaused
+    updateEvents()
+    if !isPaused { scheduleRead() }
+  }
+
+  override func acknowledgeNow() {
+    if state == .open { Self.acknowledgeNow(descriptor) }
+  }
+
+  static func acknowledgeNow(_ descriptor: Int32) {
+    var one: Int32 = 1
+    setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_QUICKACK, &one, 4)
+  }
+
+  override func peerHasName(_ name: String) -> Bool { isEstablished && tls.peerHasName(name) }
+
+  override var peerKey: PeerKey? {
+    tls.peerExpiresAtMilliseconds.map { PeerKey(digest: tls.peerKey, expiresAtMilliseconds: $0) }
+  }
 
   override func peerRefusal() -> TransportError? {
     guard isEstablished, tls.peerWasRevoked() else { return nil }

@@ -25,19 +25,31 @@ public struct Credentials: Sendable {
   }
 }
 
+/// The key in a peer's certificate.
+package struct PeerKey: Equatable, Sendable {
+  /// As in ``Credentials/revokedKeys``.
+  package let digest: [UInt8]
+  /// The end of the certificate.
+  package let expiresAtMilliseconds: UInt64
+}
+
 /// OpenSSL's context for one set of credentials. Immutable.
 final class TLSSettings: @unchecked Sendable {
   let pointer: OpaquePointer
   let revokedKeys: Set<[UInt8]>
 
   init(
-    server: Bool, credentials: Credentials?, authorityPEM: String, verify: Int
+    server: Bool, credentials: Credentials?, authorityPEM: String, verify: Int, isForeign: Bool
   ) throws(TLSError) {
     var reason = [CChar](repeating: 0, count: 256)
     let made = sfm_tls_context_new(
       server ? 1 : 0, credentials?.certificatePEM, credentials?.privateKeyPEM, authorityPEM,
       Int32(verify), &reason, reason.count)
     guard let made else { throw TLSError(description: text(reason)) }
+    guard !isForeign || sfm_tls_context_allow_foreign(made) == 1 else {
+      sfm_tls_context_free(made)
+      throw TLSError(description: "TLS 1.2 is not available")
+    }
     pointer = made
     revokedKeys = credentials?.revokedKeys ?? []
   }
@@ -51,15 +63,19 @@ public final class TLSContext: Sendable {
   private let state: Locked<TLSSettings>
   private let isServer: Bool
   private let verify: Int
+  fileprivate let isForeign: Bool
 
   private init(
-    server: Bool, credentials: Credentials?, authorityPEM: String, verify: Int
+    server: Bool, credentials: Credentials?, authorityPEM: String, verify: Int,
+    isForeign: Bool = false
   ) throws(TLSError) {
+    self.isForeign = isForeign
     isServer = server
     self.verify = verify
     state = Locked(
       try TLSSettings(
-        server: server, credentials: credentials, authorityPEM: authorityPEM, verify: verify))
+        server: server, credentials: credentials, authorityPEM: authorityPEM, verify: verify,
+        isForeign: isForeign))
   }
 
   var settings: TLSSettings { state.withLock { $0 } }
@@ -68,7 +84,7 @@ public final class TLSContext: Sendable {
   public func reload(_ credentials: Credentials) throws(TLSError) {
     let settings = try TLSSettings(
       server: isServer, credentials: credentials, authorityPEM: credentials.authorityPEM,
-      verify: verify)
+      verify: verify, isForeign: isForeign)
     state.withLock { $0 = settings }
   }
 
@@ -86,6 +102,15 @@ public final class TLSContext: Sendable {
     try TLSContext(
       server: false, credentials: credentials, authorityPEM: credentials.authorityPEM,
       verify: SFM_TLS_VERIFY_REQUIRED)
+  }
+
+  /// A context for peers outside the cluster: TLS 1.2 or later, and certificates without a URI.
+  package static func foreign(
+    _ credentials: Credentials, server: Bool
+  ) throws(TLSError) -> TLSContext {
+    try TLSContext(
+      server: server, credentials: credentials, authorityPEM: credentials.authorityPEM,
+      verify: SFM_TLS_VERIFY_REQUIRED, isForeign: true)
   }
 
   /// A context for a client that has no certificate yet and wants to get one.
@@ -128,7 +153,7 @@ final class TLSStream {
   private let context: TLSContext
   private let session: TLSSession?
   /// Both are set by ``peer()`` if the peer has a certificate.
-  private var peerKey: [UInt8] = []
+  private(set) var peerKey: [UInt8] = []
   private(set) var peerExpiresAtMilliseconds: UInt64?
 
   init?(context: TLSContext, descriptor: Int32, session: TLSSession? = nil) {
@@ -168,7 +193,7 @@ final class TLSStream {
   func shutdown() { sfm_tls_shutdown(pointer) }
 
   enum Peer: Equatable {
-    /// Without a certificate.
+    /// Without a certificate of the cluster.
     case anonymous
     case uri(String)
     case unreadable(String)
@@ -176,6 +201,7 @@ final class TLSStream {
 
   /// The URI in the peer's verified certificate. Call it after the handshake.
   func peer() -> Peer {
+    if context.isForeign { return .anonymous }
     var buffer = [CChar](repeating: 0, count: 256)
     let length = sfm_tls_peer_uri(pointer, &buffer, buffer.count)
     if length == 0 { return .anonymous }
@@ -189,6 +215,8 @@ final class TLSStream {
     peerExpiresAtMilliseconds = UInt64(clamping: ends) * 1000
     return .uri(text(buffer))
   }
+
+  func peerHasName(_ name: String) -> Bool { sfm_tls_peer_has_name(pointer, name) == 1 }
 
   /// Uses the context's present credentials, not those of the handshake.
   func peerWasRevoked() -> Bool { context.settings.revokedKeys.contains(peerKey) }

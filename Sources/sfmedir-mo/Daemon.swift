@@ -40,11 +40,8 @@ struct ImageOwnerCommand: AsyncParsableCommand {
       let masters = try file.masters(isRequired: true)
       let modelPath = try file.absolutePath("model")
       let limits = try ImageOwnerLimits(file)
-      let rules = try file.tables("rules").map {
-        CollectionRule(
-          tag: try $0.string("tag"), value: try $0.string("value"),
-          collection: try $0.name("collection"))
-      }
+      let rules = try file.tables("rules").map { try CollectionRule($0) }
+      let pseudonymises = try file.boolean("pseudonymise", default: true)
       try file.finish()
       return NodeDaemon(
         .imageOwner, settings,
@@ -59,7 +56,8 @@ struct ImageOwnerCommand: AsyncParsableCommand {
           certificateExpiresAtMilliseconds: {
             node.certificates.identity.expiresAtMilliseconds
           }, model: model, keys: try await node.keys(), master: leader,
-          anyMaster: anyMaster, limits: limits, rules: rules, logger: node.logger)
+          anyMaster: anyMaster, limits: limits, rules: rules, pseudonymises: pseudonymises,
+          audit: node.audit, logger: node.logger)
         owner.register(in: &router)
         return owner
       }
@@ -76,5 +74,23 @@ extension ImageOwnerLimits {
     maximumImageBytes = try file.integer(
       "maximum_image_bytes", default: maximumImageBytes, in: 1...(448 << 20))
     workers = try file.integer("workers", default: workers, in: 1...1024)
+    gatewayRemovalsPerDay = try file.integer(
+      "gateway_removals_per_day", default: gatewayRemovalsPerDay, in: 0...1_000_000)
+  }
+}
+
+extension CollectionRule {
+  fileprivate init(_ table: ConfigurationTable) throws(ConfigurationError) {
+    // A forgotten condition would share every image.
+    guard ["tag", "modality", "body_part"].contains(where: table.has) else {
+      throw table.invalid("tag", "a rule needs tag, modality or body_part")
+    }
+    self.init(
+      tag: try table.optionalString("tag"),
+      value: table.has("tag") ? try table.string("value") : "",
+      modality: try table.optionalString("modality"),
+      bodyPart: try table.optionalString("body_part"),
+      collection: try table.name("collection"),
+      allowsBurntInText: try table.boolean("allow_burnt_in_text", default: false))
   }
 }

@@ -40,6 +40,7 @@ struct ImageUserCommand: AsyncParsableCommand {
       let masters = try file.masters(isRequired: true)
       let modelPath = try file.absolutePath("model")
       let limits = try ImageUserLimits(file)
+      let web = try WebSettings.read(file)
       try file.finish()
       return NodeDaemon(
         .imageUser, settings,
@@ -57,15 +58,21 @@ struct ImageUserCommand: AsyncParsableCommand {
           anyMaster: anyMaster, limits: limits,
           indexPath: settings.stateDirectory + "/pictures.index", audit: node.audit,
           logger: node.logger)
-        user.register(in: &router)
-        return user
+        let page = try await offload {
+          try web.map {
+            try WebPage(
+              $0, user: user, stateDirectory: settings.stateDirectory,
+              authorityPEM: node.certificates.identity.credentials.authorityPEM,
+              auditor: node.auditor, group: node.group)
+          }
+        }
+        user.register(in: &router, page: page)
+        return UserService(user: user, page: page)
       }
     }
     throw ExitCode(status.rawValue)
   }
 }
-
-extension ImageUser: NodeService {}
 
 extension ImageUserLimits {
   fileprivate init(_ file: ConfigurationFile) throws(ConfigurationError) {

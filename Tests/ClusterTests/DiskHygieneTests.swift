@@ -161,6 +161,31 @@ struct Haystack {
 
   var byteCount: Int { contents.reduce(0) { $0 + $1.count } }
 
+  /// How many of the needles occur, in one pass. Each has at least three bytes.
+  func count(of needles: [[UInt8]]) -> Int {
+    let byEnd = Dictionary(grouping: needles) { $0.suffix(3).reduce(0) { $0 << 8 | Int($1) } }
+    let isEnd = UnsafeMutablePointer<Bool>.allocate(capacity: 1 << 24)
+    defer { isEnd.deallocate() }
+    isEnd.initialize(repeating: false, count: 1 << 24)
+    for end in byEnd.keys { isEnd[end] = true }
+    var found: Set<[UInt8]> = []
+    for data in contents {
+      data.withUnsafeBytes { bytes in
+        guard let start = bytes.baseAddress?.assumingMemoryBound(to: UInt8.self) else { return }
+        let size = bytes.count
+        var (read, end) = (0, 0)
+        while read < size {
+          end = (end &* 256 &+ Int(start[read])) & 0xFF_FFFF
+          read += 1
+          guard isEnd[end] else { continue }
+          for needle in byEnd[end] ?? []
+          where bytes[..<read].suffix(needle.count).elementsEqual(needle) { found.insert(needle) }
+        }
+      }
+    }
+    return found.count
+  }
+
   func contains(_ needle: [UInt8]) -> Bool {
     precondition(!needle.isEmpty, "an empty needle matches everything")
     let needle = Data(needle)

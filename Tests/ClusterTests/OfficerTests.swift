@@ -106,7 +106,7 @@ import Testing
           [0x52, 8] + records[0].imageKeyFingerprint
         ]
       func found() throws -> Int {
-        try needles.count(where: Haystack(folder: cluster.directory.path("dev")).contains)
+        try Haystack(folder: cluster.directory.path("dev")).count(of: needles)
       }
       #expect(try found() == 2 * count + 1)
       try await admin.lines("rm", removed)

@@ -167,7 +167,8 @@ import Testing
     "rm --erase --owner mo-1 00112233445566778899aabbccddeeff", "keys retire image",
     "keys retire authority 1", "keys rotate identity",
     "member add anna --role reader --out f --hours 0",
-    "emergency", "study withhold", "grant add research", "rpc list --address h:1 --role reader",
+    "emergency", "study withhold", "study rm", "study rm 1.2 --patient 4", "study get 1.2",
+    "outcome import", "grant add research", "rpc list --address h:1 --role reader",
     "rpc call", "rpc call A/B --metadata x", "rpc call A/B --metadata =x", "rpc describe",
     "rpc list --node a --address h:1 --role mcs", "rpc list --address h:1", "rpc list --role mcs",
     "rpc list --address h --role mcs", "rpc list --address h:1 --role operator",
@@ -183,7 +184,9 @@ import Testing
   ]) func usageErrorsExitWith64(_ line: String) { #expect(exitCode(line) == 64) }
 
   @Test(arguments: [
-    "collection add research", "study withhold --patient 4711", "decision sign 5f0c91ab",
+    "collection add research", "study withhold --patient 4711", "study list",
+    "study rm --patient 4", "study get 1.2 --out d", "outcome import a.csv",
+    "decision sign 5f0c91ab",
     "erasure receipt 1798171200000 --receipt f", "grant add mo-1:research north/mu-2",
     "grant withdraw research north", "keys rewrap --wait", "keys retire image 1", "login",
     "login anna.join", "logout", "emergency --reason stroke",
@@ -201,7 +204,7 @@ import Testing
 
   @Test func allCommandsHaveJSONAndAnExample() {
     let all = commands(below: SFMedIR.self)
-    #expect(all.count == 81)
+    #expect(all.count == 91)
     for command in all {
       let help = command.helpMessage(columns: 100)
       #expect(help.contains("--json"), "\(command)")

@@ -100,7 +100,7 @@ import Testing
         == #"{"imageId":"","owner":"","pictures":[],"wrappedDataKey":"","imageKeyVersion":0,"#
         + #""sealedTags":"","sealedBytes":"0","sealedTag":"","storedAtMilliseconds":"0","#
         + #""imageKeyFingerprint":"","collection":"","patientToken":"","withheld":false,"#
-        + #""removedAtMilliseconds":"0","aliasToken":""}"#
+        + #""removedAtMilliseconds":"0","aliasToken":"","sealedIdentity":"","sealedRemainder":""}"#
     )
     #expect(
       try decoder.decode([], as: "grpc.health.v1.HealthCheckResponse").line

@@ -192,10 +192,12 @@ import Testing
     #expect("\(server.limits)" == "\(own.limits)")
   }
 
+  private static func name(_ role: Role) -> String { role == .gateway ? "pacs" : role.rawValue }
+
   private static func example(_ role: Role) -> String {
     let root = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
       .deletingLastPathComponent().deletingLastPathComponent()
-    return root.appendingPathComponent("cluster/config/\(role).toml").path
+    return root.appendingPathComponent("cluster/config/\(name(role)).toml").path
   }
 
   /// The daemon must be able to remove its join file. A systemd unit with
@@ -203,7 +205,7 @@ import Testing
   @Test(arguments: Role.daemons.filter { $0 != .keyControl })
   func examplesHaveJoinFilesInTheStateFolder(_ role: Role) throws {
     let common = try CommonConfiguration(ConfigurationFile(path: Self.example(role)))
-    #expect(common.stateDirectory == "/var/lib/sfmedir/\(role)")
+    #expect(common.stateDirectory == "/var/lib/sfmedir/\(Self.name(role))")
     #expect(common.joinFile?.parentFolder == common.stateDirectory)
   }
 

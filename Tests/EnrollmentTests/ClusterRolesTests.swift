@@ -26,8 +26,9 @@ import Testing
 
   /// The roles, and the methods that exactly these roles may call.
   private static let expected = """
-    kce mo mcs witness scs mu reader uploader operator officer auditor: Check Watch Join Renew
-    mo mcs witness scs mu reader uploader operator officer auditor: Report
+    kce mo mcs witness scs mu gateway reader uploader operator officer auditor: Check Watch Join
+    kce mo mcs witness scs mu gateway reader uploader operator officer auditor: Renew
+    mo mcs witness scs mu gateway reader uploader operator officer auditor: Report
     mo: PutImage HasImages DeleteImage MasterCloud/RestoreImage ListRecords ResealImage SetWithheld
     mo mcs mu: FetchKeys ReturnKeys
     mo mu: MasterCloud/ListImages
@@ -38,10 +39,14 @@ import Testing
     mcs witness operator auditor: ConsensusStatus
     mcs operator: ListStateMarks ListBadShadows StartScrub SlaveStatus
     mu: SearchImages FetchImage StreamChanges FetchRegions
-    reader: QueryImages GetImage ImageUser/ListImages
+    reader: QueryImages OpenPage GetImage ImageUser/ListImages
     reader operator: UserStatus
-    uploader: StoreImage CheckImages RemoveImage ImageOwner/RestoreImage MoveImage ListOwnImages
-    uploader operator: OwnerStatus
+    gateway: Similar
+    gateway uploader: StoreImage CheckInstances
+    uploader: DiscardRefused SyncDay SendInstance
+    uploader: CheckImages RemoveImage ImageOwner/RestoreImage MoveImage ListOwnImages
+    uploader operator: OwnerStatus GatewayStatus RetryRefused
+    uploader: ImportOutcome
     uploader officer: WithholdPatient
     uploader officer auditor: ListGrants
     operator: ListMethods DescribeTypes MethodMetrics Version CopyKeyStore MasterStatus

@@ -35,7 +35,7 @@ final class OwnerFixture: Sendable {
       master: ServiceClient(
         over: [try network.masterChannel(as: .imageOwner, "mo-1")],
         configuration: ServiceClient.mastersConfiguration(ConnectionLimits())),
-      limits: limits, rules: rules, logger: network.log.logger)
+      limits: limits, rules: rules, audit: network.audit, logger: network.log.logger)
     self.owner = owner
     (server, client) = try network.serve(.imageOwner, "mo-1", interceptors: owner.interceptors) {
       owner.register(in: &$0)
@@ -131,7 +131,6 @@ final class OwnerFixture: Sendable {
 
   @Test(arguments: [
     [], Array("a text that somebody called a.png".utf8), Array(TestImages.png().dropLast(30)),
-    Array(TestImages.dicom().prefix(2000)),
   ]) func undecodableFilesStoreNothing(bytes: [UInt8]) async throws {
     let fixture = try OwnerFixture()
     let error = await fixture.refusal(bytes)

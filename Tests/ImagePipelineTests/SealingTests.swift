@@ -122,7 +122,7 @@ import Testing
 
   @Test(arguments: [
     [], Array("not a picture, but called one".utf8), Array(TestImages.png().dropLast(40)),
-    Array(TestImages.jpeg.prefix(200)), Array(TestImages.dicom().prefix(3000)),
+    Array(TestImages.jpeg.prefix(200)),
   ]) func refusesUndecodableFiles(bytes: [UInt8]) throws {
     let error = #expect(throws: PipelineError.self) { try seal(bytes) }
     #expect(error?.rpcError.code == .invalidArgument)

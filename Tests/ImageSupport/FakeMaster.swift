@@ -110,6 +110,11 @@ public final class FakeMaster: Sendable {
     router.unary(MasterCloudMethods.listImages) { [self] request, _ in
       try await counted(MasterCloudMethods.listImages) { list(request) }
     }
+    router.unary(MasterCloudMethods.listRecords) { [self] request, _ in
+      let records = list(ListImagesRequest()).records
+      return ListImagesReply(
+        records: records.filter { request.selection == .token($0.tokens?.study ?? []) })
+    }
     registerChanges(in: &router)
     router.unary(MasterCloudMethods.clusterStatus) { [self] _, _ in
       try await counted(MasterCloudMethods.clusterStatus) {

@@ -82,12 +82,12 @@ public enum TestImages {
   /// - Parameter older: the state of all versions but the newest.
   public static func keys(
     seed: UInt64 = 1, imageVersions: UInt32 = 1, indexVersions: UInt32 = 1, older: KeyState = .open,
-    grants: [Grant] = []
+    grants: [Grant] = [], collections: [String] = ["default", "research"]
   ) -> KeyRing {
     var newest: [(KeyName, UInt32)] = [(.index, indexVersions), (.threshold, 1)]
     for owner in ["mo-1", "mo-2"] {
       newest.append((.identity(of: owner), 1))
-      for name in ["default", "research"] {
+      for name in collections {
         newest.append((.image(CollectionName(owner: owner, name: name)), imageVersions))
       }
     }

@@ -116,8 +116,8 @@ public final class TestNetwork: Sendable {
   }
 
   /// Fetches a stored image from the master, as a user's daemon does.
-  public func fetch(_ id: ImageID) async throws -> FakeMaster.Stored {
-    let call = try await masterChannel(as: .imageUser, "mu-9").open(
+  public func fetch(_ id: ImageID, as user: String = "mu-9") async throws -> FakeMaster.Stored {
+    let call = try await masterChannel(as: .imageUser, user).open(
       MasterCloudMethods.fetchImage, CallOptions(timeout: .seconds(300)))
     try await call.sendLast(FetchImageRequest(imageID: id.bytes))
     guard let record = try await call.receiveMessage()?.record else {

@@ -27,6 +27,14 @@ import Testing
     await fixture.stop()
   }
 
+  @Test func objectsWithoutAPictureAreNotMissingFromTheIndex() async throws {
+    let (fixture, _) = try await UserFixture.storing(1)
+    try await fixture.store(Array(TestImages.dicom().prefix(2000)))
+    let summary = try await fixture.search(TestImages.png()).summary
+    #expect(summary.rankedImages == 1 && summary.storedImages == 1)
+    await fixture.stop()
+  }
+
   @Test func doesNotFindDeletedPictures() async throws {
     let (fixture, ids) = try await UserFixture.storing(3)
     #expect(try await fixture.search(TestImages.png(1)).results.count == 3)

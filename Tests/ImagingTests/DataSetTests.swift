@@ -17,9 +17,9 @@ import Testing
       let expected = try #require(row["decode"]).split(separator: " ")
       let content = try bytes(of: folder.appendingPathComponent(name))
       counts[kind, default: 0] += 1
-      if kind == "compressed" {
-        let text = refusal(content)?.description ?? ""
-        #expect(text.contains("unsupported") && text.contains("transfer syntax"), "\(name)")
+      if name.hasSuffix("_JPLY.dcm") {
+        // The index has no values, because pydicom refuses the scan headers of these files.
+        #expect(throws: Never.self, "\(name)") { try DicomFile(content).storedValues(frame: 0) }
       } else if expected.first != "ok" {
         #expect(throws: ImageError.self, "\(name)") { try ImageDecoder.decode(content) }
       } else {
@@ -28,6 +28,34 @@ import Testing
       }
     }
     #expect(counts == ["native": 11, "mr_t1_series": 41, "compressed": 47, "odd": 17])
+  }
+
+  @Test func losslessCopiesHaveTheSameDigest() throws {
+    guard let data = DataFolder.required() else { return }
+    func digest(_ name: String) throws -> [UInt8] {
+      try DicomFile(bytes(of: data.appendingPathComponent("dicom/\(name).dcm"))).pixelDigest()
+    }
+    for picture in ["CT1", "MR1", "MR4"] {
+      let copies = try ["RLE", "JPLL", "JLSL", "J2KR"].map {
+        try digest("compressed/\(picture)_\($0)")
+      }
+      #expect(Set(copies).count == 1, "\(picture)")
+      #expect(try digest("compressed/\(picture)_JLSN") != copies[0], "\(picture)")
+    }
+    for syntax in ["RLE", "jpeg_ls_lossless", "jpeg_2k_lossless"] {
+      #expect(try digest("compressed/emri_small_\(syntax)") == digest("native/emri_small"))
+    }
+  }
+
+  /// A plain loop, because `min()` and `max()` are slow without optimization.
+  private func extremes(_ values: UnsafePointer<Float>, count: Int) -> [Float] {
+    var (least, greatest, at) = (values[0], values[0], 0)
+    while at < count {
+      if values[at] < least { least = values[at] }
+      if values[at] > greatest { greatest = values[at] }
+      at += 1
+    }
+    return [least, greatest]
   }
 
   private func check(
@@ -42,8 +70,9 @@ import Testing
       "\(file.metadata.bitsStored)/\(file.metadata.bitsAllocated)" == row["bits"], "\(name)")
     #expect(file.metadata.isSigned == (row["signed"] == "1"), "\(name)")
     let frames = try (0..<file.metadata.frameCount).map { try file.storedValues(frame: $0) }
-    #expect(frames.joined().min() == minimum, "\(name)")
-    #expect(frames.joined().max() == maximum, "\(name)")
+    let extremes = frames.flatMap { self.extremes($0, count: $0.count) }
+    #expect(extremes.min() == minimum, "\(name)")
+    #expect(extremes.max() == maximum, "\(name)")
     let mapping = try file.valueMapping(frame: 0)
     if let slope = row["slope"].flatMap({ Double($0) }) {
       #expect(abs(mapping.slope - slope) < 1e-6, "\(name)")
@@ -51,11 +80,11 @@ import Testing
     if let intercept = row["intercept"].flatMap({ Double($0) }) {
       #expect(abs(mapping.intercept - intercept) < 1e-6, "\(name)")
     }
-    let rescaled = try frames[0].map(file.rescale(frame: 0))
-    let least = try #require(frames[0].min())
+    let rescaled = try extremes.map(file.rescale(frame: 0))
+    let least = try #require(extremes.min())
     #expect(rescaled.min() == Double(least) * mapping.slope + mapping.intercept, "\(name)")
     let image = try ImageDecoder.decode(content).image
-    #expect(Set(image.samples).count > 1, "\(name)")
+    #expect(image.samples.contains { $0 != image.samples[0] }, "\(name)")
   }
 
   @Test func originalsDecode() throws {

@@ -105,11 +105,8 @@ import Testing
     #expect(refusal(file.encoded(), limits: ImageLimits(maximumInflatedBytes: 100_000)) != nil)
   }
 
-  @Test(arguments: [
-    ("1.2.840.10008.1.2.4.50", "JPEG Baseline"), ("1.2.840.10008.1.2.4.90", "JPEG 2000"),
-    ("1.2.840.10008.1.2.5", "RLE Lossless"), ("1.2.3.4", "unknown"),
-  ])
-  func errorsNameCompressedSyntaxes(uid: String, name: String) {
+  @Test(arguments: [("1.2.840.10008.1.2.4.100", "MPEG2"), ("1.2.3.4", "unknown")])
+  func errorsNameUnsupportedSyntaxes(uid: String, name: String) {
     var file = TestDicom()
     file.claimedSyntax = uid
     let text = refusal(file.encoded())?.description ?? ""
@@ -119,7 +116,7 @@ import Testing
   @Test func errorsNameUnsupportedFeatures() {
     var file = TestDicom()
     file.photometric = "PALETTE COLOR"
-    #expect(refusal(file.encoded()) == .unsupported("a lookup table that is missing or segmented"))
+    #expect(refusal(file.encoded()) == .corrupt("a lookup table is missing"))
     file.photometric = "HSV"
     #expect(refusal(file.encoded()) == .unsupported("photometric interpretation \"HSV\""))
     file.photometric = "MONOCHROME2"

@@ -3,7 +3,7 @@ import Foundation
 /// Tiny synthetic JPEG files (12 x 10), and the grey pixels that an independent decoder, Pillow,
 /// returns for them.
 enum JpegFixtures {
-  private static func base64(_ text: String) -> [UInt8] {
+  static func base64(_ text: String) -> [UInt8] {
     [UInt8](Data(base64Encoded: text, options: .ignoreUnknownCharacters) ?? Data())
   }
 

@@ -39,6 +39,8 @@ struct TestDicom {
   var pixelElement = 0x10
   /// Replaces `samples`.
   var rawPixels: [UInt8]?
+  /// Replaces `samples` with encapsulated pixel data.
+  var fragments: [[UInt8]]?
 
   private var big: Bool { syntax == .explicitBig }
 
@@ -114,6 +116,11 @@ struct TestDicom {
     if let slope { out += text(0x28, 0x1053, "DS", slope) }
     if let windowFunction { out += text(0x28, 0x1056, "CS", windowFunction) }
     out += functionalGroups
+    if let fragments {
+      out += element(0x7FE0, pixelElement, "OB", item([]), length: 0xFFFF_FFFF)
+      out += fragments.flatMap { item($0) }
+      return out + u16(0xFFFE) + u16(0xE0DD) + u32(0)
+    }
     return out + element(0x7FE0, pixelElement, pixelVR, pixelBytes)
   }
 

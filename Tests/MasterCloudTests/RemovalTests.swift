@@ -35,6 +35,21 @@ import Testing
     return await harness.master.leaderReport(erasure: order)?.erasure
   }
 
+  @Test func anErasedInstanceReturnsOnlyIfItsUploadNamesItself() async throws {
+    var copy = TestImage(2)
+    copy.record.tokens = StudyTokens(instance: [UInt8](repeating: 7, count: 16))
+    _ = try await copy.put(on: harness.owner)
+    _ = try await carryOut(ErasureOrder(number: 1, site: "main", imageIDs: [copy.id]))
+    let record = copy.record
+    let reasons = try await harness.master.state.read {
+      [
+        try $0.instanceRefusal(of: record, replacing: [])?.reason,
+        try $0.instanceRefusal(of: record, replacing: record.imageID)?.reason,
+      ]
+    }
+    #expect(reasons == ["InstanceErased", nil])
+  }
+
   @Test func aRemovedImageIsInvisibleOnEveryPathUntilItIsRestored() async throws {
     #expect(try await harness.owner.delete(image.removal))
     #expect(try await harness.user.paths(to: image) == [])
@@ -124,10 +139,14 @@ import Testing
       rpcError { try await replacement.put(on: stranger) },
     ]
     #expect(refusals.map { $0?.reason } == ["NotOwner", "NoSuchImage", "IDTaken"])
+    let token = [UInt8](repeating: 7, count: 16)
+    var other = TestImage(2)
+    other.record.patientToken = token
+    _ = try await other.put(on: harness.owner)
     for (caller, count) in [(stranger, 0), (harness.owner, 1)] {
       let lists = try await [
         caller.ask(MasterCloudMethods.listRecords, .init(selection: .imageID(image.id))),
-        caller.ask(MasterCloudMethods.listRecords, .init(selection: .patientToken([]))),
+        caller.ask(MasterCloudMethods.listRecords, .init(selection: .token(token))),
         caller.ask(MasterCloudMethods.listImages, .init(removed: true)),
       ]
       #expect(lists.map(\.records.count) == [count, count, count])

@@ -20,7 +20,8 @@ import Testing
     """
 
   @Test(arguments: [1, 2, 3, 5, 1000]) func aRequestMayComeInPieces(_ size: Int) {
-    let expected = HTTPRequest(method: "GET", path: "/metrics")
+    let expected = HTTPRequest(
+      method: "GET", path: "/metrics", fields: ["host": "mcs-1:9464", "accept-encoding": "gzip"])
     #expect(read(Self.scrape, by: size) == .request(expected))
     #expect(read(String(Self.scrape.dropLast()), by: size) == nil)
   }
@@ -31,12 +32,12 @@ import Testing
     "\u{16}\u{3}\u{1}\r\n\r\n",
   ])
   func otherTextsAreRefused(_ text: String) {
-    #expect(read(text) == .refused(HTTPResponse(.badRequest)))
+    #expect(read(text) == .refused(.badRequest))
   }
 
   @Test(arguments: [1, 1000, 100_000]) func endlessFieldsAreRefused(_ size: Int) {
     let text = "GET /metrics HTTP/1.1\r\nA: " + String(repeating: "a", count: 20_000)
-    #expect(read(text, by: size) == .refused(HTTPResponse(.fieldsTooLarge)))
+    #expect(read(text, by: size) == .refused(.fieldsTooLarge))
   }
 
   @Test func randomBytesDoNoHarm() {

@@ -147,7 +147,7 @@ groups:
           summary: "The last backup is more than two days old."
       - alert: SfmedirDaemonDown
         # Voters and slaves have alerts of their own.
-        expr: up{job="sfmedir", role=~"kce|mo|mu"} == 0
+        expr: up{job="sfmedir", role=~"kce|mo|mu|gateway"} == 0
         for: 5m
         labels: { severity: critical, runbook: daemon-down }
         annotations:

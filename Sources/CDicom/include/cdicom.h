@@ -8,12 +8,12 @@
 extern "C" {
 #endif
 
-// Reads and writes uncompressed DICOM files in memory. No C++ exception leaves these functions, and
-// nothing is printed.
+// Reads and writes DICOM files in memory. No C++ exception leaves these functions, and nothing is
+// printed.
 //
 // Reading uses our own code, which is bounded and not recursive. DCMTK's reader recurses for each
 // nested sequence and allocates whatever length an element claims, so a malicious file can crash
-// it. DCMTK is used for the names of transfer syntaxes and for writing.
+// it. DCMTK is used for the names of transfer syntaxes, for JPEG and for writing.
 
 typedef enum {
     SFMEDIR_DICOM_OK = 0,
@@ -98,6 +98,12 @@ SfmedirDicomStatus sfmedir_dicom_frame(
 /// rows * columns stored values, exact up to 24 bits. Luma for colour pictures.
 SfmedirDicomStatus sfmedir_dicom_stored_values(
     const SfmedirDicomFile *file, uint32_t frame, float *values, SfmedirDicomMessage *message);
+
+/// The samples of a frame in a form that does not depend on the transfer syntax: pixel by pixel,
+/// little endian, without unused bits. `bytes` must have space for rows * columns *
+/// samples_per_pixel samples of bits_allocated, rounded up to whole bytes.
+SfmedirDicomStatus sfmedir_dicom_samples(
+    const SfmedirDicomFile *file, uint32_t frame, uint8_t *bytes, SfmedirDicomMessage *message);
 
 /// Lookup tables: from stored values to those of the modality, from these to grey, and from palette
 /// indices to colour.

@@ -34,6 +34,9 @@ sfm_tls_context *_Nullable sfm_tls_context_new(int server, const char *_Nullable
                                                const char *_Nullable key_pem,
                                                const char *_Nonnull authority_pem, int verify,
                                                char *_Nonnull error, size_t error_capacity);
+/// Also allows TLS 1.2 with the ciphers of BCP 195, and longer chains. Sessions are not resumed.
+/// Returns 0 on failure.
+int sfm_tls_context_allow_foreign(sfm_tls_context *_Nonnull context);
 void sfm_tls_context_free(sfm_tls_context *_Nullable context);
 
 /// The caller still owns the descriptor and `session`, and must free them after the stream.
@@ -70,6 +73,8 @@ int sfm_tls_peer_uri(sfm_tls *_Nonnull tls, char *_Nonnull uri, size_t capacity)
 /// Writes the digest of the peer's key and the end of its certificate in seconds since 1970.
 /// Returns 0 if it has no certificate.
 int sfm_tls_peer_key(sfm_tls *_Nonnull tls, uint8_t *_Nonnull digest32, int64_t *_Nonnull ends);
+/// Returns 1 if the peer's certificate is for this host name or IP address.
+int sfm_tls_peer_has_name(sfm_tls *_Nonnull tls, const char *_Nonnull name);
 /// Writes the reason of the last failure on this thread and clears it.
 void sfm_tls_error(sfm_tls *_Nullable tls, char *_Nonnull text, size_t capacity);
 

@@ -18,6 +18,7 @@ PROTOBUF_C__BEGIN_DECLS
 typedef struct Sfmedir__V1__Empty Sfmedir__V1__Empty;
 typedef struct Sfmedir__V1__MaskedCode Sfmedir__V1__MaskedCode;
 typedef struct Sfmedir__V1__SearchablePicture Sfmedir__V1__SearchablePicture;
+typedef struct Sfmedir__V1__StudyTokens Sfmedir__V1__StudyTokens;
 typedef struct Sfmedir__V1__ImageRecord Sfmedir__V1__ImageRecord;
 typedef struct Sfmedir__V1__SlaveEntry Sfmedir__V1__SlaveEntry;
 
@@ -131,6 +132,30 @@ struct  Sfmedir__V1__SearchablePicture
 
 
 /*
+ * Keyed hashes of 16 bytes, by which masters find the objects that belong together.
+ */
+struct  Sfmedir__V1__StudyTokens
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData study;
+  ProtobufCBinaryData series;
+  ProtobufCBinaryData instance;
+  /*
+   * Empty without an accession number.
+   */
+  ProtobufCBinaryData accession;
+  /*
+   * For a rejection note: the instances that are refused as long as the note is stored.
+   */
+  size_t n_rejected;
+  ProtobufCBinaryData *rejected;
+};
+#define SFMEDIR__V1__STUDY_TOKENS__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__study_tokens__descriptor) \
+    , {0,NULL}, {0,NULL}, {0,NULL}, {0,NULL}, 0,NULL }
+
+
+/*
  * Everything that an owner tells the masters about an image. Users receive it.
  */
 struct  Sfmedir__V1__ImageRecord
@@ -190,10 +215,22 @@ struct  Sfmedir__V1__ImageRecord
    * Like patient_token, for the tag `patient` of a file that has another patient id of its own.
    */
   ProtobufCBinaryData alias_token;
+  /*
+   * Absent unless the file is a DICOM object.
+   */
+  Sfmedir__V1__StudyTokens *tokens;
+  /*
+   * An ImageIdentity (docs/formats/identity.md). Only the owner's site receives and opens it.
+   */
+  ProtobufCBinaryData sealed_identity;
+  /*
+   * What pseudonymisation has removed from the file, sealed like the identity. Lists omit it.
+   */
+  ProtobufCBinaryData sealed_remainder;
 };
 #define SFMEDIR__V1__IMAGE_RECORD__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__image_record__descriptor) \
-    , {0,NULL}, (char *)protobuf_c_empty_string, 0,NULL, {0,NULL}, 0, {0,NULL}, 0, {0,NULL}, 0, {0,NULL}, (char *)protobuf_c_empty_string, {0,NULL}, 0, 0, {0,NULL} }
+    , {0,NULL}, (char *)protobuf_c_empty_string, 0,NULL, {0,NULL}, 0, {0,NULL}, 0, {0,NULL}, 0, {0,NULL}, (char *)protobuf_c_empty_string, {0,NULL}, 0, 0, {0,NULL}, NULL, {0,NULL}, {0,NULL} }
 
 
 /*
@@ -276,6 +313,25 @@ Sfmedir__V1__SearchablePicture *
 void   sfmedir__v1__searchable_picture__free_unpacked
                      (Sfmedir__V1__SearchablePicture *message,
                       ProtobufCAllocator *allocator);
+/* Sfmedir__V1__StudyTokens methods */
+void   sfmedir__v1__study_tokens__init
+                     (Sfmedir__V1__StudyTokens         *message);
+size_t sfmedir__v1__study_tokens__get_packed_size
+                     (const Sfmedir__V1__StudyTokens   *message);
+size_t sfmedir__v1__study_tokens__pack
+                     (const Sfmedir__V1__StudyTokens   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__study_tokens__pack_to_buffer
+                     (const Sfmedir__V1__StudyTokens   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__StudyTokens *
+       sfmedir__v1__study_tokens__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__study_tokens__free_unpacked
+                     (Sfmedir__V1__StudyTokens *message,
+                      ProtobufCAllocator *allocator);
 /* Sfmedir__V1__ImageRecord methods */
 void   sfmedir__v1__image_record__init
                      (Sfmedir__V1__ImageRecord         *message);
@@ -325,6 +381,9 @@ typedef void (*Sfmedir__V1__MaskedCode_Closure)
 typedef void (*Sfmedir__V1__SearchablePicture_Closure)
                  (const Sfmedir__V1__SearchablePicture *message,
                   void *closure_data);
+typedef void (*Sfmedir__V1__StudyTokens_Closure)
+                 (const Sfmedir__V1__StudyTokens *message,
+                  void *closure_data);
 typedef void (*Sfmedir__V1__ImageRecord_Closure)
                  (const Sfmedir__V1__ImageRecord *message,
                   void *closure_data);
@@ -342,6 +401,7 @@ extern const ProtobufCEnumDescriptor    sfmedir__v1__slave_condition__descriptor
 extern const ProtobufCMessageDescriptor sfmedir__v1__empty__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__masked_code__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__searchable_picture__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__study_tokens__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__image_record__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__slave_entry__descriptor;
 

@@ -93,10 +93,14 @@ struct  Sfmedir__V1__PutImageHeader
 {
   ProtobufCMessage base;
   Sfmedir__V1__ImageRecord *record;
+  /*
+   * The id of the stored image with the same instance token. The commit removes that image.
+   */
+  ProtobufCBinaryData replaces;
 };
 #define SFMEDIR__V1__PUT_IMAGE_HEADER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__put_image_header__descriptor) \
-    , NULL }
+    , NULL, {0,NULL} }
 
 
 struct  Sfmedir__V1__PutImageReply
@@ -122,17 +126,19 @@ struct  Sfmedir__V1__HasImagesRequest
   ProtobufCMessage base;
   size_t n_image_ids;
   ProtobufCBinaryData *image_ids;
+  size_t n_instance_tokens;
+  ProtobufCBinaryData *instance_tokens;
 };
 #define SFMEDIR__V1__HAS_IMAGES_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__has_images_request__descriptor) \
-    , 0,NULL }
+    , 0,NULL, 0,NULL }
 
 
 struct  Sfmedir__V1__HasImagesReply
 {
   ProtobufCMessage base;
   /*
-   * One value for each requested id, in order.
+   * One value for each requested id, then for each token, in order.
    */
   size_t n_stored;
   protobuf_c_boolean *stored;
@@ -364,10 +370,15 @@ struct  Sfmedir__V1__DeleteImageRequest
    */
   ProtobufCBinaryData client;
   uint64_t sequence;
+  /*
+   * For RestoreImage: the conditions of PutImage apply.
+   */
+  protobuf_c_boolean for_upload;
+  ProtobufCBinaryData replaces;
 };
 #define SFMEDIR__V1__DELETE_IMAGE_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__delete_image_request__descriptor) \
-    , {0,NULL}, {0,NULL}, 0 }
+    , {0,NULL}, {0,NULL}, 0, 0, {0,NULL} }
 
 
 struct  Sfmedir__V1__DeleteImageReply
@@ -387,7 +398,7 @@ struct  Sfmedir__V1__DeleteImageReply
 typedef enum {
   SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION__NOT_SET = 0,
   SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION_IMAGE_ID = 2,
-  SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION_PATIENT_TOKEN = 3,
+  SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION_TOKEN = 3,
   SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION_OUTDATED = 4,
   SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION_SUPERSEDED_ID = 5
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION__CASE)
@@ -403,10 +414,21 @@ struct  Sfmedir__V1__ListRecordsRequest
    * Return ids after this one, in order.
    */
   ProtobufCBinaryData after;
+  /*
+   * 0: the server's own limit.
+   */
+  uint32_t limit;
+  /*
+   * For lists: omit regions and remainders. Such records cannot be resealed.
+   */
+  protobuf_c_boolean abridged;
   Sfmedir__V1__ListRecordsRequest__SelectionCase selection_case;
   union {
     ProtobufCBinaryData image_id;
-    ProtobufCBinaryData patient_token;
+    /*
+     * Of a patient, a study, an instance or an accession number.
+     */
+    ProtobufCBinaryData token;
     /*
      * Records under closed versions of keys.
      */
@@ -419,7 +441,7 @@ struct  Sfmedir__V1__ListRecordsRequest
 };
 #define SFMEDIR__V1__LIST_RECORDS_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_records_request__descriptor) \
-    , {0,NULL}, SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION__NOT_SET, {0} }
+    , {0,NULL}, 0, 0, SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION__NOT_SET, {0} }
 
 
 struct  Sfmedir__V1__ResealImageRequest
@@ -463,10 +485,18 @@ struct  Sfmedir__V1__ListImagesRequest
    * For owners: list the removed images instead.
    */
   protobuf_c_boolean removed;
+  /*
+   * Not empty: only the images with this study token.
+   */
+  ProtobufCBinaryData study_token;
+  /*
+   * Not empty: only the images of this patient.
+   */
+  ProtobufCBinaryData patient_token;
 };
 #define SFMEDIR__V1__LIST_IMAGES_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_images_request__descriptor) \
-    , {0,NULL}, 0, 0, 0 }
+    , {0,NULL}, 0, 0, 0, {0,NULL}, {0,NULL} }
 
 
 struct  Sfmedir__V1__ListImagesReply

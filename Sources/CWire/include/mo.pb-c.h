@@ -17,11 +17,18 @@ PROTOBUF_C__BEGIN_DECLS
 #include "common.pb-c.h"
 
 typedef struct Sfmedir__V1__TagEntry Sfmedir__V1__TagEntry;
+typedef struct Sfmedir__V1__DicomTags Sfmedir__V1__DicomTags;
+typedef struct Sfmedir__V1__CaseOutcome Sfmedir__V1__CaseOutcome;
 typedef struct Sfmedir__V1__ImageTags Sfmedir__V1__ImageTags;
+typedef struct Sfmedir__V1__ImageIdentity Sfmedir__V1__ImageIdentity;
 typedef struct Sfmedir__V1__StoreImageHeader Sfmedir__V1__StoreImageHeader;
 typedef struct Sfmedir__V1__StoreImageReply Sfmedir__V1__StoreImageReply;
 typedef struct Sfmedir__V1__CheckImagesRequest Sfmedir__V1__CheckImagesRequest;
 typedef struct Sfmedir__V1__CheckImagesReply Sfmedir__V1__CheckImagesReply;
+typedef struct Sfmedir__V1__CheckInstancesRequest Sfmedir__V1__CheckInstancesRequest;
+typedef struct Sfmedir__V1__CheckInstancesReply Sfmedir__V1__CheckInstancesReply;
+typedef struct Sfmedir__V1__ImportOutcomeRequest Sfmedir__V1__ImportOutcomeRequest;
+typedef struct Sfmedir__V1__ImportOutcomeReply Sfmedir__V1__ImportOutcomeReply;
 typedef struct Sfmedir__V1__RemoveImageRequest Sfmedir__V1__RemoveImageRequest;
 typedef struct Sfmedir__V1__RemoveImageReply Sfmedir__V1__RemoveImageReply;
 typedef struct Sfmedir__V1__MoveImageRequest Sfmedir__V1__MoveImageRequest;
@@ -50,6 +57,68 @@ struct  Sfmedir__V1__TagEntry
 
 
 /*
+ * Attributes of a DICOM object. Other sites see them pseudonymised, like the file.
+ */
+struct  Sfmedir__V1__DicomTags
+{
+  ProtobufCMessage base;
+  char *patient_id;
+  char *patient_name;
+  char *accession;
+  char *study_uid;
+  char *series_uid;
+  char *instance_uid;
+  char *class_uid;
+  char *transfer_syntax;
+  char *modality;
+  char *body_part;
+  /*
+   * As in DICOM, for example "054Y".
+   */
+  char *age;
+  char *sex;
+  /*
+   * YYYYMMDD
+   */
+  char *study_date;
+  char *series_description;
+  uint32_t instance_number;
+};
+#define SFMEDIR__V1__DICOM_TAGS__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__dicom_tags__descriptor) \
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0 }
+
+
+/*
+ * What became of a case.
+ */
+struct  Sfmedir__V1__CaseOutcome
+{
+  ProtobufCMessage base;
+  /*
+   * For example "C71.1", and the name of its system, "ICD-10".
+   */
+  char *code;
+  char *system;
+  /*
+   * pathology, follow-up or report
+   */
+  char *source;
+  /*
+   * YYYYMMDD
+   */
+  char *date;
+  /*
+   * Only the owner's site sees it.
+   */
+  char *text;
+};
+#define SFMEDIR__V1__CASE_OUTCOME__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__case_outcome__descriptor) \
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
+
+
+/*
  * The description of an image, sealed for everyone with K_QIE.
  */
 struct  Sfmedir__V1__ImageTags
@@ -67,10 +136,56 @@ struct  Sfmedir__V1__ImageTags
   ProtobufCBinaryData file_digest;
   size_t n_tags;
   Sfmedir__V1__TagEntry **tags;
+  /*
+   * Absent for other formats.
+   */
+  Sfmedir__V1__DicomTags *dicom;
+  Sfmedir__V1__CaseOutcome *outcome;
+  /*
+   * These tags, and the file that comes with them, are those for other sites.
+   */
+  protobuf_c_boolean pseudonymised;
+  /*
+   * Not empty: why the file could not be pseudonymised. It never leaves the default collection.
+   */
+  char *stays_at_site;
+  /*
+   * The pixels may show text. The image leaves the default collection only if a rule allows it.
+   */
+  protobuf_c_boolean burnt_in_text;
 };
 #define SFMEDIR__V1__IMAGE_TAGS__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__image_tags__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, {0,NULL}, 0,NULL }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, {0,NULL}, 0,NULL, NULL, NULL, 0, (char *)protobuf_c_empty_string, 0 }
+
+
+/*
+ * The description of an image for its owner's site (docs/formats/identity.md).
+ */
+struct  Sfmedir__V1__ImageIdentity
+{
+  ProtobufCMessage base;
+  /*
+   * With name and digest of the original file.
+   */
+  Sfmedir__V1__ImageTags *tags;
+  /*
+   * Equal for copies of an instance that have the same pixels.
+   */
+  ProtobufCBinaryData content_digest;
+  /*
+   * Equal for copies of an instance that name the same patient and study.
+   */
+  ProtobufCBinaryData subject_digest;
+  protobuf_c_boolean lossy;
+  /*
+   * With the patient id, it selects the shift of dates.
+   */
+  ProtobufCBinaryData patient_issuer;
+};
+#define SFMEDIR__V1__IMAGE_IDENTITY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__image_identity__descriptor) \
+    , NULL, {0,NULL}, {0,NULL}, 0, {0,NULL} }
 
 
 struct  Sfmedir__V1__StoreImageHeader
@@ -100,10 +215,23 @@ struct  Sfmedir__V1__StoreImageReply
   Sfmedir__V1__ImageTags *tags;
   size_t n_remarks;
   Sfmedir__V1__PictureRemark *remarks;
+  /*
+   * Not empty: why the object was dropped on purpose. It has no id; do not send it again.
+   */
+  char *dropped;
+  /*
+   * Not empty: why the image is in the default collection instead of the chosen one.
+   */
+  char *stays_at_site;
+  /*
+   * The images that this object has replaced or rejected. They can be restored.
+   */
+  size_t n_removed_ids;
+  ProtobufCBinaryData *removed_ids;
 };
 #define SFMEDIR__V1__STORE_IMAGE_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__store_image_reply__descriptor) \
-    , {0,NULL}, 0, 0, 0, NULL, 0,NULL }
+    , {0,NULL}, 0, 0, 0, NULL, 0,NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0,NULL }
 
 
 struct  Sfmedir__V1__CheckImagesRequest
@@ -131,6 +259,59 @@ struct  Sfmedir__V1__CheckImagesReply
 #define SFMEDIR__V1__CHECK_IMAGES_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__check_images_reply__descriptor) \
     , 0,NULL, 0,NULL }
+
+
+struct  Sfmedir__V1__CheckInstancesRequest
+{
+  ProtobufCMessage base;
+  /*
+   * SOP Instance UIDs, at most 1000.
+   */
+  size_t n_instance_uids;
+  char **instance_uids;
+};
+#define SFMEDIR__V1__CHECK_INSTANCES_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__check_instances_request__descriptor) \
+    , 0,NULL }
+
+
+struct  Sfmedir__V1__CheckInstancesReply
+{
+  ProtobufCMessage base;
+  /*
+   * For each UID, in order: the masters have committed the instance, and it is not removed.
+   */
+  size_t n_stored;
+  protobuf_c_boolean *stored;
+};
+#define SFMEDIR__V1__CHECK_INSTANCES_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__check_instances_reply__descriptor) \
+    , 0,NULL }
+
+
+struct  Sfmedir__V1__ImportOutcomeRequest
+{
+  ProtobufCMessage base;
+  char *accession;
+  Sfmedir__V1__CaseOutcome *outcome;
+};
+#define SFMEDIR__V1__IMPORT_OUTCOME_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__import_outcome_request__descriptor) \
+    , (char *)protobuf_c_empty_string, NULL }
+
+
+struct  Sfmedir__V1__ImportOutcomeReply
+{
+  ProtobufCMessage base;
+  /*
+   * The images that match, and those among them whose outcome has changed.
+   */
+  uint64_t images;
+  uint64_t changed;
+};
+#define SFMEDIR__V1__IMPORT_OUTCOME_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__import_outcome_reply__descriptor) \
+    , 0, 0 }
 
 
 struct  Sfmedir__V1__RemoveImageRequest
@@ -211,10 +392,15 @@ struct  Sfmedir__V1__ListOwnImagesRequest
    * For owners: list the removed images instead.
    */
   protobuf_c_boolean removed;
+  /*
+   * For owners. Not empty: only the objects with this Study Instance UID, or of this patient id.
+   */
+  char *study_uid;
+  char *patient;
 };
 #define SFMEDIR__V1__LIST_OWN_IMAGES_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_own_images_request__descriptor) \
-    , {0,NULL}, 0, 0, 0 }
+    , {0,NULL}, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
 
 
 struct  Sfmedir__V1__OwnImage
@@ -307,6 +493,44 @@ Sfmedir__V1__TagEntry *
 void   sfmedir__v1__tag_entry__free_unpacked
                      (Sfmedir__V1__TagEntry *message,
                       ProtobufCAllocator *allocator);
+/* Sfmedir__V1__DicomTags methods */
+void   sfmedir__v1__dicom_tags__init
+                     (Sfmedir__V1__DicomTags         *message);
+size_t sfmedir__v1__dicom_tags__get_packed_size
+                     (const Sfmedir__V1__DicomTags   *message);
+size_t sfmedir__v1__dicom_tags__pack
+                     (const Sfmedir__V1__DicomTags   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__dicom_tags__pack_to_buffer
+                     (const Sfmedir__V1__DicomTags   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__DicomTags *
+       sfmedir__v1__dicom_tags__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__dicom_tags__free_unpacked
+                     (Sfmedir__V1__DicomTags *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__CaseOutcome methods */
+void   sfmedir__v1__case_outcome__init
+                     (Sfmedir__V1__CaseOutcome         *message);
+size_t sfmedir__v1__case_outcome__get_packed_size
+                     (const Sfmedir__V1__CaseOutcome   *message);
+size_t sfmedir__v1__case_outcome__pack
+                     (const Sfmedir__V1__CaseOutcome   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__case_outcome__pack_to_buffer
+                     (const Sfmedir__V1__CaseOutcome   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__CaseOutcome *
+       sfmedir__v1__case_outcome__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__case_outcome__free_unpacked
+                     (Sfmedir__V1__CaseOutcome *message,
+                      ProtobufCAllocator *allocator);
 /* Sfmedir__V1__ImageTags methods */
 void   sfmedir__v1__image_tags__init
                      (Sfmedir__V1__ImageTags         *message);
@@ -325,6 +549,25 @@ Sfmedir__V1__ImageTags *
                       const uint8_t       *data);
 void   sfmedir__v1__image_tags__free_unpacked
                      (Sfmedir__V1__ImageTags *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__ImageIdentity methods */
+void   sfmedir__v1__image_identity__init
+                     (Sfmedir__V1__ImageIdentity         *message);
+size_t sfmedir__v1__image_identity__get_packed_size
+                     (const Sfmedir__V1__ImageIdentity   *message);
+size_t sfmedir__v1__image_identity__pack
+                     (const Sfmedir__V1__ImageIdentity   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__image_identity__pack_to_buffer
+                     (const Sfmedir__V1__ImageIdentity   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__ImageIdentity *
+       sfmedir__v1__image_identity__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__image_identity__free_unpacked
+                     (Sfmedir__V1__ImageIdentity *message,
                       ProtobufCAllocator *allocator);
 /* Sfmedir__V1__StoreImageHeader methods */
 void   sfmedir__v1__store_image_header__init
@@ -401,6 +644,82 @@ Sfmedir__V1__CheckImagesReply *
                       const uint8_t       *data);
 void   sfmedir__v1__check_images_reply__free_unpacked
                      (Sfmedir__V1__CheckImagesReply *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__CheckInstancesRequest methods */
+void   sfmedir__v1__check_instances_request__init
+                     (Sfmedir__V1__CheckInstancesRequest         *message);
+size_t sfmedir__v1__check_instances_request__get_packed_size
+                     (const Sfmedir__V1__CheckInstancesRequest   *message);
+size_t sfmedir__v1__check_instances_request__pack
+                     (const Sfmedir__V1__CheckInstancesRequest   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__check_instances_request__pack_to_buffer
+                     (const Sfmedir__V1__CheckInstancesRequest   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__CheckInstancesRequest *
+       sfmedir__v1__check_instances_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__check_instances_request__free_unpacked
+                     (Sfmedir__V1__CheckInstancesRequest *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__CheckInstancesReply methods */
+void   sfmedir__v1__check_instances_reply__init
+                     (Sfmedir__V1__CheckInstancesReply         *message);
+size_t sfmedir__v1__check_instances_reply__get_packed_size
+                     (const Sfmedir__V1__CheckInstancesReply   *message);
+size_t sfmedir__v1__check_instances_reply__pack
+                     (const Sfmedir__V1__CheckInstancesReply   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__check_instances_reply__pack_to_buffer
+                     (const Sfmedir__V1__CheckInstancesReply   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__CheckInstancesReply *
+       sfmedir__v1__check_instances_reply__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__check_instances_reply__free_unpacked
+                     (Sfmedir__V1__CheckInstancesReply *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__ImportOutcomeRequest methods */
+void   sfmedir__v1__import_outcome_request__init
+                     (Sfmedir__V1__ImportOutcomeRequest         *message);
+size_t sfmedir__v1__import_outcome_request__get_packed_size
+                     (const Sfmedir__V1__ImportOutcomeRequest   *message);
+size_t sfmedir__v1__import_outcome_request__pack
+                     (const Sfmedir__V1__ImportOutcomeRequest   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__import_outcome_request__pack_to_buffer
+                     (const Sfmedir__V1__ImportOutcomeRequest   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__ImportOutcomeRequest *
+       sfmedir__v1__import_outcome_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__import_outcome_request__free_unpacked
+                     (Sfmedir__V1__ImportOutcomeRequest *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__ImportOutcomeReply methods */
+void   sfmedir__v1__import_outcome_reply__init
+                     (Sfmedir__V1__ImportOutcomeReply         *message);
+size_t sfmedir__v1__import_outcome_reply__get_packed_size
+                     (const Sfmedir__V1__ImportOutcomeReply   *message);
+size_t sfmedir__v1__import_outcome_reply__pack
+                     (const Sfmedir__V1__ImportOutcomeReply   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__import_outcome_reply__pack_to_buffer
+                     (const Sfmedir__V1__ImportOutcomeReply   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__ImportOutcomeReply *
+       sfmedir__v1__import_outcome_reply__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__import_outcome_reply__free_unpacked
+                     (Sfmedir__V1__ImportOutcomeReply *message,
                       ProtobufCAllocator *allocator);
 /* Sfmedir__V1__RemoveImageRequest methods */
 void   sfmedir__v1__remove_image_request__init
@@ -578,8 +897,17 @@ void   sfmedir__v1__node_status_reply__free_unpacked
 typedef void (*Sfmedir__V1__TagEntry_Closure)
                  (const Sfmedir__V1__TagEntry *message,
                   void *closure_data);
+typedef void (*Sfmedir__V1__DicomTags_Closure)
+                 (const Sfmedir__V1__DicomTags *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__CaseOutcome_Closure)
+                 (const Sfmedir__V1__CaseOutcome *message,
+                  void *closure_data);
 typedef void (*Sfmedir__V1__ImageTags_Closure)
                  (const Sfmedir__V1__ImageTags *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__ImageIdentity_Closure)
+                 (const Sfmedir__V1__ImageIdentity *message,
                   void *closure_data);
 typedef void (*Sfmedir__V1__StoreImageHeader_Closure)
                  (const Sfmedir__V1__StoreImageHeader *message,
@@ -592,6 +920,18 @@ typedef void (*Sfmedir__V1__CheckImagesRequest_Closure)
                   void *closure_data);
 typedef void (*Sfmedir__V1__CheckImagesReply_Closure)
                  (const Sfmedir__V1__CheckImagesReply *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__CheckInstancesRequest_Closure)
+                 (const Sfmedir__V1__CheckInstancesRequest *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__CheckInstancesReply_Closure)
+                 (const Sfmedir__V1__CheckInstancesReply *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__ImportOutcomeRequest_Closure)
+                 (const Sfmedir__V1__ImportOutcomeRequest *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__ImportOutcomeReply_Closure)
+                 (const Sfmedir__V1__ImportOutcomeReply *message,
                   void *closure_data);
 typedef void (*Sfmedir__V1__RemoveImageRequest_Closure)
                  (const Sfmedir__V1__RemoveImageRequest *message,
@@ -635,6 +975,10 @@ struct Sfmedir__V1__ImageOwner_Service
                        const Sfmedir__V1__CheckImagesRequest *input,
                        Sfmedir__V1__CheckImagesReply_Closure closure,
                        void *closure_data);
+  void (*check_instances)(Sfmedir__V1__ImageOwner_Service *service,
+                          const Sfmedir__V1__CheckInstancesRequest *input,
+                          Sfmedir__V1__CheckInstancesReply_Closure closure,
+                          void *closure_data);
   void (*remove_image)(Sfmedir__V1__ImageOwner_Service *service,
                        const Sfmedir__V1__RemoveImageRequest *input,
                        Sfmedir__V1__RemoveImageReply_Closure closure,
@@ -651,6 +995,10 @@ struct Sfmedir__V1__ImageOwner_Service
                            const Sfmedir__V1__WithholdRequest *input,
                            Sfmedir__V1__WithholdReply_Closure closure,
                            void *closure_data);
+  void (*import_outcome)(Sfmedir__V1__ImageOwner_Service *service,
+                         const Sfmedir__V1__ImportOutcomeRequest *input,
+                         Sfmedir__V1__ImportOutcomeReply_Closure closure,
+                         void *closure_data);
   void (*list_own_images)(Sfmedir__V1__ImageOwner_Service *service,
                           const Sfmedir__V1__ListOwnImagesRequest *input,
                           Sfmedir__V1__ListOwnImagesReply_Closure closure,
@@ -669,10 +1017,12 @@ void sfmedir__v1__image_owner__init (Sfmedir__V1__ImageOwner_Service *service,
     { SFMEDIR__V1__IMAGE_OWNER__BASE_INIT,\
       function_prefix__ ## store_image,\
       function_prefix__ ## check_images,\
+      function_prefix__ ## check_instances,\
       function_prefix__ ## remove_image,\
       function_prefix__ ## restore_image,\
       function_prefix__ ## move_image,\
       function_prefix__ ## withhold_patient,\
+      function_prefix__ ## import_outcome,\
       function_prefix__ ## list_own_images,\
       function_prefix__ ## owner_status  }
 void sfmedir__v1__image_owner__store_image(ProtobufCService *service,
@@ -683,6 +1033,10 @@ void sfmedir__v1__image_owner__check_images(ProtobufCService *service,
                                             const Sfmedir__V1__CheckImagesRequest *input,
                                             Sfmedir__V1__CheckImagesReply_Closure closure,
                                             void *closure_data);
+void sfmedir__v1__image_owner__check_instances(ProtobufCService *service,
+                                               const Sfmedir__V1__CheckInstancesRequest *input,
+                                               Sfmedir__V1__CheckInstancesReply_Closure closure,
+                                               void *closure_data);
 void sfmedir__v1__image_owner__remove_image(ProtobufCService *service,
                                             const Sfmedir__V1__RemoveImageRequest *input,
                                             Sfmedir__V1__RemoveImageReply_Closure closure,
@@ -699,6 +1053,10 @@ void sfmedir__v1__image_owner__withhold_patient(ProtobufCService *service,
                                                 const Sfmedir__V1__WithholdRequest *input,
                                                 Sfmedir__V1__WithholdReply_Closure closure,
                                                 void *closure_data);
+void sfmedir__v1__image_owner__import_outcome(ProtobufCService *service,
+                                              const Sfmedir__V1__ImportOutcomeRequest *input,
+                                              Sfmedir__V1__ImportOutcomeReply_Closure closure,
+                                              void *closure_data);
 void sfmedir__v1__image_owner__list_own_images(ProtobufCService *service,
                                                const Sfmedir__V1__ListOwnImagesRequest *input,
                                                Sfmedir__V1__ListOwnImagesReply_Closure closure,
@@ -711,11 +1069,18 @@ void sfmedir__v1__image_owner__owner_status(ProtobufCService *service,
 /* --- descriptors --- */
 
 extern const ProtobufCMessageDescriptor sfmedir__v1__tag_entry__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__dicom_tags__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__case_outcome__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__image_tags__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__image_identity__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__store_image_header__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__store_image_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__check_images_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__check_images_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__check_instances_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__check_instances_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__import_outcome_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__import_outcome_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__remove_image_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__remove_image_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__move_image_request__descriptor;

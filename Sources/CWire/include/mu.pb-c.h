@@ -25,6 +25,9 @@ typedef struct Sfmedir__V1__QueryReply Sfmedir__V1__QueryReply;
 typedef struct Sfmedir__V1__QueryResult Sfmedir__V1__QueryResult;
 typedef struct Sfmedir__V1__GetImageRequest Sfmedir__V1__GetImageRequest;
 typedef struct Sfmedir__V1__GetImageHeader Sfmedir__V1__GetImageHeader;
+typedef struct Sfmedir__V1__SimilarHeader Sfmedir__V1__SimilarHeader;
+typedef struct Sfmedir__V1__OpenPageHeader Sfmedir__V1__OpenPageHeader;
+typedef struct Sfmedir__V1__OpenPageReply Sfmedir__V1__OpenPageReply;
 
 
 /* --- enums --- */
@@ -216,6 +219,48 @@ struct  Sfmedir__V1__GetImageHeader
     , {0,NULL}, (char *)protobuf_c_empty_string, NULL, 0 }
 
 
+/*
+ * Sent before a DICOM file: the query, or the answer to it.
+ */
+struct  Sfmedir__V1__SimilarHeader
+{
+  ProtobufCMessage base;
+  uint64_t file_bytes;
+};
+#define SFMEDIR__V1__SIMILAR_HEADER__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__similar_header__descriptor) \
+    , 0 }
+
+
+struct  Sfmedir__V1__OpenPageHeader
+{
+  ProtobufCMessage base;
+  uint64_t file_bytes;
+  /*
+   * Rank by this part of the picture. Absent: by the whole picture.
+   */
+  Sfmedir__V1__PictureRegion *region;
+};
+#define SFMEDIR__V1__OPEN_PAGE_HEADER__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__open_page_header__descriptor) \
+    , 0, NULL }
+
+
+struct  Sfmedir__V1__OpenPageReply
+{
+  ProtobufCMessage base;
+  /*
+   * Logs one browser in as the caller, and shows the cases.
+   */
+  char *link;
+  uint32_t valid_seconds;
+  uint32_t cases;
+};
+#define SFMEDIR__V1__OPEN_PAGE_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__open_page_reply__descriptor) \
+    , (char *)protobuf_c_empty_string, 0, 0 }
+
+
 /* Sfmedir__V1__PictureRegion methods */
 void   sfmedir__v1__picture_region__init
                      (Sfmedir__V1__PictureRegion         *message);
@@ -349,6 +394,63 @@ Sfmedir__V1__GetImageHeader *
 void   sfmedir__v1__get_image_header__free_unpacked
                      (Sfmedir__V1__GetImageHeader *message,
                       ProtobufCAllocator *allocator);
+/* Sfmedir__V1__SimilarHeader methods */
+void   sfmedir__v1__similar_header__init
+                     (Sfmedir__V1__SimilarHeader         *message);
+size_t sfmedir__v1__similar_header__get_packed_size
+                     (const Sfmedir__V1__SimilarHeader   *message);
+size_t sfmedir__v1__similar_header__pack
+                     (const Sfmedir__V1__SimilarHeader   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__similar_header__pack_to_buffer
+                     (const Sfmedir__V1__SimilarHeader   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__SimilarHeader *
+       sfmedir__v1__similar_header__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__similar_header__free_unpacked
+                     (Sfmedir__V1__SimilarHeader *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__OpenPageHeader methods */
+void   sfmedir__v1__open_page_header__init
+                     (Sfmedir__V1__OpenPageHeader         *message);
+size_t sfmedir__v1__open_page_header__get_packed_size
+                     (const Sfmedir__V1__OpenPageHeader   *message);
+size_t sfmedir__v1__open_page_header__pack
+                     (const Sfmedir__V1__OpenPageHeader   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__open_page_header__pack_to_buffer
+                     (const Sfmedir__V1__OpenPageHeader   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__OpenPageHeader *
+       sfmedir__v1__open_page_header__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__open_page_header__free_unpacked
+                     (Sfmedir__V1__OpenPageHeader *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__OpenPageReply methods */
+void   sfmedir__v1__open_page_reply__init
+                     (Sfmedir__V1__OpenPageReply         *message);
+size_t sfmedir__v1__open_page_reply__get_packed_size
+                     (const Sfmedir__V1__OpenPageReply   *message);
+size_t sfmedir__v1__open_page_reply__pack
+                     (const Sfmedir__V1__OpenPageReply   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__open_page_reply__pack_to_buffer
+                     (const Sfmedir__V1__OpenPageReply   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__OpenPageReply *
+       sfmedir__v1__open_page_reply__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__open_page_reply__free_unpacked
+                     (Sfmedir__V1__OpenPageReply *message,
+                      ProtobufCAllocator *allocator);
 /* --- per-message closures --- */
 
 typedef void (*Sfmedir__V1__PictureRegion_Closure)
@@ -372,6 +474,15 @@ typedef void (*Sfmedir__V1__GetImageRequest_Closure)
 typedef void (*Sfmedir__V1__GetImageHeader_Closure)
                  (const Sfmedir__V1__GetImageHeader *message,
                   void *closure_data);
+typedef void (*Sfmedir__V1__SimilarHeader_Closure)
+                 (const Sfmedir__V1__SimilarHeader *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__OpenPageHeader_Closure)
+                 (const Sfmedir__V1__OpenPageHeader *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__OpenPageReply_Closure)
+                 (const Sfmedir__V1__OpenPageReply *message,
+                  void *closure_data);
 
 /* --- services --- */
 
@@ -379,6 +490,14 @@ typedef struct Sfmedir__V1__ImageUser_Service Sfmedir__V1__ImageUser_Service;
 struct Sfmedir__V1__ImageUser_Service
 {
   ProtobufCService base;
+  void (*open_page)(Sfmedir__V1__ImageUser_Service *service,
+                    const Sfmedir__V1__OpenPageHeader *input,
+                    Sfmedir__V1__OpenPageReply_Closure closure,
+                    void *closure_data);
+  void (*similar)(Sfmedir__V1__ImageUser_Service *service,
+                  const Sfmedir__V1__SimilarHeader *input,
+                  Sfmedir__V1__SimilarHeader_Closure closure,
+                  void *closure_data);
   void (*query_images)(Sfmedir__V1__ImageUser_Service *service,
                        const Sfmedir__V1__QueryImagesHeader *input,
                        Sfmedir__V1__QueryReply_Closure closure,
@@ -407,11 +526,21 @@ void sfmedir__v1__image_user__init (Sfmedir__V1__ImageUser_Service *service,
     { &sfmedir__v1__image_user__descriptor, protobuf_c_service_invoke_internal, NULL }
 #define SFMEDIR__V1__IMAGE_USER__INIT(function_prefix__) \
     { SFMEDIR__V1__IMAGE_USER__BASE_INIT,\
+      function_prefix__ ## open_page,\
+      function_prefix__ ## similar,\
       function_prefix__ ## query_images,\
       function_prefix__ ## get_image,\
       function_prefix__ ## list_images,\
       function_prefix__ ## master_status,\
       function_prefix__ ## user_status  }
+void sfmedir__v1__image_user__open_page(ProtobufCService *service,
+                                        const Sfmedir__V1__OpenPageHeader *input,
+                                        Sfmedir__V1__OpenPageReply_Closure closure,
+                                        void *closure_data);
+void sfmedir__v1__image_user__similar(ProtobufCService *service,
+                                      const Sfmedir__V1__SimilarHeader *input,
+                                      Sfmedir__V1__SimilarHeader_Closure closure,
+                                      void *closure_data);
 void sfmedir__v1__image_user__query_images(ProtobufCService *service,
                                            const Sfmedir__V1__QueryImagesHeader *input,
                                            Sfmedir__V1__QueryReply_Closure closure,
@@ -443,6 +572,9 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__query_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__query_result__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__get_image_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__get_image_header__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__similar_header__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__open_page_header__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__open_page_reply__descriptor;
 extern const ProtobufCServiceDescriptor sfmedir__v1__image_user__descriptor;
 
 PROTOBUF_C__END_DECLS

@@ -132,10 +132,14 @@ struct  Sfmedir__V1__CommitUpload
   char *scheme;
   size_t n_placements;
   Sfmedir__V1__ShadowPlacement **placements;
+  /*
+   * The image with the same instance token that this one replaces. Any other refuses the commit.
+   */
+  ProtobufCBinaryData replaces;
 };
 #define SFMEDIR__V1__COMMIT_UPLOAD__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__commit_upload__descriptor) \
-    , NULL, 0, {0,NULL}, 0, (char *)protobuf_c_empty_string, 0,NULL }
+    , NULL, 0, {0,NULL}, 0, (char *)protobuf_c_empty_string, 0,NULL, {0,NULL} }
 
 
 /*
@@ -169,15 +173,23 @@ struct  Sfmedir__V1__DeleteImage
     , {0,NULL}, (char *)protobuf_c_empty_string }
 
 
+/*
+ * Also removes the image that has the same instance token.
+ */
 struct  Sfmedir__V1__RestoreImage
 {
   ProtobufCMessage base;
   ProtobufCBinaryData image_id;
   char *owner;
+  /*
+   * The conditions of CommitUpload apply.
+   */
+  protobuf_c_boolean for_upload;
+  ProtobufCBinaryData replaces;
 };
 #define SFMEDIR__V1__RESTORE_IMAGE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__restore_image__descriptor) \
-    , {0,NULL}, (char *)protobuf_c_empty_string }
+    , {0,NULL}, (char *)protobuf_c_empty_string, 0, {0,NULL} }
 
 
 /*

@@ -15,9 +15,11 @@ package struct ClientConfiguration: Sendable {
   package var keyControl: Address
   package var imageOwner: Address?
   package var imageUser: Address?
+  var gateway: Address?
   /// The names that these daemons' certificates must have; nil accepts any node with the role.
   var imageOwnerNode: String?
   var imageUserNode: String?
+  var gatewayNode: String?
   var masterList: MasterList
   /// Those in the file, and those that earlier commands have learned.
   package var masters: [ServiceClient.Endpoint]
@@ -82,6 +84,7 @@ package struct ClientConfiguration: Sendable {
     if isOwnSite {
       text += line("image_owner", imageOwner) + line("image_owner_node", imageOwnerNode)
       text += line("image_user", imageUser) + line("image_user_node", imageUserNode)
+      text += line("gateway", gateway) + line("gateway_node", gatewayNode)
     }
     let named = masters.filter { $0.node != nil }
     if named.isEmpty { text += line("master", masters.first?.address) }
@@ -116,6 +119,9 @@ package struct ClientConfiguration: Sendable {
     imageUser = try file.optionalAddress("image_user")
     imageOwnerNode = try file.optionalNodeName("image_owner_node")
     imageUserNode = try file.optionalNodeName("image_user_node")
+    gateway = try file.optionalAddress("gateway")
+    // It receives originals, so a gateway of another site must not be accepted.
+    gatewayNode = gateway == nil ? nil : try file.nodeName("gateway_node")
     masterList = MasterList(configured: try file.masters(), stateDirectory: stateDirectory)
     masters = masterList.configured + masterList.learned()
     try file.finish()

@@ -102,6 +102,10 @@ package final class ClusterConnection: Sendable {
       configuration.imageUser, "image_user", .imageUser, node: configuration.imageUserNode)
   }
 
+  package func gateway() throws -> Channel {
+    try channel(configuration.gateway, "gateway", .gateway, node: configuration.gatewayNode)
+  }
+
   /// A client that sends its calls to the leading master.
   package func master() throws -> ServiceClient {
     guard !configuration.masterList.configured.isEmpty else {

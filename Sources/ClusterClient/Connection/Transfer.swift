@@ -53,7 +53,7 @@ extension ClientCall {
   }
 
   /// Receives `count` bytes in pieces, so that a file need not fit into memory.
-  package func receiveFile(count: UInt64, _ take: ([UInt8]) throws -> Void) async throws {
+  package func receiveFile(count: UInt64, _ take: ([UInt8]) async throws -> Void) async throws {
     var received: UInt64 = 0
     while received < count {
       guard let part = try await receive(), case .bulk(let piece) = part else {
@@ -63,7 +63,7 @@ extension ClientCall {
       guard received <= count else {
         throw RPCError(.internalError, "got more than the announced \(count) bytes")
       }
-      try take(piece)
+      try await take(piece)
     }
   }
 }

@@ -1,4 +1,5 @@
 import Base
+import ImagePipeline
 import Imaging
 import Messages
 import RPC
@@ -30,6 +31,23 @@ package struct SimilarityQuery {
     do {
       return try await RestartPatience.run(timeouts) {
         try await attempt(path: path, sizeBytes: sizeBytes, handle)
+      }
+    } catch let error as RPCError {
+      throw CommandFailure(error, during: "querying with \(printable(path))")
+    }
+  }
+
+  /// Sends the picture, and returns a link to its cases on the daemon's page.
+  package func openPage(path: String, sizeBytes: UInt64) async throws -> OpenPageReply {
+    do {
+      return try await RestartPatience.run(timeouts) {
+        // The daemon checks the originals of the cases.
+        let expected = sizeBytes + UInt64(CaseSheet.maximumCases) << 24
+        let call = try await channel.open(
+          ImageUserMethods.openPage, CallOptions(timeout: timeouts.transfer(sizeBytes: expected)))
+        try await call.send(OpenPageHeader(fileBytes: sizeBytes, region: header.region))
+        try await call.sendFile(path, sizeBytes: sizeBytes)
+        return try await call.receiveOnly()
       }
     } catch let error as RPCError {
       throw CommandFailure(error, during: "querying with \(printable(path))")
@@ -120,7 +138,7 @@ package struct QueryAnswer {
 
   /// How similar the result is: "very alike", or "distance 3" for codes.
   package var comparison: String {
-    byCode ? "distance \(result.distance)" : LikenessText.term(result.likeness)
+    byCode ? "distance \(result.distance)" : result.likeness.term
   }
 
   package var line: JSONObject {
@@ -131,7 +149,7 @@ package struct QueryAnswer {
     if byCode {
       line["distance"] = JSONValue(result.distance)
     } else {
-      line["likeness"] = .string(LikenessText.term(result.likeness))
+      line["likeness"] = .string(result.likeness.term)
       line["similarity"] = JSONValue(result.similarity)
     }
     ImageLine.add(tags, to: &line)
@@ -165,19 +183,6 @@ package struct QueryAnswer {
   }
 }
 
-/// The four terms for similarity. A percentage would look like a probability.
-enum LikenessText {
-  static func term(_ likeness: Likeness) -> String {
-    switch likeness {
-    case .samePicture: "same picture"
-    case .veryAlike: "very alike"
-    case .alike: "alike"
-    case .hardlyAlike: "hardly alike"
-    default: "not compared"
-    }
-  }
-}
-
 /// Formats an image's tags for tables and JSON.
 package enum ImageLine {
   package static func add(_ tags: ImageTags, to line: inout JSONObject) {
@@ -191,6 +196,32 @@ package enum ImageLine {
     var pairs = JSONObject()
     for entry in tags.tags { pairs[entry.key] = .string(entry.value) }
     line["tags"] = .object(pairs)
+    if let dicom = tags.dicom { line["dicom"] = .object(attributes(dicom)) }
+    add(outcome: tags.outcome, to: &line)
+    if tags.pseudonymised { line["pseudonymised"] = .bool(true) }
+    if !tags.staysAtSite.isEmpty { line["stays_at_site"] = .string(tags.staysAtSite) }
+  }
+
+  package static func add(outcome: CaseOutcome?, to line: inout JSONObject) {
+    guard let outcome else { return }
+    line["outcome"] = .object([
+      "code": .string(outcome.code), "system": .string(outcome.system),
+      "source": .string(outcome.source),
+      "date": .string(outcome.date), "text": .string(outcome.text),
+    ])
+  }
+
+  private static func attributes(_ dicom: DicomTags) -> JSONObject {
+    [
+      "patient_id": .string(dicom.patientID), "patient_name": .string(dicom.patientName),
+      "accession": .string(dicom.accession), "study_uid": .string(dicom.studyUid),
+      "series_uid": .string(dicom.seriesUid), "instance_uid": .string(dicom.instanceUid),
+      "class_uid": .string(dicom.classUid), "transfer_syntax": .string(dicom.transferSyntax),
+      "modality": .string(dicom.modality), "body_part": .string(dicom.bodyPart),
+      "age": .string(dicom.age), "sex": .string(dicom.sex), "study_date": .string(dicom.studyDate),
+      "series_description": .string(dicom.seriesDescription),
+      "instance_number": JSONValue(dicom.instanceNumber),
+    ]
   }
 
   /// "dicom 512x512", or with several frames "dicom 512x512x20".

@@ -11,8 +11,7 @@ package struct UploadOutcome: Sendable {
     case alreadyStored(imageID: [UInt8])
     /// Another file of this upload with the same bytes is stored.
     case duplicate(of: String)
-    /// A file in a folder without a picture, such as a program, a DICOMDIR or a DICOM report. No
-    /// image is missing.
+    /// A file in a folder with another format, such as a program or a DICOMDIR.
     case notAnImage(String)
     case failed(CommandFailure)
     /// The upload stopped before this file.
@@ -203,7 +202,7 @@ package struct Uploader<Target: UploadTarget>: Sendable {
   }
 
   private static var storable: String {
-    "supported are \(ImageFormat.list) files (DICOM only uncompressed)"
+    "supported are \(ImageFormat.list) files"
   }
 
   /// - Parameter finish: Gets the result for a file, and may return another file to send instead.

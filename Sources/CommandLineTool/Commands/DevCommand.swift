@@ -78,6 +78,9 @@ struct DevUpCommand: ToolCommand {
   @Option(help: .count("Number of image users in a new cluster (default: 1)."))
   var users: Int?
 
+  @Flag(help: "Add a DICOM gateway at \(DevPlan.dicomAddress); see docs/pacs.md.")
+  var pacs = false
+
   @Option(
     help: ArgumentHelp(
       "Shadows needed to restore an image; requires --shadows (default: random per image).",
@@ -154,9 +157,10 @@ struct DevUpCommand: ToolCommand {
     try Files.createDirectories(folder.path)
     let lock = try folder.lock()
     defer { lock.release() }
-    let settings = DevSettings(
+    var settings = DevSettings(
       slaves: slaves, owners: owners, users: users, masters: masters, sharing: try sharing(),
       repair: repairSettings, model: model)
+    settings.wantsGateway = pacs
     let (cluster, started) = try await DevCluster.up(
       folder, settings: settings, waitSeconds: wait,
       logger: WarningLog.logger(output: output, verbose: dev.verbose)

@@ -24,6 +24,7 @@ struct GetCommand: ToolCommand {
     abstract: "Download an original, byte for byte as it was stored.",
     discussion: """
       The file appears under its name only when it is complete and its SHA-256 has been verified.
+      Other sites than the owner's get DICOM files pseudonymised.
 
       EXAMPLE
         sfmedir get 0f3a5c...e1 -o scan.dcm
@@ -48,9 +49,6 @@ struct GetCommand: ToolCommand {
 
   @Flag(help: "Replace an existing file.") var force = false
 
-  /// The size is unknown before the reply: allow time for a large study.
-  private static let expectedBytes: UInt64 = 256 << 20
-
   func validate() throws {
     if output == "-", outputOptions.json {
       throw ValidationError("-o - and --json cannot both use standard output")
@@ -68,17 +66,9 @@ struct GetCommand: ToolCommand {
     let cluster = try await connection.connect(output)
     let request = GetImageRequest(imageID: id.bytes, maximumAgeMilliseconds: age.milliseconds)
     do {
-      let (call, header) = try await RestartPatience.run(connection.timeouts) {
-        let call = try await cluster.imageUser().open(
-          ImageUserMethods.getImage,
-          CallOptions(timeout: connection.timeouts.transfer(sizeBytes: Self.expectedBytes)))
-        try await call.sendLast(request)
-        guard let header = try await call.receiveMessage() else {
-          throw RPCError(.internalError, "the reply is empty")
-        }
-        return (call, header)
-      }
-      try await receive(header, over: call, to: path)
+      let header = try await cluster.download(
+        request, to: path == "-" ? .standardOutput : .file(path, replacing: force),
+        timeouts: connection.timeouts)
       var line: JSONObject = [
         "type": "image", "image_id": .string(id.bytes.hex), "owner": .string(header.owner),
         "path": .string(path),
@@ -92,21 +82,5 @@ struct GetCommand: ToolCommand {
     } catch let error as RPCError {
       throw CommandFailure(error, during: "downloading \(id.bytes.hex)")
     }
-  }
-
-  private func receive(
-    _ header: GetImageHeader, over call: ClientCall<GetImageRequest, GetImageHeader>,
-    to path: String
-  ) async throws {
-    let destination: OriginalSink.Destination =
-      path == "-" ? .standardOutput : .file(path, replacing: force)
-    let sink = try OriginalSink(
-      destination, tags: header.tags ?? ImageTags(), imageID: id.bytes)
-    try await call.receiveFile(count: header.fileBytes) { try sink.take($0) }
-    // Wait for the end of the call: only then all shadows were valid.
-    guard try await call.receive() == nil else {
-      throw RPCError(.internalError, "got more data than announced")
-    }
-    try sink.finish()
   }
 }

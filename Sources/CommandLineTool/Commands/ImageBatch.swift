@@ -9,6 +9,7 @@ struct ImageBatch {
 
   static let remove = ImageBatch(verb: "remove", doing: "removing", done: "removed")
   static let restore = ImageBatch(verb: "restore", doing: "restoring", done: "restored")
+  static let download = ImageBatch(verb: "download", doing: "downloading", done: "downloaded")
   static let move = ImageBatch(verb: "move", doing: "moving", done: "moved")
 
   /// Stops when no daemon replies, because each further call would also time out.

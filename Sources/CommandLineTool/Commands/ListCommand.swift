@@ -16,6 +16,7 @@ struct ListCommand: ToolCommand {
       JSON: a line {"type":"image"} for each image with image_id, owner, file_name, format, width, \
       height, frames, file_bytes, file_sha256, tags, sealed_bytes, stored_at_milliseconds, \
       collection, withheld, removed_at_milliseconds, and error if the tags cannot be decrypted; \
+      dicom, outcome, pseudonymised and stays_at_site if they apply; \
       then one {"type":"summary"} with images, bytes.
 
       Exit codes: 0; 1 some tags cannot be decrypted; see docs/command-line.md.
@@ -32,8 +33,6 @@ struct ListCommand: ToolCommand {
     guard !(all && removed) else { throw ValidationError("--all and --removed exclude each other") }
   }
 
-  private static let pageImages: UInt32 = 500
-
   func execute(_ output: Output) async throws -> ExitStatus {
     let cluster = try await connection.connect(output)
     // A reader cannot ask the owner's daemon.
@@ -41,22 +40,10 @@ struct ListCommand: ToolCommand {
     let channel = try all ? cluster.imageUser() : cluster.imageOwner()
     let method = all ? ImageUserMethods.listImages : ImageOwnerMethods.listOwnImages
     var images: [OwnImage] = []
-    var request = ListOwnImagesRequest(
-      limit: Self.pageImages, maximumAgeMilliseconds: age.milliseconds, removed: removed)
-    while true {
-      let reply: ListOwnImagesReply
-      do {
-        reply = try await RestartPatience.run(connection.timeouts) {
-          try await channel.unary(method, request, CallOptions(timeout: connection.timeouts.small))
-        }
-      } catch {
-        throw CommandFailure(error, during: "listing the images")
-      }
-      for image in reply.images { output.emit(Self.line(of: image)) }
-      images += reply.images
-      // Avoid an endless loop if a reply claims more images but contains none.
-      guard reply.more, let last = reply.images.last else { break }
-      request.after = last.imageID
+    let request = ListOwnImagesRequest(maximumAgeMilliseconds: age.milliseconds, removed: removed)
+    try await ImageLister(channel, timeouts: connection.timeouts, method: method).pages(request) {
+      for image in $0 { output.emit(Self.line(of: image)) }
+      images += $0
     }
     let bytes = images.reduce(UInt64(0)) { $0.addingClamped($1.tags?.fileBytes ?? 0) }
     output.emit([
@@ -64,6 +51,11 @@ struct ListCommand: ToolCommand {
     ])
     if !images.isEmpty { output.print(Self.table(images)) }
     output.print("\(Units.count(images.count, "image")), \(Units.bytes(bytes))")
+    return Self.reportProblems(of: images, output)
+  }
+
+  /// Reports the images whose tags cannot be decrypted.
+  static func reportProblems(of images: [OwnImage], _ output: Output) -> ExitStatus {
     let problems = images.filter { !$0.problem.isEmpty }
     output.fail(
       items: problems.map { image in

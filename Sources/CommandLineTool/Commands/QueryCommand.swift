@@ -20,15 +20,20 @@ struct QueryCommand: ToolCommand {
       RANK-dDISTANCE-ID-NAME), byte for byte as their owners stored them. It never overwrites \
       other files. --montage draws the query and the results on one sheet.
 
+      --open prints a link instead of the results. It logs one browser in as you, and shows ten \
+      cases of other patients with their outcomes (docs/page.md).
+
       EXAMPLE
         sfmedir query case.dcm -k 5 --out similar/ --montage similar.png
         sfmedir query case.png --region 120,80,40,40
+        sfmedir query case.dcm --open
 
       JSON: a line {"type":"result"} for each result with rank, likeness and similarity (0 to 100; \
       with --by-code: distance), image_id, owner, frame, file_name, format, width, height, frames, \
       file_bytes, tags, with --out path, and error if the original is missing; then one \
       {"type":"summary"} with results, problems, remarks, kind, diagnosis_by_chance, \
-      ranked_images, stored_images, unreadable_pictures, index_problem, montage, seconds.
+      ranked_images, stored_images, unreadable_pictures, index_problem, montage, seconds. With \
+      --open only one line {"type":"page"} with link, valid_seconds, cases.
 
       Exit codes: 0; 1 some originals are missing; 65 the query is not an image; see \
       docs/command-line.md.
@@ -41,7 +46,8 @@ struct QueryCommand: ToolCommand {
   @Argument(help: "The query, a \(ImageFormat.list) file.") var image: String
 
   @Option(name: [.customShort("k"), .long], help: "Number of results.")
-  var count = 5
+  var count = Self.defaultCount
+  private static let defaultCount = 5
 
   @Option(help: ArgumentHelp("Write the originals to this folder.", valueName: "folder"))
   var out: String?
@@ -57,6 +63,8 @@ struct QueryCommand: ToolCommand {
   @Flag(help: "Compare hash codes on the masters, as in the paper.") var byCode = false
 
   @Flag(help: "List all pictures, including several of one patient.") var everyPicture = false
+
+  @Flag(help: "Print a one-time link to the cases on the web page.") var open = false
 
   private func chosenRegion() throws -> PictureRegion? {
     guard let region else { return nil }
@@ -77,6 +85,12 @@ struct QueryCommand: ToolCommand {
     }
     if byCode && everyPicture {
       throw ValidationError("--by-code and --every-picture exclude each other")
+    }
+    if open,
+      byCode || everyPicture || out != nil || montage != nil || count != Self.defaultCount
+        || age.milliseconds > 0
+    {
+      throw ValidationError("--open shows ten cases; only --region can change its search")
     }
     _ = try chosenRegion()
     try (1...1000).check(count, of: "-k")
@@ -100,6 +114,9 @@ struct QueryCommand: ToolCommand {
         count: UInt32(count), withImages: out != nil || montage != nil,
         maximumAgeMilliseconds: age.milliseconds, byCode: byCode, region: try chosenRegion(),
         everyPicture: everyPicture))
+    if open {
+      return report(try await query.openPage(path: image, sizeBytes: sizeBytes), to: output)
+    }
     let summary = try await query.run(path: image, sizeBytes: sizeBytes) {
       result, call async throws -> Void in
       var answer = QueryAnswer(result: result, byCode: byCode)
@@ -117,6 +134,17 @@ struct QueryCommand: ToolCommand {
     }
     let nanoseconds = SystemClock().monotonicNanoseconds() - start
     return report(results, summary, seconds: Double(nanoseconds) / 1e9, to: output)
+  }
+
+  /// Starts no browser, because other users of the machine can read a program's arguments.
+  private func report(_ page: OpenPageReply, to output: Output) -> ExitStatus {
+    output.print(printable(page.link))
+    output.remark("open this link within \(page.validSeconds / 60) minutes; it works once")
+    output.emit([
+      "type": "page", "link": .string(page.link), "valid_seconds": JSONValue(page.validSeconds),
+      "cases": JSONValue(page.cases),
+    ])
+    return .success
   }
 
   private var name: String { Files.lastComponent(of: image) }

@@ -1,5 +1,6 @@
 import Base
 import ClusterClient
+import Messages
 import Terminal
 
 struct UploadReport {
@@ -10,6 +11,8 @@ struct UploadReport {
   private(set) var notImages = 0
   private(set) var failures: [(path: String, failure: CommandFailure)] = []
   private(set) var notTried = 0
+  /// Objects that the owner never stores. They count as skipped.
+  private var dropped = 0
   /// Remarks on stored pictures, one sentence each.
   private(set) var remarks: [String] = []
   private(set) var bytes: UInt64 = 0
@@ -32,8 +35,13 @@ struct UploadReport {
     self.seconds = seconds
     fileCount = outcomes.count + unreadable.count
     failures = unreadable.map { ($0.path, CommandFailure($0)) }
+    var notes: [String] = []
     for outcome in outcomes {
+      if case .stored(let reply) = outcome.result, let note = Self.note(on: reply) {
+        notes.append("\(outcome.item.path): \(note)")
+      }
       switch outcome.result {
+      case .stored(let reply) where !reply.dropped.isEmpty: dropped += 1
       // The image was stored by an earlier attempt whose reply was lost, or by someone else in the
       // meantime.
       case .stored(let reply) where reply.existed: alreadyStored += 1
@@ -50,6 +58,8 @@ struct UploadReport {
       case .notTried: notTried += 1
       }
     }
+    // Only the first remarks are printed.
+    remarks = notes + remarks
   }
 
   /// Whether all images are stored. Other files do not matter.
@@ -59,18 +69,39 @@ struct UploadReport {
   /// If the only file failed, its exit code is more specific than "some failed".
   var onlyFailure: CommandFailure? { fileCount == 1 ? failures.first?.failure : nil }
 
+  /// What a person would not expect of a successful upload.
+  private static func note(on reply: StoreImageReply) -> String? {
+    var notes: [String] = []
+    if !reply.dropped.isEmpty { notes.append("skipped: \(reply.dropped)") }
+    if reply.tags?.width == 0 {
+      notes.append("it has no usable picture, so searches do not find it")
+    }
+    if !reply.staysAtSite.isEmpty {
+      notes.append("it stays in the collection 'default': \(reply.staysAtSite)")
+    }
+    if !reply.removedIDs.isEmpty {
+      notes.append(
+        "it replaces or rejects \(Units.count(reply.removedIDs.count, "image")) (ls --removed)")
+    }
+    return notes.isEmpty ? nil : notes.joined(separator: "; ")
+  }
+
   static func line(of outcome: UploadOutcome) -> JSONObject {
     var line: JSONObject = [
       "type": "file", "path": .string(outcome.item.path), "status": "not_tried",
       "bytes": JSONValue(outcome.item.sizeBytes),
     ]
     switch outcome.result {
+    case .stored(let reply) where !reply.dropped.isEmpty:
+      line["status"] = "skipped"
+      line["remark"] = .string(reply.dropped)
     case .stored(let reply):
       line["status"] = reply.existed ? "already_stored" : "stored"
       line["image_id"] = .string(reply.imageID.hex)
       line["sealed_bytes"] = JSONValue(reply.sealedBytes)
       line["shadow_bytes"] = JSONValue(reply.shadowBytes)
       line["remarks"] = .array(reply.remarks.map { .string(QueryRemarks.key($0)) })
+      if let note = Self.note(on: reply) { line["remark"] = .string(note) }
     case .alreadyStored(let imageID):
       line["status"] = "already_stored"
       line["image_id"] = .string(imageID.hex)
@@ -130,7 +161,7 @@ struct UploadReport {
     [
       "type": "summary", "files": JSONValue(fileCount), "stored": JSONValue(stored),
       "already_stored": JSONValue(alreadyStored), "duplicates": JSONValue(duplicates),
-      "not_images": JSONValue(notImages), "skipped": JSONValue(skipped.count),
+      "not_images": JSONValue(notImages), "skipped": JSONValue(skipped.count + dropped),
       "failed": JSONValue(failures.count), "not_tried": JSONValue(notTried),
       "with_old_tags": JSONValue(withOldTags), "bytes": JSONValue(bytes),
       "sealed_bytes": JSONValue(sealedBytes), "shadow_bytes": JSONValue(shadowBytes),
@@ -142,6 +173,7 @@ struct UploadReport {
     var parts = ["\(stored) stored"]
     if alreadyStored > 0 { parts.append("\(alreadyStored) already stored") }
     if duplicates > 0 { parts.append("\(duplicates) duplicates") }
+    if dropped > 0 { parts.append("\(dropped) skipped") }
     if notImages > 0 { parts.append("\(notImages) not images") }
     if !failures.isEmpty { parts.append("\(failures.count) failed") }
     if notTried > 0 { parts.append("\(notTried) not tried") }

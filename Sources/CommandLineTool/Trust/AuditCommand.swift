@@ -209,7 +209,7 @@ extension AuditCommand {
     remark(
       "not asked, because they serve other sites (the masters record their people too)",
       active.filter {
-        [Role.imageOwner, .imageUser].map(\.rawValue).contains($0.roles)
+        [Role.imageOwner, .imageUser, .gateway].map(\.rawValue).contains($0.roles)
           && Identity.site(of: $0.name) != cluster.person.site
       }.map(\.name))
     guard let name = person.map(Files.lastComponent(of:)) else { return }

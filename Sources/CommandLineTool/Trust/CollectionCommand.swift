@@ -81,12 +81,15 @@ struct CollectionMoveCommand: ToolCommand {
 struct StudyCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "study",
-    abstract: "Withhold a patient's images from other sites.",
+    abstract: "List, download, send and remove studies; withhold patients.",
     discussion: """
       EXAMPLE
         sfmedir study withhold --patient 4711
       """,
-    subcommands: [StudyWithholdCommand.self, StudyReleaseCommand.self])
+    subcommands: [
+      StudyListCommand.self, StudyGetCommand.self, StudySendCommand.self, StudyRemoveCommand.self,
+      StudyWithholdCommand.self, StudyReleaseCommand.self,
+    ])
 }
 
 struct PatientOption: ParsableArguments, Sendable {

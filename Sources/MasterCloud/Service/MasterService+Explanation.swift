@@ -23,6 +23,7 @@ extension MasterService {
       image.places, threshold: sharing.threshold, slaves: slaves, bad: bad)
     let moves = try await state.pendingMoves().filter { $0.imageID == id.bytes }
     var reply = ExplainImageReply(record: image.record, epoch: image.epoch, scheme: image.scheme)
+    reply.record?.sealedIdentity = []
     for placement in image.placements.sorted(by: { $0.index < $1.index }) {
       var shadow = explain(placement, health)
       shadow.movingTo = moves.first { $0.index == placement.index }?.slave ?? ""

@@ -16,21 +16,29 @@ extension MasterService {
     try await log.readBarrier(maximumAgeMilliseconds: request.maximumAgeMilliseconds)
     call.context.audit(images: [id.bytes], detail: request.withoutImage ? "tags only" : "original")
     // A user without a grant does not learn that the image exists.
+    let missing = RPCError(
+      .notFound, "image \(id) is not stored, or not granted to this site", reason: "NoSuchImage")
     guard let image = try await state.image(id.bytes), !image.record.isRemoved,
       access(of: call.context.identity).opens(image.record.collectionName)
-    else {
-      throw RPCError(
-        .notFound, "image \(id) is not stored, or not granted to this site", reason: "NoSuchImage")
+    else { throw missing }
+    var record = image.record.visible(to: call.context.identity)
+    if request.withoutImage { return try await call.send(FetchImageHeader(record: record)) }
+    if !record.sealedIdentity.isEmpty {
+      // Read both parts at once, because a reseal may change their key.
+      guard let whole = try await state.read({ try $0.row(id.bytes)?.record }) else {
+        throw missing
+      }
+      (record.sealedIdentity, record.sealedRemainder) = (
+        whole.sealedIdentity, whole.sealedRemainder
+      )
     }
-    let header = FetchImageHeader(record: image.record)
-    if request.withoutImage { return try await call.send(header) }
     // A user may read slowly, so the memory counts against that user's share.
     let memory = try await fetchesInMemory.enter(
       sizeBytes: Int(clamping: image.record.sealedBytes), for: call.context.identity)
     defer { memory.leave() }
     let sealed = try await fetches.fetch(
       image, mayBeOld: request.maximumAgeMilliseconds > 0, within: call.context)
-    try await call.send(header)
+    try await call.send(FetchImageHeader(record: record))
     try await call.send(bulk: sealed)
   }
 
@@ -70,8 +78,18 @@ extension MasterService {
     call.context.audit(images: hits.map(\.record.imageID))
     for (rank, hit) in hits.enumerated() {
       let result = SearchResult(
-        rank: UInt32(rank + 1), distance: UInt32(hit.distance), record: hit.record)
+        rank: UInt32(rank + 1), distance: UInt32(hit.distance),
+        record: hit.record.visible(to: call.context.identity))
       try await call.send(result)
     }
+  }
+}
+
+extension ImageRecord {
+  /// The record without the identity, unless the caller is a daemon of the owner's site.
+  func visible(to caller: Identity) -> ImageRecord {
+    var record = self
+    if caller.site != collectionName.site { record.sealedIdentity = [] }
+    return record
   }
 }

@@ -8,11 +8,17 @@ extension MasterService {
   static let maximumListed = 500
   private static let maximumQueriedIDs = 10_000
 
+  static func pageLimit(_ requested: UInt32) -> Int {
+    requested == 0 ? maximumListed : min(Int(requested), maximumListed)
+  }
+
   func putImage(_ call: ServerCall<PutImageHeader, PutImageReply>) async throws {
-    guard var record = try await call.receiveMessage().record else {
+    let header = try await call.receiveMessage()
+    guard var record = header.record else {
       throw RPCError(.invalidArgument, "the header has no record")
     }
     let id = try RecordRules.check(record, configuration)
+    if !header.replaces.isEmpty { _ = try RecordRules.imageID(header.replaces) }
     record.owner = call.context.identity.node
     call.context.audit(images: [id.bytes])
     // Fail fast: a follower refuses before the client sends the image.
@@ -20,7 +26,7 @@ extension MasterService {
     try await RecordRules.check(RecordRules.needs(of: record), against: keys)
     try RecordRules.checkFingerprint(record, against: keys.ring)
     // Answer before the bytes arrive if the image is stored: the owner does not ask first.
-    if try await isStored(record, call.context) {
+    if try await isStored(record, replacing: header.replaces, call.context) {
       return try await call.send(PutImageReply(existed: true))
     }
     let (sealed, memory) = try await call.receiveBulk(
@@ -32,15 +38,22 @@ extension MasterService {
         .invalidArgument, "the image's seal differs from the one in its record",
         reason: "SealMismatch")
     }
-    let reply = try await uploads.store(record, id: id, sealed: sealed, within: call.context)
+    let reply = try await uploads.store(
+      record, id: id, sealed: sealed, replacing: header.replaces, within: call.context)
     try await call.send(reply)
   }
 
   /// Throws if the owner must seal the record differently, or must restore a removed image instead.
-  private func isStored(_ record: ImageRecord, _ context: CallContext) async throws -> Bool {
+  private func isStored(_ record: ImageRecord, replacing replaced: [UInt8], _ context: CallContext)
+    async throws -> Bool
+  {
     let (found, refusal) = try await queries.run(for: context.caller) {
       try await state.read {
-        (try $0.image(record.imageID), try $0.refusal(of: record, under: record.keys))
+        (
+          try $0.image(record.imageID),
+          try $0.instanceRefusal(of: record, replacing: replaced)
+            ?? $0.refusal(of: record, under: record.keys)
+        )
       }
     }
     let image = found?.record.owner == record.owner ? found : nil
@@ -82,14 +95,21 @@ extension MasterService {
   func hasImages(
     _ request: HasImagesRequest, _ context: CallContext
   ) async throws -> HasImagesReply {
-    guard request.imageIDs.count <= Self.maximumQueriedIDs else {
+    let count = request.imageIDs.count + request.instanceTokens.count
+    guard count <= Self.maximumQueriedIDs else {
       throw RPCError(
         .invalidArgument,
-        "\(request.imageIDs.count) image ids in one call, at most \(Self.maximumQueriedIDs)")
+        "\(count) image ids in one call, at most \(Self.maximumQueriedIDs)")
     }
     try await log.readBarrier()
     let stored = try await queries.run(for: context.caller) {
-      try await state.contains(request.imageIDs, owner: context.identity.node)
+      let owner = context.identity.node
+      var stored = try await state.contains(request.imageIDs, owner: owner)
+      for token in request.instanceTokens {
+        stored.append(
+          try await state.read { try $0.image(that: .describes, token, owner: owner) != nil })
+      }
+      return stored
     }
     return HasImagesReply(stored: stored)
   }
@@ -98,17 +118,22 @@ extension MasterService {
     _ request: ListImagesRequest, _ context: CallContext
   ) async throws -> ListImagesReply {
     try await log.readBarrier(maximumAgeMilliseconds: request.maximumAgeMilliseconds)
-    let limit =
-      request.limit == 0 ? Self.maximumListed : min(Int(request.limit), Self.maximumListed)
+    let limit = Self.pageLimit(request.limit)
     let access = access(of: context.identity)
+    guard request.studyToken.isEmpty || request.patientToken.isEmpty else {
+      throw RPCError(.invalidArgument, "a list is of a study or of a patient, not of both")
+    }
+    let token = [request.studyToken, request.patientToken].first { !$0.isEmpty }
     let selection =
       context.identity.role == .imageOwner
-      ? RecordSelection(owner: context.identity.node) { $0.isRemoved == request.removed }
-      : RecordSelection { !$0.isRemoved && access.opens($0.collectionName) }
+      ? RecordSelection(owner: context.identity.node, token: token) {
+        $0.isRemoved == request.removed
+      }
+      : RecordSelection(token: token) { !$0.isRemoved && access.opens($0.collectionName) }
     let (records, more) = try await queries.run(for: context.caller) {
       try await state.records(after: request.after, limit: limit, selection)
     }
     context.audit(images: records.map(\.imageID))
-    return ListImagesReply(records: records, more: more)
+    return ListImagesReply(records: records.map { $0.visible(to: context.identity) }, more: more)
   }
 }

@@ -15,9 +15,11 @@ extension MasterService {
           : .eraseImage(EraseImage(imageID: id, owner: owner)))
     }
     router.unary(MasterCloudMethods.restoreImage) { [self] request, context in
-      try await change(
-        request, context,
-        by: .restoreImage(RestoreImage(imageID: request.imageID, owner: context.identity.node)))
+      if !request.replaces.isEmpty { _ = try RecordRules.imageID(request.replaces) }
+      let restore = RestoreImage(
+        imageID: request.imageID, owner: context.identity.node, forUpload: request.forUpload,
+        replaces: request.replaces)
+      return try await change(request, context, by: .restoreImage(restore))
     }
     router.unary(MasterCloudMethods.listRecords) { request, context in
       let reply = try await self.listRecords(request, context)
@@ -58,7 +60,7 @@ extension MasterService {
     try await log.readBarrier()
     let owner = context.identity.node
     return try await queries.run(for: context.caller) {
-      var selection = RecordSelection(owner: owner, withRegions: true)
+      var selection = RecordSelection(owner: owner, isWhole: !request.abridged) { _ in true }
       switch request.selection {
       case .imageID(let id):
         let record = try await state.read { try $0.row(id)?.record }
@@ -66,8 +68,7 @@ extension MasterService {
       case .supersededID(let id):
         let record = try await state.read { try $0.superseded(id) }
         return ListImagesReply(records: [record].compactMap { $0?.owner == owner ? $0 : nil })
-      case .patientToken(let token):
-        selection.includes = { [$0.patientToken, $0.aliasToken].contains(token) }
+      case .token(let token): selection.token = token
       case .outdated:
         let keys = try await state.read { try $0.outdatedKeys(of: owner) }.filter {
           $0.name != .threshold
@@ -77,7 +78,7 @@ extension MasterService {
       case nil: throw RPCError(.invalidArgument, "the request selects no records")
       }
       let (records, more) = try await state.records(
-        after: request.after, limit: Self.maximumListed, selection)
+        after: request.after, limit: Self.pageLimit(request.limit), selection)
       return ListImagesReply(records: records, more: more)
     }
   }

@@ -143,6 +143,7 @@ actor ClusterState: ReplicatedStateMachine {
 
   private func apply(_ steps: [StateMachine.Step], first: UInt64) throws -> [LogOutcome?] {
     try machine.apply(steps, first: first).map { applied in
+      if let id = ImageID(applied.replaced) { index.remove(id) }
       switch applied.change {
       case .stored(let record)?: index.insert(record)
       case .resealed(let record)?:

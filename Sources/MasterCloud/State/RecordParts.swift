@@ -1,6 +1,6 @@
 import Messages
 
-/// A record as the state stores it, in three tables.
+/// A record as the state stores it, in three tables. A fourth has its remainder.
 struct RecordParts {
   /// The record without its pictures.
   var record: ImageRecord
@@ -13,6 +13,7 @@ struct RecordParts {
   init(_ record: ImageRecord) {
     self.record = record
     self.record.pictures = []
+    self.record.sealedRemainder = []
     pictures.owner = record.owner
     pictures.collection = record.collection
     for var picture in record.pictures {

@@ -6,7 +6,7 @@ import RPC
 /// Limits for the records of image owners, because the log, the index and every list carry a record
 /// for years.
 ///
-/// A valid record has less than 140 KB, so that its command fits the log.
+/// A valid record has less than 450 KB, so that its command fits the log.
 enum RecordRules {
   static let maximumTagsBytes = 64 << 10
   static let maximumWrappedKeyBytes = 256
@@ -16,6 +16,8 @@ enum RecordRules {
   static let descriptorBytes = 113
   static let regionsBytes = 609
   static let patientTokenBytes = 16
+  static let maximumIdentityBytes = 64 << 10
+  static let maximumRejected = 10_000
 
   static func imageID(_ bytes: [UInt8]) throws(RPCError) -> ImageID {
     guard let id = ImageID(bytes) else {
@@ -38,6 +40,7 @@ enum RecordRules {
     }
     for picture in record.pictures { try check(picture) }
     try checkSharing(record)
+    try checkStudy(record)
     guard (1...maximumWrappedKeyBytes).contains(record.wrappedDataKey.count) else {
       throw RPCError(
         .invalidArgument,
@@ -68,6 +71,27 @@ enum RecordRules {
         reason: "ImageTooLarge")
     }
     return id
+  }
+
+  private static func checkStudy(_ record: ImageRecord) throws(RPCError) {
+    let (identity, remainder) = (record.sealedIdentity, record.sealedRemainder)
+    guard max(identity.count, remainder.count) <= maximumIdentityBytes else {
+      throw RPCError(
+        .invalidArgument, "a sealed identity or remainder has at most \(maximumIdentityBytes) bytes"
+      )
+    }
+    // Both begin with the versions of format and key.
+    guard identity.isEmpty || record.siteKey != nil,
+      remainder.isEmpty || remainder.prefix(5) == identity.prefix(5)
+    else { throw RPCError(.invalidArgument, "identity and remainder must name the same key") }
+    guard let tokens = record.tokens else { return }
+    guard tokens.rejected.count <= maximumRejected else {
+      throw RPCError(.invalidArgument, "a note may reject at most \(maximumRejected) instances")
+    }
+    for token in [tokens.study, tokens.series, tokens.instance, tokens.accession] + tokens.rejected
+    where ![0, patientTokenBytes].contains(token.count) {
+      throw RPCError(.invalidArgument, "a token has \(patientTokenBytes) bytes, not \(token.count)")
+    }
   }
 
   private static func checkSharing(_ record: ImageRecord) throws(RPCError) {
@@ -166,9 +190,12 @@ enum RecordRules {
     let sealed = record.pictures.flatMap { [$0.sealedDescriptor, $0.sealedRegions] }.compactMap {
       UInt32(bigEndian: $0, at: 1)
     }
-    return codes.map { .codeSpace($0.codeSpace) }
+    let needs: [KeyNeed] =
+      codes.map { .codeSpace($0.codeSpace) }
       + ([record.imageKeyVersion] + sealed).map { .version(.image(record.collectionName), $0) }
       + codes.map { .version(.index, $0.indexKeyVersion) }
+    guard let key = record.siteKey else { return needs }
+    return needs + [.version(key.name, key.version)]
   }
 
   /// Throws FAILED_PRECONDITION if the cluster lacks one of `needs`, and UNAVAILABLE if the key

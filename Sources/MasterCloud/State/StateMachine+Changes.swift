@@ -54,10 +54,13 @@ extension StateMachine {
 
   /// Adds a change and deletes the oldest one beyond ``keptChanges``. All masters do so at the same
   /// entry.
-  func keep(_ change: Change, at mark: ChangeMark) throws(DatabaseError) {
+  func keep(_ change: Change, replacing replaced: [UInt8], at mark: ChangeMark)
+    throws(DatabaseError)
+  {
     let index = DatabaseValue.integer(Int64(mark.index))
     try database.query(
-      "INSERT INTO changes VALUES (?, ?, ?)", [index, .blob(change.imageID), .blob(mark.history)])
+      "INSERT INTO changes VALUES (?, ?, ?, ?)",
+      [index, .blob(change.imageID), .blob(mark.history), .blob(replaced)])
     try database.query(
       "UPDATE epochs SET changed = ? WHERE image_id = ?", [index, .blob(change.imageID)])
     if try database.meta("changes") < keptChanges {
@@ -141,7 +144,7 @@ extension StateMachine {
     try database.scan(
       """
       SELECT c.log_index, c.history, c.image_id, e.changed = c.log_index OR e.changed > ?2,
-        p.image_id IS NULL, p.record
+        p.image_id IS NULL, p.record, c.replaced
       FROM changes c CROSS JOIN epochs e ON e.image_id = c.image_id
       LEFT JOIN pictures p ON p.image_id = c.image_id AND p.removed_at = 0
       WHERE c.log_index > ?1 AND c.log_index <= ?2 ORDER BY c.log_index
@@ -149,6 +152,10 @@ extension StateMachine {
     ) { (row) throws(DatabaseError) in
       reached = ChangeMark(index: UInt64(row.integer(0)), history: row.blob(1))
       rows += 1
+      if row.byteCount(6) > 0 {
+        items.append(ChangePage.Item(imageID: row.blob(6), pictures: nil))
+        bytes += row.byteCount(6)
+      }
       if row.integer(3) != 0 {
         let isDeleted = row.integer(4) != 0
         items.append(

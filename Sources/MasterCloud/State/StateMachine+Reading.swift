@@ -64,12 +64,22 @@ extension StateMachine {
   {
     var (scanned, decoded) = (0, 0)
     var isPaused = false
+    let rows =
+      selection.token == nil
+      ? "images i WHERE image_id > ?1 ORDER BY image_id"
+      : """
+      tokens t CROSS JOIN images i ON i.image_id = t.image_id
+      WHERE token = ?3 AND purpose = \(TokenPurpose.describes.rawValue) AND t.image_id > ?1
+      ORDER BY t.image_id
+      """
+    var values: [DatabaseValue] = [.blob(page.scannedThrough), .text(selection.owner ?? "")]
+    if let token = selection.token { values.append(.blob(token)) }
     try database.scan(
       """
-      SELECT image_id, owner, record, CASE WHEN ?2 IN ('', owner)
+      SELECT i.image_id, owner, record, CASE WHEN ?2 IN ('', owner)
         THEN (SELECT record FROM pictures p WHERE p.image_id = i.image_id) END
-      FROM images i WHERE image_id > ?1 ORDER BY image_id
-      """, [.blob(page.scannedThrough), .text(selection.owner ?? "")]
+      FROM \(rows)
+      """, values
     ) { (row) throws(DatabaseError) in
       if selection.owner == nil || selection.owner == row.text(1) {
         decoded += 1
@@ -77,11 +87,12 @@ extension StateMachine {
           throw DatabaseError(code: 0, description: "a stored record cannot be decoded")
         }
         if selection.includes(record) {
-          if selection.withRegions, let whole = try self.row(record.imageID) {
+          if selection.isWhole, let whole = try self.row(record.imageID) {
             record = whole.record
           }
           let regions = record.pictures.reduce(0) { $0 + $1.sealedRegions.count + 4 }
-          page.add(record, bytes: row.byteCount(2) + row.byteCount(3) + regions + 8, limit: limit)
+          let bytes = row.byteCount(2) + row.byteCount(3) + regions + record.sealedRemainder.count
+          page.add(record, bytes: bytes + 16, limit: limit)
           if page.more { return false }
         }
       }

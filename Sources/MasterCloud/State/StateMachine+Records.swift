@@ -4,7 +4,7 @@ import Messages
 
 /// A stored image without its placements.
 struct ImageRow: Sendable {
-  /// With pictures and regions.
+  /// With pictures, regions and remainder.
   var record: ImageRecord
   var epoch: UInt32
   var threshold: [UInt8]
@@ -22,7 +22,7 @@ extension ImageRecord {
     Set(
       pictures.flatMap(\.codes).map { KeyID(.index, $0.indexKeyVersion) } + [
         KeyID(.image(collectionName), imageKeyVersion)
-      ])
+      ] + [siteKey].compactMap { $0 })
   }
 }
 
@@ -54,7 +54,17 @@ extension StateMachine {
       found = ImageRow(
         record: record, epoch: UInt32(row.integer(3)), threshold: row.blob(4), scheme: row.text(5))
     }
+    let remainder = try remainder(of: id)
+    found?.record.sealedRemainder = remainder
     return found
+  }
+
+  func remainder(of id: [UInt8]) throws(DatabaseError) -> [UInt8] {
+    var remainder: [UInt8] = []
+    try database.query("SELECT remainder FROM remainders WHERE image_id = ?", [.blob(id)]) {
+      (row) throws(DatabaseError) in remainder = row.blob(0)
+    }
+    return remainder
   }
 
   func insert(_ row: ImageRow) throws(DatabaseError) {
@@ -72,13 +82,19 @@ extension StateMachine {
     if !parts.regions.regions.isEmpty {
       try database.query("INSERT INTO regions VALUES (?, ?)", [id, .blob(parts.regions.encoded())])
     }
+    if !record.sealedRemainder.isEmpty {
+      try database.query(
+        "INSERT INTO remainders VALUES (?, ?)", [id, .blob(record.sealedRemainder)])
+    }
+    try insertTokens(of: record)
     try count(row, by: 1)
   }
 
   private func delete(_ row: ImageRow) throws(DatabaseError) {
-    for table in ["images", "pictures", "regions"] {
+    for table in ["images", "pictures", "regions", "remainders"] {
       try database.query("DELETE FROM \(table) WHERE image_id = ?", [.blob(row.record.imageID)])
     }
+    try deleteTokens(of: row.record)
     try count(row, by: -1)
   }
 
@@ -126,6 +142,7 @@ extension StateMachine {
         "INSERT OR IGNORE INTO erasures VALUES (?, ?)",
         [.integer(Int64(bitPattern: erase.erasure)), .blob(erase.imageID)])
       guard database.changes == 1 else { return nothing }
+      try keepTombstone(of: record)
     }
     try forgetSuperseded([erase.imageID])
     try discardPlacements(of: erase.imageID, epoch: row.epoch)
@@ -150,6 +167,7 @@ extension StateMachine {
     }
     if let refusal = try refusal(of: new, under: new.keys) { return Applied(outcome: refusal) }
     (new.sealedBytes, new.sealedTag) = (old.sealedBytes, old.sealedTag)
+    new.tokens = old.tokens
     new.storedAtMilliseconds = old.storedAtMilliseconds
     new.removedAtMilliseconds = old.removedAtMilliseconds
     try delete(row)

@@ -9,12 +9,13 @@ extension StateMachine {
     let indexVersion = record.pictures.flatMap(\.codes).map(\.indexKeyVersion).min() ?? 0
     try database.query(
       """
-      INSERT INTO superseded VALUES (?, ?, ?, ?, ?, ?)
+      INSERT INTO superseded VALUES (?, ?, ?, ?, ?, ?, ?, ?)
       ON CONFLICT DO UPDATE SET resealed_at = excluded.resealed_at
       """,
       [
         .blob(record.imageID), .integer(Int64(time)), .text("\(record.collectionName)"),
         .integer(Int64(record.imageKeyVersion)), .integer(Int64(indexVersion)),
+        .text(record.siteKey?.name.scope ?? ""), .integer(Int64(record.siteKey?.version ?? 0)),
         .blob(record.encoded()),
       ])
   }
@@ -43,6 +44,8 @@ extension StateMachine {
       if key.name == .index { conditions.append(("index_version = ?", [version])) }
       if key.name.kind == .image {
         conditions.append(("scope = ? AND version = ?", [.text(key.name.scope), version]))
+        conditions.append(
+          ("site_scope = ? AND site_version = ?", [.text(key.name.scope), version]))
       }
     }
     var ids: [[UInt8]] = []

@@ -68,6 +68,8 @@ struct StateMachine {
     /// Nil for entries of the consensus itself.
     var outcome: LogOutcome?
     var change: Change?
+    /// The id of the image that the change has removed, or empty.
+    var replaced: [UInt8] = []
   }
 
   /// A change of the stored images.
@@ -117,7 +119,9 @@ struct StateMachine {
       hash = sha256(hash + entry + (decided?.encoded() ?? []))
       history = sha256(history + entry)
       if let change = applied.change {
-        try keep(change, at: ChangeMark(index: index, history: Array(history.prefix(8))))
+        try keep(
+          change, replacing: applied.replaced,
+          at: ChangeMark(index: index, history: Array(history.prefix(8))))
       }
       results.append(applied)
     }
@@ -180,8 +184,7 @@ struct StateMachine {
     case .abortUpload(let abort): try discard(abort.imageID, epoch: abort.epoch)
     case .deleteImage(let delete):
       return try setRemoval(of: delete.imageID, owner: delete.owner, to: max(1, time))
-    case .restoreImage(let restore):
-      return try setRemoval(of: restore.imageID, owner: restore.owner, to: 0)
+    case .restoreImage(let restore): return try apply(restore, at: time)
     case .eraseImage(let erase): return try apply(erase)
     case .resealImage(let reseal): return try apply(reseal, at: time)
     case .forgetSuperseded(let forget): try forgetSuperseded(forget.imageIDs)
@@ -270,17 +273,19 @@ struct StateMachine {
       scheme: commit.scheme)
     var ending = try conflict(id, owner: record.owner)
     if ending == nil { ending = try refusal(of: record, under: row.keys) }
+    if ending == nil { ending = try instanceRefusal(of: record, replacing: commit.replaces) }
     if let ending {
       // Something changed during the upload, so its shadows are garbage.
       try discardPlacements(of: id, epoch: commit.epoch)
       return Applied(outcome: ending)
     }
+    let replaced = try removeOtherCopy(of: record, at: time)
     try insert(row)
     try count(images: 1, bytes: Int64(clamping: record.sealedBytes), of: record.owner)
     // The tags are known only now.
     try removePlacements(of: id, epoch: commit.epoch)
     for placement in commit.placements { try insert(placement, of: id, epoch: commit.epoch) }
-    return Applied(outcome: LogOutcome(), change: .stored(record))
+    return Applied(outcome: LogOutcome(), change: .stored(record), replaced: replaced)
   }
 
   private func insert(

@@ -5,7 +5,7 @@ struct StateSchema {
   private let database: Database
 
   /// The version of these tables. A state with any other version is refused.
-  static let version: Int64 = 7
+  static let version: Int64 = 8
 
   init(_ database: Database) { self.database = database }
 
@@ -42,14 +42,23 @@ struct StateSchema {
     CREATE INDEX pictures_by_removal ON pictures (removed_at) WHERE removed_at > 0;
     -- Only images that have regions.
     CREATE TABLE regions (image_id BLOB PRIMARY KEY, regions BLOB NOT NULL) WITHOUT ROWID;
+    -- What pseudonymisation has removed from a file. Lists do not read it.
+    CREATE TABLE remainders (image_id BLOB NOT NULL UNIQUE, remainder BLOB NOT NULL);
+    -- The tokens of each record, removed ones too. purpose is a TokenPurpose.
+    CREATE TABLE tokens (
+      token BLOB NOT NULL, purpose INTEGER NOT NULL, image_id BLOB NOT NULL,
+      PRIMARY KEY (token, purpose, image_id)
+    ) WITHOUT ROWID;
     -- The last epoch that was used, and the log index at which the image was last stored or
     -- deleted. A row outlives its image, so that an epoch is never used twice.
     CREATE TABLE epochs (
       image_id BLOB PRIMARY KEY, epoch INTEGER NOT NULL, changed INTEGER NOT NULL
     ) WITHOUT ROWID;
     -- Images that were stored or deleted. history is the start of the hash of all entries so far.
+    -- replaced is the image that the same entry has removed, or empty.
     CREATE TABLE changes (
-      log_index INTEGER PRIMARY KEY, image_id BLOB NOT NULL, history BLOB NOT NULL
+      log_index INTEGER PRIMARY KEY, image_id BLOB NOT NULL, history BLOB NOT NULL,
+      replaced BLOB NOT NULL
     );
     CREATE TABLE uploads (
       image_id BLOB NOT NULL, epoch INTEGER NOT NULL, begun_at INTEGER NOT NULL,
@@ -103,10 +112,12 @@ struct StateSchema {
     -- Records as they were before their owner resealed them, with the keys that they need.
     CREATE TABLE superseded (
       image_id BLOB NOT NULL UNIQUE, resealed_at INTEGER NOT NULL, scope TEXT NOT NULL,
-      version INTEGER NOT NULL, index_version INTEGER NOT NULL, record BLOB NOT NULL
+      version INTEGER NOT NULL, index_version INTEGER NOT NULL, site_scope TEXT NOT NULL,
+      site_version INTEGER NOT NULL, record BLOB NOT NULL
     );
     CREATE INDEX superseded_by_time ON superseded (resealed_at);
     CREATE INDEX superseded_by_key ON superseded (scope, version);
+    CREATE INDEX superseded_by_site_key ON superseded (site_scope, site_version);
     CREATE INDEX superseded_by_index_key ON superseded (index_version);
     CREATE TABLE withheld (
       owner TEXT NOT NULL, patient BLOB NOT NULL, PRIMARY KEY (owner, patient)

@@ -92,7 +92,10 @@ extension LogOutcome {
 struct RecordSelection: Sendable {
   /// Nil: all owners.
   var owner: String?
-  var withRegions = false
+  /// Not nil: only the records with this token are read.
+  var token: [UInt8]?
+  /// With regions and remainders.
+  var isWhole = false
   var includes: @Sendable (ImageRecord) -> Bool = { !$0.isRemoved }
 }
 

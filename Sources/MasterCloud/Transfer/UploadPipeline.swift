@@ -43,13 +43,14 @@ struct UploadPipeline: Sendable {
 
   /// Stores the sealed image and returns once its placement is committed.
   func store(
-    _ record: ImageRecord, id: ImageID, sealed: [UInt8], within context: CallContext
+    _ record: ImageRecord, id: ImageID, sealed: [UInt8], replacing replaced: [UInt8],
+    within context: CallContext
   ) async throws -> PutImageReply {
     var failed: Set<String> = []
     var lastError = RPCError(.unavailable, "no attempt was made")
     for _ in 0..<Self.attempts {
       do {
-        return try await attempt(record, id, sealed, avoiding: failed, within: context)
+        return try await attempt(record, id, sealed, replaced, avoiding: failed, within: context)
       } catch let failure as ShadowWriteFailure {
         failed.formUnion(failure.slaves)
         lastError = failure.rpcError
@@ -62,7 +63,8 @@ struct UploadPipeline: Sendable {
   }
 
   private func attempt(
-    _ record: ImageRecord, _ id: ImageID, _ sealed: [UInt8], avoiding failed: Set<String>,
+    _ record: ImageRecord, _ id: ImageID, _ sealed: [UInt8], _ replaced: [UInt8],
+    avoiding failed: Set<String>,
     within context: CallContext
   ) async throws -> PutImageReply {
     let (sharing, nodes) = try placement.placesForNewImage(
@@ -97,7 +99,8 @@ struct UploadPipeline: Sendable {
       }
       for offset in placements.indices { placements[offset].tag = tags[offset] }
       let reply = try await commit(
-        record, upload, placements, sharing, tagKey, bytes: feed.bodyByteCount * placements.count)
+        record, replaced, upload, placements, sharing, tagKey,
+        bytes: feed.bodyByteCount * placements.count)
       for placement in missing { slaves.reportMissing(placement.name, on: placement.slave) }
       return reply
     } catch {
@@ -216,7 +219,8 @@ struct UploadPipeline: Sendable {
   // MARK: Ending the upload
 
   private func commit(
-    _ record: ImageRecord, _ upload: PendingUpload, _ placements: [ShadowPlacement],
+    _ record: ImageRecord, _ replaced: [UInt8], _ upload: PendingUpload,
+    _ placements: [ShadowPlacement],
     _ sharing: Sharing, _ tagKey: SecretBytes, bytes: Int
   ) async throws -> PutImageReply {
     guard let (version, key) = keys.ring.current(.threshold), let id = ImageID(upload.imageID)
@@ -228,7 +232,7 @@ struct UploadPipeline: Sendable {
       epoch: upload.epoch, entropy: entropy)
     let commit = CommitUpload(
       record: record, epoch: upload.epoch, encryptedThreshold: encrypted.bytes,
-      thresholdKeyVersion: version, scheme: scheme.name, placements: placements)
+      thresholdKeyVersion: version, scheme: scheme.name, placements: placements, replaces: replaced)
     let outcome = try await log.propose(.commitUpload(commit))
     try outcome.check()
     if outcome.existed { return PutImageReply(existed: true) }

@@ -62,6 +62,35 @@ public struct SearchablePicture: WireMessage, Equatable {
   }
 }
 
+public struct StudyTokens: WireMessage, Equatable {
+  public var study: [UInt8] = []
+  public var series: [UInt8] = []
+  public var instance: [UInt8] = []
+  public var accession: [UInt8] = []
+  public var rejected: [[UInt8]] = []
+
+  public init() {}
+  public init(
+    study: [UInt8] = [], series: [UInt8] = [], instance: [UInt8] = [], accession: [UInt8] = [],
+    rejected: [[UInt8]] = []
+  ) {
+    self.study = study
+    self.series = series
+    self.instance = instance
+    self.accession = accession
+    self.rejected = rejected
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__StudyTokens>) { sfmedir__v1__study_tokens__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__StudyTokens, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&study, &c.study)
+    try a.copy(&series, &c.series)
+    try a.copy(&instance, &c.instance)
+    try a.copy(&accession, &c.accession)
+    try a.copy(&rejected, &c.rejected, &c.n_rejected)
+  }
+}
+
 public struct ImageRecord: WireMessage, Equatable {
   public var imageID: [UInt8] = []
   public var owner: String = ""
@@ -78,6 +107,9 @@ public struct ImageRecord: WireMessage, Equatable {
   public var withheld: Bool = false
   public var removedAtMilliseconds: UInt64 = 0
   public var aliasToken: [UInt8] = []
+  public var tokens: StudyTokens?
+  public var sealedIdentity: [UInt8] = []
+  public var sealedRemainder: [UInt8] = []
 
   public init() {}
   public init(
@@ -85,7 +117,8 @@ public struct ImageRecord: WireMessage, Equatable {
     wrappedDataKey: [UInt8] = [], imageKeyVersion: UInt32 = 0, sealedTags: [UInt8] = [],
     sealedBytes: UInt64 = 0, sealedTag: [UInt8] = [], storedAtMilliseconds: UInt64 = 0,
     imageKeyFingerprint: [UInt8] = [], collection: String = "", patientToken: [UInt8] = [],
-    withheld: Bool = false, removedAtMilliseconds: UInt64 = 0, aliasToken: [UInt8] = []
+    withheld: Bool = false, removedAtMilliseconds: UInt64 = 0, aliasToken: [UInt8] = [],
+    tokens: StudyTokens? = nil, sealedIdentity: [UInt8] = [], sealedRemainder: [UInt8] = []
   ) {
     self.imageID = imageID
     self.owner = owner
@@ -102,6 +135,9 @@ public struct ImageRecord: WireMessage, Equatable {
     self.withheld = withheld
     self.removedAtMilliseconds = removedAtMilliseconds
     self.aliasToken = aliasToken
+    self.tokens = tokens
+    self.sealedIdentity = sealedIdentity
+    self.sealedRemainder = sealedRemainder
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ImageRecord>) { sfmedir__v1__image_record__init(c) }
@@ -121,6 +157,9 @@ public struct ImageRecord: WireMessage, Equatable {
     try a.copy(&withheld, &c.withheld)
     try a.copy(&removedAtMilliseconds, &c.removed_at_milliseconds)
     try a.copy(&aliasToken, &c.alias_token)
+    try a.copy(&tokens, &c.tokens)
+    try a.copy(&sealedIdentity, &c.sealed_identity)
+    try a.copy(&sealedRemainder, &c.sealed_remainder)
   }
 }
 

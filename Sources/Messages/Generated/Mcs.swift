@@ -4,17 +4,20 @@ public import CWire
 
 public struct PutImageHeader: WireMessage, Equatable {
   public var record: ImageRecord?
+  public var replaces: [UInt8] = []
 
   public init() {}
   public init(
-    record: ImageRecord? = nil
+    record: ImageRecord? = nil, replaces: [UInt8] = []
   ) {
     self.record = record
+    self.replaces = replaces
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PutImageHeader>) { sfmedir__v1__put_image_header__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__PutImageHeader, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&record, &c.record)
+    try a.copy(&replaces, &c.replaces)
   }
 }
 
@@ -42,17 +45,20 @@ public struct PutImageReply: WireMessage, Equatable {
 
 public struct HasImagesRequest: WireMessage, Equatable {
   public var imageIDs: [[UInt8]] = []
+  public var instanceTokens: [[UInt8]] = []
 
   public init() {}
   public init(
-    imageIDs: [[UInt8]] = []
+    imageIDs: [[UInt8]] = [], instanceTokens: [[UInt8]] = []
   ) {
     self.imageIDs = imageIDs
+    self.instanceTokens = instanceTokens
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__HasImagesRequest>) { sfmedir__v1__has_images_request__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__HasImagesRequest, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&imageIDs, &c.image_ids, &c.n_image_ids)
+    try a.copy(&instanceTokens, &c.instance_tokens, &c.n_instance_tokens)
   }
 }
 
@@ -346,14 +352,19 @@ public struct DeleteImageRequest: WireMessage, Equatable {
   public var imageID: [UInt8] = []
   public var client: [UInt8] = []
   public var sequence: UInt64 = 0
+  public var forUpload: Bool = false
+  public var replaces: [UInt8] = []
 
   public init() {}
   public init(
-    imageID: [UInt8] = [], client: [UInt8] = [], sequence: UInt64 = 0
+    imageID: [UInt8] = [], client: [UInt8] = [], sequence: UInt64 = 0, forUpload: Bool = false,
+    replaces: [UInt8] = []
   ) {
     self.imageID = imageID
     self.client = client
     self.sequence = sequence
+    self.forUpload = forUpload
+    self.replaces = replaces
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DeleteImageRequest>) { sfmedir__v1__delete_image_request__init(c) }
@@ -361,6 +372,8 @@ public struct DeleteImageRequest: WireMessage, Equatable {
     try a.copy(&imageID, &c.image_id)
     try a.copy(&client, &c.client)
     try a.copy(&sequence, &c.sequence)
+    try a.copy(&forUpload, &c.for_upload)
+    try a.copy(&replaces, &c.replaces)
   }
 }
 
@@ -386,20 +399,24 @@ public struct DeleteImageReply: WireMessage, Equatable {
 public struct ListRecordsRequest: WireMessage, Equatable {
   public enum Selection: Equatable, Sendable {
     case imageID([UInt8])
-    case patientToken([UInt8])
+    case token([UInt8])
     case outdated(Empty)
     case supersededID([UInt8])
   }
 
   public var after: [UInt8] = []
   public var selection: Selection?
+  public var limit: UInt32 = 0
+  public var abridged: Bool = false
 
   public init() {}
   public init(
-    after: [UInt8] = [], selection: Selection? = nil
+    after: [UInt8] = [], selection: Selection? = nil, limit: UInt32 = 0, abridged: Bool = false
   ) {
     self.after = after
     self.selection = selection
+    self.limit = limit
+    self.abridged = abridged
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListRecordsRequest>) { sfmedir__v1__list_records_request__init(c) }
@@ -410,9 +427,9 @@ public struct ListRecordsRequest: WireMessage, Equatable {
       case .imageID(let v):
         c.selection_case.rawValue = 2
         c.image_id = v.wire(in: a)
-      case .patientToken(let v):
+      case .token(let v):
         c.selection_case.rawValue = 3
-        c.patient_token = v.wire(in: a)
+        c.token = v.wire(in: a)
       case .outdated(let v):
         c.selection_case.rawValue = 4
         c.outdated = v.wire(in: a)
@@ -424,12 +441,14 @@ public struct ListRecordsRequest: WireMessage, Equatable {
     } else {
       switch c.selection_case.rawValue {
       case 2: selection = .imageID(.init(wire: c.image_id, in: a))
-      case 3: selection = .patientToken(.init(wire: c.patient_token, in: a))
+      case 3: selection = .token(.init(wire: c.token, in: a))
       case 4: selection = .outdated(try .init(wire: c.outdated, in: a))
       case 5: selection = .supersededID(.init(wire: c.superseded_id, in: a))
       default: break
       }
     }
+    try a.copy(&limit, &c.limit)
+    try a.copy(&abridged, &c.abridged)
   }
 }
 
@@ -476,16 +495,20 @@ public struct ListImagesRequest: WireMessage, Equatable {
   public var limit: UInt32 = 0
   public var maximumAgeMilliseconds: UInt64 = 0
   public var removed: Bool = false
+  public var studyToken: [UInt8] = []
+  public var patientToken: [UInt8] = []
 
   public init() {}
   public init(
     after: [UInt8] = [], limit: UInt32 = 0, maximumAgeMilliseconds: UInt64 = 0,
-    removed: Bool = false
+    removed: Bool = false, studyToken: [UInt8] = [], patientToken: [UInt8] = []
   ) {
     self.after = after
     self.limit = limit
     self.maximumAgeMilliseconds = maximumAgeMilliseconds
     self.removed = removed
+    self.studyToken = studyToken
+    self.patientToken = patientToken
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListImagesRequest>) { sfmedir__v1__list_images_request__init(c) }
@@ -494,6 +517,8 @@ public struct ListImagesRequest: WireMessage, Equatable {
     try a.copy(&limit, &c.limit)
     try a.copy(&maximumAgeMilliseconds, &c.maximum_age_milliseconds)
     try a.copy(&removed, &c.removed)
+    try a.copy(&studyToken, &c.study_token)
+    try a.copy(&patientToken, &c.patient_token)
   }
 }
 

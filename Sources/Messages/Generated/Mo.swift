@@ -21,6 +21,97 @@ public struct TagEntry: WireMessage, Equatable {
   }
 }
 
+public struct DicomTags: WireMessage, Equatable {
+  public var patientID: String = ""
+  public var patientName: String = ""
+  public var accession: String = ""
+  public var studyUid: String = ""
+  public var seriesUid: String = ""
+  public var instanceUid: String = ""
+  public var classUid: String = ""
+  public var transferSyntax: String = ""
+  public var modality: String = ""
+  public var bodyPart: String = ""
+  public var age: String = ""
+  public var sex: String = ""
+  public var studyDate: String = ""
+  public var seriesDescription: String = ""
+  public var instanceNumber: UInt32 = 0
+
+  public init() {}
+  public init(
+    patientID: String = "", patientName: String = "", accession: String = "", studyUid: String = "",
+    seriesUid: String = "", instanceUid: String = "", classUid: String = "",
+    transferSyntax: String = "", modality: String = "", bodyPart: String = "", age: String = "",
+    sex: String = "", studyDate: String = "", seriesDescription: String = "",
+    instanceNumber: UInt32 = 0
+  ) {
+    self.patientID = patientID
+    self.patientName = patientName
+    self.accession = accession
+    self.studyUid = studyUid
+    self.seriesUid = seriesUid
+    self.instanceUid = instanceUid
+    self.classUid = classUid
+    self.transferSyntax = transferSyntax
+    self.modality = modality
+    self.bodyPart = bodyPart
+    self.age = age
+    self.sex = sex
+    self.studyDate = studyDate
+    self.seriesDescription = seriesDescription
+    self.instanceNumber = instanceNumber
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DicomTags>) { sfmedir__v1__dicom_tags__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__DicomTags, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&patientID, &c.patient_id)
+    try a.copy(&patientName, &c.patient_name)
+    try a.copy(&accession, &c.accession)
+    try a.copy(&studyUid, &c.study_uid)
+    try a.copy(&seriesUid, &c.series_uid)
+    try a.copy(&instanceUid, &c.instance_uid)
+    try a.copy(&classUid, &c.class_uid)
+    try a.copy(&transferSyntax, &c.transfer_syntax)
+    try a.copy(&modality, &c.modality)
+    try a.copy(&bodyPart, &c.body_part)
+    try a.copy(&age, &c.age)
+    try a.copy(&sex, &c.sex)
+    try a.copy(&studyDate, &c.study_date)
+    try a.copy(&seriesDescription, &c.series_description)
+    try a.copy(&instanceNumber, &c.instance_number)
+  }
+}
+
+public struct CaseOutcome: WireMessage, Equatable {
+  public var code: String = ""
+  public var system: String = ""
+  public var source: String = ""
+  public var date: String = ""
+  public var text: String = ""
+
+  public init() {}
+  public init(
+    code: String = "", system: String = "", source: String = "", date: String = "",
+    text: String = ""
+  ) {
+    self.code = code
+    self.system = system
+    self.source = source
+    self.date = date
+    self.text = text
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CaseOutcome>) { sfmedir__v1__case_outcome__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__CaseOutcome, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&code, &c.code)
+    try a.copy(&system, &c.system)
+    try a.copy(&source, &c.source)
+    try a.copy(&date, &c.date)
+    try a.copy(&text, &c.text)
+  }
+}
+
 public struct ImageTags: WireMessage, Equatable {
   public var fileName: String = ""
   public var format: String = ""
@@ -30,11 +121,18 @@ public struct ImageTags: WireMessage, Equatable {
   public var fileBytes: UInt64 = 0
   public var fileDigest: [UInt8] = []
   public var tags: [TagEntry] = []
+  public var dicom: DicomTags?
+  public var outcome: CaseOutcome?
+  public var pseudonymised: Bool = false
+  public var staysAtSite: String = ""
+  public var burntInText: Bool = false
 
   public init() {}
   public init(
     fileName: String = "", format: String = "", width: UInt32 = 0, height: UInt32 = 0,
-    frames: UInt32 = 0, fileBytes: UInt64 = 0, fileDigest: [UInt8] = [], tags: [TagEntry] = []
+    frames: UInt32 = 0, fileBytes: UInt64 = 0, fileDigest: [UInt8] = [], tags: [TagEntry] = [],
+    dicom: DicomTags? = nil, outcome: CaseOutcome? = nil, pseudonymised: Bool = false,
+    staysAtSite: String = "", burntInText: Bool = false
   ) {
     self.fileName = fileName
     self.format = format
@@ -44,6 +142,11 @@ public struct ImageTags: WireMessage, Equatable {
     self.fileBytes = fileBytes
     self.fileDigest = fileDigest
     self.tags = tags
+    self.dicom = dicom
+    self.outcome = outcome
+    self.pseudonymised = pseudonymised
+    self.staysAtSite = staysAtSite
+    self.burntInText = burntInText
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ImageTags>) { sfmedir__v1__image_tags__init(c) }
@@ -56,6 +159,40 @@ public struct ImageTags: WireMessage, Equatable {
     try a.copy(&fileBytes, &c.file_bytes)
     try a.copy(&fileDigest, &c.file_digest)
     try a.copy(&tags, &c.tags, &c.n_tags)
+    try a.copy(&dicom, &c.dicom)
+    try a.copy(&outcome, &c.outcome)
+    try a.copy(&pseudonymised, &c.pseudonymised)
+    try a.copy(&staysAtSite, &c.stays_at_site)
+    try a.copy(&burntInText, &c.burnt_in_text)
+  }
+}
+
+public struct ImageIdentity: WireMessage, Equatable {
+  public var tags: ImageTags?
+  public var contentDigest: [UInt8] = []
+  public var subjectDigest: [UInt8] = []
+  public var lossy: Bool = false
+  public var patientIssuer: [UInt8] = []
+
+  public init() {}
+  public init(
+    tags: ImageTags? = nil, contentDigest: [UInt8] = [], subjectDigest: [UInt8] = [],
+    lossy: Bool = false, patientIssuer: [UInt8] = []
+  ) {
+    self.tags = tags
+    self.contentDigest = contentDigest
+    self.subjectDigest = subjectDigest
+    self.lossy = lossy
+    self.patientIssuer = patientIssuer
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ImageIdentity>) { sfmedir__v1__image_identity__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ImageIdentity, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&tags, &c.tags)
+    try a.copy(&contentDigest, &c.content_digest)
+    try a.copy(&subjectDigest, &c.subject_digest)
+    try a.copy(&lossy, &c.lossy)
+    try a.copy(&patientIssuer, &c.patient_issuer)
   }
 }
 
@@ -100,11 +237,15 @@ public struct StoreImageReply: WireMessage, Equatable {
   public var shadowBytes: UInt64 = 0
   public var tags: ImageTags?
   public var remarks: [PictureRemark] = []
+  public var dropped: String = ""
+  public var staysAtSite: String = ""
+  public var removedIDs: [[UInt8]] = []
 
   public init() {}
   public init(
     imageID: [UInt8] = [], existed: Bool = false, sealedBytes: UInt64 = 0, shadowBytes: UInt64 = 0,
-    tags: ImageTags? = nil, remarks: [PictureRemark] = []
+    tags: ImageTags? = nil, remarks: [PictureRemark] = [], dropped: String = "",
+    staysAtSite: String = "", removedIDs: [[UInt8]] = []
   ) {
     self.imageID = imageID
     self.existed = existed
@@ -112,6 +253,9 @@ public struct StoreImageReply: WireMessage, Equatable {
     self.shadowBytes = shadowBytes
     self.tags = tags
     self.remarks = remarks
+    self.dropped = dropped
+    self.staysAtSite = staysAtSite
+    self.removedIDs = removedIDs
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__StoreImageReply>) { sfmedir__v1__store_image_reply__init(c) }
@@ -122,6 +266,9 @@ public struct StoreImageReply: WireMessage, Equatable {
     try a.copy(&shadowBytes, &c.shadow_bytes)
     try a.copy(&tags, &c.tags)
     try a.copy(&remarks, &c.remarks, &c.n_remarks)
+    try a.copy(&dropped, &c.dropped)
+    try a.copy(&staysAtSite, &c.stays_at_site)
+    try a.copy(&removedIDs, &c.removed_ids, &c.n_removed_ids)
   }
 }
 
@@ -157,6 +304,76 @@ public struct CheckImagesReply: WireMessage, Equatable {
   public mutating func copyFields(_ c: inout Sfmedir__V1__CheckImagesReply, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&stored, &c.stored, &c.n_stored)
     try a.copy(&imageIDs, &c.image_ids, &c.n_image_ids)
+  }
+}
+
+public struct CheckInstancesRequest: WireMessage, Equatable {
+  public var instanceUids: [String] = []
+
+  public init() {}
+  public init(
+    instanceUids: [String] = []
+  ) {
+    self.instanceUids = instanceUids
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CheckInstancesRequest>) { sfmedir__v1__check_instances_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__CheckInstancesRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&instanceUids, &c.instance_uids, &c.n_instance_uids)
+  }
+}
+
+public struct CheckInstancesReply: WireMessage, Equatable {
+  public var stored: [Bool] = []
+
+  public init() {}
+  public init(
+    stored: [Bool] = []
+  ) {
+    self.stored = stored
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CheckInstancesReply>) { sfmedir__v1__check_instances_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__CheckInstancesReply, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&stored, &c.stored, &c.n_stored)
+  }
+}
+
+public struct ImportOutcomeRequest: WireMessage, Equatable {
+  public var accession: String = ""
+  public var outcome: CaseOutcome?
+
+  public init() {}
+  public init(
+    accession: String = "", outcome: CaseOutcome? = nil
+  ) {
+    self.accession = accession
+    self.outcome = outcome
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ImportOutcomeRequest>) { sfmedir__v1__import_outcome_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ImportOutcomeRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&accession, &c.accession)
+    try a.copy(&outcome, &c.outcome)
+  }
+}
+
+public struct ImportOutcomeReply: WireMessage, Equatable {
+  public var images: UInt64 = 0
+  public var changed: UInt64 = 0
+
+  public init() {}
+  public init(
+    images: UInt64 = 0, changed: UInt64 = 0
+  ) {
+    self.images = images
+    self.changed = changed
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ImportOutcomeReply>) { sfmedir__v1__import_outcome_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ImportOutcomeReply, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&images, &c.images)
+    try a.copy(&changed, &c.changed)
   }
 }
 
@@ -254,16 +471,20 @@ public struct ListOwnImagesRequest: WireMessage, Equatable {
   public var limit: UInt32 = 0
   public var maximumAgeMilliseconds: UInt64 = 0
   public var removed: Bool = false
+  public var studyUid: String = ""
+  public var patient: String = ""
 
   public init() {}
   public init(
     after: [UInt8] = [], limit: UInt32 = 0, maximumAgeMilliseconds: UInt64 = 0,
-    removed: Bool = false
+    removed: Bool = false, studyUid: String = "", patient: String = ""
   ) {
     self.after = after
     self.limit = limit
     self.maximumAgeMilliseconds = maximumAgeMilliseconds
     self.removed = removed
+    self.studyUid = studyUid
+    self.patient = patient
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListOwnImagesRequest>) { sfmedir__v1__list_own_images_request__init(c) }
@@ -272,6 +493,8 @@ public struct ListOwnImagesRequest: WireMessage, Equatable {
     try a.copy(&limit, &c.limit)
     try a.copy(&maximumAgeMilliseconds, &c.maximum_age_milliseconds)
     try a.copy(&removed, &c.removed)
+    try a.copy(&studyUid, &c.study_uid)
+    try a.copy(&patient, &c.patient)
   }
 }
 
@@ -397,6 +620,8 @@ public enum ImageOwnerMethods {
     "sfmedir.v1.ImageOwner/StoreImage", clientStreams: true, serverStreams: false, idempotency: .idempotent)
   public static let checkImages = Method<CheckImagesRequest, CheckImagesReply>(
     "sfmedir.v1.ImageOwner/CheckImages", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
+  public static let checkInstances = Method<CheckInstancesRequest, CheckInstancesReply>(
+    "sfmedir.v1.ImageOwner/CheckInstances", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let removeImage = Method<RemoveImageRequest, RemoveImageReply>(
     "sfmedir.v1.ImageOwner/RemoveImage", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let restoreImage = Method<RemoveImageRequest, RemoveImageReply>(
@@ -405,6 +630,8 @@ public enum ImageOwnerMethods {
     "sfmedir.v1.ImageOwner/MoveImage", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let withholdPatient = Method<WithholdRequest, WithholdReply>(
     "sfmedir.v1.ImageOwner/WithholdPatient", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let importOutcome = Method<ImportOutcomeRequest, ImportOutcomeReply>(
+    "sfmedir.v1.ImageOwner/ImportOutcome", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let listOwnImages = Method<ListOwnImagesRequest, ListOwnImagesReply>(
     "sfmedir.v1.ImageOwner/ListOwnImages", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let ownerStatus = Method<Empty, NodeStatusReply>(

@@ -242,8 +242,69 @@ public struct GetImageHeader: WireMessage, Equatable {
   }
 }
 
+public struct SimilarHeader: WireMessage, Equatable {
+  public var fileBytes: UInt64 = 0
+
+  public init() {}
+  public init(
+    fileBytes: UInt64 = 0
+  ) {
+    self.fileBytes = fileBytes
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SimilarHeader>) { sfmedir__v1__similar_header__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__SimilarHeader, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&fileBytes, &c.file_bytes)
+  }
+}
+
+public struct OpenPageHeader: WireMessage, Equatable {
+  public var fileBytes: UInt64 = 0
+  public var region: PictureRegion?
+
+  public init() {}
+  public init(
+    fileBytes: UInt64 = 0, region: PictureRegion? = nil
+  ) {
+    self.fileBytes = fileBytes
+    self.region = region
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__OpenPageHeader>) { sfmedir__v1__open_page_header__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__OpenPageHeader, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&fileBytes, &c.file_bytes)
+    try a.copy(&region, &c.region)
+  }
+}
+
+public struct OpenPageReply: WireMessage, Equatable {
+  public var link: String = ""
+  public var validSeconds: UInt32 = 0
+  public var cases: UInt32 = 0
+
+  public init() {}
+  public init(
+    link: String = "", validSeconds: UInt32 = 0, cases: UInt32 = 0
+  ) {
+    self.link = link
+    self.validSeconds = validSeconds
+    self.cases = cases
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__OpenPageReply>) { sfmedir__v1__open_page_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__OpenPageReply, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&link, &c.link)
+    try a.copy(&validSeconds, &c.valid_seconds)
+    try a.copy(&cases, &c.cases)
+  }
+}
+
 /// Methods of the service ImageUser.
 public enum ImageUserMethods {
+  public static let openPage = Method<OpenPageHeader, OpenPageReply>(
+    "sfmedir.v1.ImageUser/OpenPage", clientStreams: true, serverStreams: false, idempotency: .noSideEffects)
+  public static let similar = Method<SimilarHeader, SimilarHeader>(
+    "sfmedir.v1.ImageUser/Similar", clientStreams: true, serverStreams: true, idempotency: .noSideEffects)
   public static let queryImages = Method<QueryImagesHeader, QueryReply>(
     "sfmedir.v1.ImageUser/QueryImages", clientStreams: true, serverStreams: true, idempotency: .noSideEffects)
   public static let getImage = Method<GetImageRequest, GetImageHeader>(

@@ -63,11 +63,13 @@ public struct CommitUpload: WireMessage, Equatable {
   public var thresholdKeyVersion: UInt32 = 0
   public var scheme: String = ""
   public var placements: [ShadowPlacement] = []
+  public var replaces: [UInt8] = []
 
   public init() {}
   public init(
     record: ImageRecord? = nil, epoch: UInt32 = 0, encryptedThreshold: [UInt8] = [],
-    thresholdKeyVersion: UInt32 = 0, scheme: String = "", placements: [ShadowPlacement] = []
+    thresholdKeyVersion: UInt32 = 0, scheme: String = "", placements: [ShadowPlacement] = [],
+    replaces: [UInt8] = []
   ) {
     self.record = record
     self.epoch = epoch
@@ -75,6 +77,7 @@ public struct CommitUpload: WireMessage, Equatable {
     self.thresholdKeyVersion = thresholdKeyVersion
     self.scheme = scheme
     self.placements = placements
+    self.replaces = replaces
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CommitUpload>) { sfmedir__v1__commit_upload__init(c) }
@@ -85,6 +88,7 @@ public struct CommitUpload: WireMessage, Equatable {
     try a.copy(&thresholdKeyVersion, &c.threshold_key_version)
     try a.copy(&scheme, &c.scheme)
     try a.copy(&placements, &c.placements, &c.n_placements)
+    try a.copy(&replaces, &c.replaces)
   }
 }
 
@@ -129,19 +133,25 @@ public struct DeleteImage: WireMessage, Equatable {
 public struct RestoreImage: WireMessage, Equatable {
   public var imageID: [UInt8] = []
   public var owner: String = ""
+  public var forUpload: Bool = false
+  public var replaces: [UInt8] = []
 
   public init() {}
   public init(
-    imageID: [UInt8] = [], owner: String = ""
+    imageID: [UInt8] = [], owner: String = "", forUpload: Bool = false, replaces: [UInt8] = []
   ) {
     self.imageID = imageID
     self.owner = owner
+    self.forUpload = forUpload
+    self.replaces = replaces
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RestoreImage>) { sfmedir__v1__restore_image__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__RestoreImage, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&imageID, &c.image_id)
     try a.copy(&owner, &c.owner)
+    try a.copy(&forUpload, &c.for_upload)
+    try a.copy(&replaces, &c.replaces)
   }
 }
 

@@ -7,6 +7,8 @@ public enum Role: String, Sendable, CaseIterable, CustomStringConvertible {
   case witness
   case slave = "scs"
   case imageUser = "mu"
+  /// The DICOM node that faces a hospital's network. It has no keys.
+  case gateway
   /// A person who searches and opens images.
   case reader
   /// A person who stores, lists and removes the images of their site.

@@ -38,7 +38,7 @@ extension Connection {
   /// Called when both sides have sent hello.
   func startWatching() {
     scheduleKeepalive()
-    if let end = transport.peerExpiresAtMilliseconds {
+    if let end = transport.peerKey?.expiresAtMilliseconds {
       watchCertificate(until: side == .server ? end : .max)
     }
     var (oldest, grace) = (limits.maximumAgeMilliseconds, limits.ageGraceMilliseconds)

@@ -74,6 +74,9 @@ public struct ServerCall<Request: WireMessage, Reply: WireMessage>: Sendable {
   public let context: CallContext
   let stream: Stream
 
+  /// Nil for a caller without a certificate.
+  package var callerKey: PeerKey? { stream.connection.transport.peerKey }
+
   /// The next part of the request; nil at its end.
   public func receive() async throws(RPCError) -> Part<Request>? {
     guard let inbound = try await stream.receive() else { return nil }

@@ -132,6 +132,10 @@ package struct CommandFailure: Error, Equatable, Sendable, CustomStringConvertib
       return "too many slaves are down; 'sfmedir status' lists them. Start them and try again"
     case "ImageTooLarge":
       return "'maximum_image_bytes' in the daemons' configuration sets the limit"
+    case "PacsFailed":
+      return "see the log of the PACS, and its [[pacs]] in the gateway's pacs.toml"
+    case "PacsDiffers":
+      return "delete this instance in the PACS, check that it stores objects unchanged, and retry"
     case "QuotaExceeded":
       return "removed images count until they are erased; 'sfmedir quota set' raises the quota"
     case "NotEnoughDomains":

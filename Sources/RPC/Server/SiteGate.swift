@@ -1,6 +1,4 @@
-import RPC
-
-/// Lets an owner's or user's daemon serve only the people of its own site.
+/// Lets a daemon serve only the callers of its own site.
 public struct SiteGate: ServerInterceptor {
   private let daemon: Identity
 

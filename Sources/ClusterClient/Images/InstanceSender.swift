@@ -1,0 +1,76 @@
+import Base
+import Messages
+import RPC
+import Terminal
+
+/// Fetches originals as this person, and streams them through the gateway to a PACS.
+package struct InstanceSender: Sendable {
+  private let cluster: ClusterConnection
+  private let gateway: Channel
+  private let pacs: String
+  private let timeouts: CallTimeouts
+
+  package init(_ cluster: ClusterConnection, to pacs: String, timeouts: CallTimeouts) throws {
+    (self.cluster, self.pacs, self.timeouts) = (cluster, pacs, timeouts)
+    gateway = try cluster.gateway()
+  }
+
+  /// Returns when the PACS has returned an identical copy.
+  package func send(_ id: [UInt8]) async throws -> SendInstanceReply {
+    var call: ClientCall<SendInstanceHeader, SendInstanceReply>?
+    _ = try await cluster.download(GetImageRequest(imageID: id), to: .nowhere, timeouts: timeouts) {
+      header, piece in
+      if call == nil {
+        guard header.tags?.pseudonymised == false else {
+          throw RPCError(.failedPrecondition, "the user's daemon does not return the original")
+        }
+        call = try await gateway.open(
+          PacsGatewayMethods.sendInstance,
+          CallOptions(timeout: timeouts.transfer(sizeBytes: header.fileBytes)))
+        try await call?.send(
+          SendInstanceHeader(pacs: pacs, fileBytes: header.fileBytes, imageID: id))
+      }
+      try await call?.send(bulk: piece)
+    }
+    guard let call else { throw RPCError(.dataLoss, "the file is empty") }
+    // The gateway waits for this, so the PACS gets only files whose digest was verified.
+    try await call.finishSending()
+    return try await call.receiveOnly()
+  }
+
+  /// The progress of sending this study, or all if it is empty.
+  package func progress(ofStudy study: String, restart: Bool) throws -> SendProgress {
+    let name = sha256(Array("\(gateway.address)\\\(pacs)\\\(study)".utf8)).hex.prefix(16)
+    return try SendProgress(
+      "\(cluster.configuration.stateDirectory)/sent-\(name)", restart: restart)
+  }
+}
+
+/// A file with the ids of the images that an unfinished run has proven.
+///
+/// It needs no flush: if a crash loses an id, the image is sent again.
+package struct SendProgress {
+  package private(set) var proven: Set<[UInt8]> = []
+  private let path: String
+  private let file: any DiskFile
+  private var sizeBytes: UInt64 = 0
+
+  init(_ path: String, restart: Bool) throws {
+    self.path = path
+    file = try SystemDisk().open(path, mode: Files.exists(path) ? .readWrite : .createNew)
+    if restart { try file.truncate(toSizeBytes: 0) }
+    while case let id = try file.read(at: sizeBytes, count: ImageID.byteCount),
+      id.count == ImageID.byteCount
+    {
+      proven.insert(id)
+      sizeBytes += UInt64(id.count)
+    }
+  }
+
+  package mutating func add(_ id: [UInt8]) throws {
+    try file.write(id, at: sizeBytes)
+    sizeBytes += UInt64(id.count)
+  }
+
+  package func remove() throws { try SystemDisk().remove(path) }
+}

@@ -1,0 +1,278 @@
+import ArgumentParser
+import Base
+import ClusterClient
+import Dicom
+import Messages
+import RPC
+import Terminal
+
+struct PacsCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "pacs",
+    abstract: "Inspect the DICOM gateway, and catch up with a PACS.",
+    discussion: """
+      EXAMPLE
+        sfmedir pacs status
+      """,
+    subcommands: [
+      PacsStatusCommand.self, PacsSyncCommand.self, PacsRetryCommand.self, PacsDiscardCommand.self,
+    ])
+}
+
+extension ConnectionOptions {
+  fileprivate func callGateway<Request, Reply>(
+    _ method: Method<Request, Reply>, _ request: Request, _ output: Output
+  ) async throws -> Reply {
+    let cluster = try await connect(output)
+    defer { cluster.close() }
+    return try await cluster.gateway().unary(method, request, CallOptions(timeout: timeouts.small))
+  }
+}
+
+struct PacsStatusCommand: ToolCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "status",
+    abstract: "Show the gateway's backlog and its refused objects.",
+    discussion: """
+      EXAMPLE
+        sfmedir pacs status
+
+      JSON: a line {"type":"refused"} for each of the oldest 100 refused objects with number, \
+      calling_title, file_bytes, reason; then one {"type":"gateway"} with node, title, purpose, \
+      associations, waiting, oldest_waiting_seconds, waiting_queries, refused, spool_bytes, \
+      quota_bytes, received, stored, answers, problems.
+
+      Exit codes: 0; 1 there are problems or refused objects; see docs/command-line.md.
+      """)
+
+  @OptionGroup var outputOptions: OutputOptions
+  @OptionGroup var connection: ConnectionOptions
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    let status = try await connection.callGateway(PacsGatewayMethods.gatewayStatus, Empty(), output)
+    let oldest = Units.duration(seconds: Double(status.oldestWaitingSeconds))
+    let lines = [
+      "gateway      \(status.node), title \(status.title), \(status.associations) associations",
+      "backlog      \(status.waitingObjects) waiting"
+        + (status.waitingObjects > 0 ? " for up to \(oldest)" : "")
+        + ", \(status.refusedObjects) refused",
+      "spool        \(Units.bytes(status.spoolBytes)) of \(Units.bytes(status.quotaBytes))",
+      "queries      "
+        + (status.purpose.isEmpty
+          ? "off" : "for \(status.purpose), \(status.waitingQueries) waiting"),
+      "since start  \(status.receivedObjects) received, \(status.storedObjects) stored, "
+        + "\(status.answers) answered",
+    ]
+    for line in lines + status.problems.map({ "problem      \($0)" }) {
+      output.print(printable(line))
+    }
+    var table = Table([.init("refused"), .init("from"), .init("size", .right), .init("reason")])
+    for object in status.refused {
+      table.add([
+        "\(object.number)", object.callingTitle, Units.bytes(object.fileBytes), object.reason,
+      ])
+      output.emit([
+        "type": "refused", "number": JSONValue(object.number),
+        "calling_title": .string(object.callingTitle), "file_bytes": JSONValue(object.fileBytes),
+        "reason": .string(object.reason),
+      ])
+    }
+    if !status.refused.isEmpty {
+      output.print()
+      output.print(table)
+      output.print("next: 'sfmedir pacs retry' or 'sfmedir pacs discard'")
+    }
+    output.emit([
+      "type": "gateway", "node": .string(status.node), "title": .string(status.title),
+      "purpose": .string(status.purpose), "associations": JSONValue(status.associations),
+      "waiting": JSONValue(status.waitingObjects),
+      "oldest_waiting_seconds": JSONValue(status.oldestWaitingSeconds),
+      "waiting_queries": JSONValue(status.waitingQueries),
+      "refused": JSONValue(status.refusedObjects), "spool_bytes": JSONValue(status.spoolBytes),
+      "quota_bytes": JSONValue(status.quotaBytes), "received": JSONValue(status.receivedObjects),
+      "stored": JSONValue(status.storedObjects), "answers": JSONValue(status.answers),
+      "problems": .array(status.problems.map { .string($0) }),
+    ])
+    return status.problems.isEmpty && status.refused.isEmpty ? .success : .someFailed
+  }
+}
+
+struct RefusedOptions: ParsableArguments, Sendable {
+  @OptionGroup var connection: ConnectionOptions
+  @Argument(help: "Numbers from 'sfmedir pacs status'.") var numbers: [UInt64] = []
+  @Flag(help: "All refused objects.") var all = false
+
+  func validate() throws {
+    guard all == numbers.isEmpty else { throw ValidationError("give either numbers or --all") }
+  }
+
+  func apply(
+    _ method: Method<RefusedSelection, RefusedCount>, done: String, _ output: Output
+  ) async throws -> ExitStatus {
+    let reply = try await connection.callGateway(method, RefusedSelection(numbers: numbers), output)
+    output.emit(["type": "summary", done: JSONValue(reply.objects)])
+    output.print("\(Units.count(Int(clamping: reply.objects), "object")) \(done)")
+    return reply.objects < Set(numbers).count ? .notFound : .success
+  }
+}
+
+struct PacsRetryCommand: ToolCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "retry",
+    abstract: "Hand refused objects to the owner's daemon again.",
+    discussion: """
+      EXAMPLE
+        sfmedir pacs retry --all
+
+      JSON: one line {"type":"summary"} with queued.
+      """)
+
+  @OptionGroup var outputOptions: OutputOptions
+  @OptionGroup var objects: RefusedOptions
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    try await objects.apply(PacsGatewayMethods.retryRefused, done: "queued", output)
+  }
+}
+
+struct PacsDiscardCommand: ToolCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "discard",
+    abstract: "Delete refused objects from the spool.",
+    discussion: """
+      This cannot be undone. The senders were told that the objects are stored, so the spool may \
+      have the only copy.
+
+      EXAMPLE
+        sfmedir pacs discard 1798173600123
+
+      JSON: one line {"type":"summary"} with discarded.
+      """)
+
+  @OptionGroup var outputOptions: OutputOptions
+  @OptionGroup var objects: RefusedOptions
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    try await objects.apply(PacsGatewayMethods.discardRefused, done: "discarded", output)
+  }
+}
+
+struct PacsSyncCommand: ToolCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "sync",
+    abstract: "Fetch the instances that a PACS has and SFMedIR lacks.",
+    discussion: """
+      Asks the PACS for each study date. Fetched instances go through the gateway's spool. Images \
+      that were removed here come back if the PACS still has them. Nothing is ever deleted.
+
+      EXAMPLE
+        sfmedir pacs sync --since 2026-03-01
+
+      JSON: a line {"type":"study"} for each study that differs with study_uid, study_date, \
+      in_pacs, missing, fetched, problem, and with --compare not_in_pacs (image ids); then one \
+      {"type":"summary"} with in_pacs, missing, fetched, and with --compare not_in_pacs.
+
+      Exit codes: 0; 1 differences remain; see docs/command-line.md.
+      """)
+
+  @OptionGroup var outputOptions: OutputOptions
+  @OptionGroup var connection: ConnectionOptions
+  @Option(help: ArgumentHelp("The first study date.", valueName: "date")) var since: String
+  @Option(help: ArgumentHelp("The last study date (default: today).", valueName: "date"))
+  var until: String?
+  @Option(help: ArgumentHelp("The PACS (default: the gateway's first).", valueName: "title"))
+  var from: String?
+  @Flag(help: "Fetch nothing, and also list what the PACS no longer has.") var compare = false
+
+  private struct Difference {
+    var (inPacs, missing, fetched) = (0, 0, 0)
+    var problem = ""
+    var notInPacs: [String] = []
+
+    mutating func add(_ part: SyncedInstances) {
+      inPacs += Int(part.instances)
+      missing += Int(part.missing)
+      fetched += Int(part.fetched)
+      if !part.problem.isEmpty { problem = part.problem }
+    }
+  }
+
+  /// Study UID and image id by instance UID.
+  private typealias Instances = [String: (study: String, id: String)]
+
+  func validate() throws { _ = try days() }
+
+  private func days() throws -> ClosedRange<Int> {
+    // The hospital's today may be tomorrow in UTC.
+    let today = Int(SystemClock().wallMilliseconds() / 86_400_000) + 1
+    guard let first = CalendarDay(since)?.number,
+      let last = until == nil ? today : CalendarDay(until)?.number, first <= last
+    else { throw ValidationError("--since and --until must be dates such as 2026-03-01, in order") }
+    return first...last
+  }
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    let cluster = try await connection.connect(output)
+    defer { cluster.close() }
+    let (gateway, days) = (try cluster.gateway(), try days())
+    let stored = compare ? try await instances(on: days, cluster) : [:]
+    var total = Difference()
+    for day in days {
+      let date = CalendarDay(number: day).text
+      var (studies, unseen) = ([String: Difference](), stored[day] ?? [:])
+      do {
+        let call = try await gateway.open(
+          PacsGatewayMethods.syncDay, CallOptions(timeout: .seconds(connection.timeout ?? 3600)))
+        try await call.sendLast(SyncDayRequest(pacs: from ?? "", date: date, compare: compare))
+        while let part = try await call.receiveMessage() {
+          studies[part.studyUid, default: Difference()].add(part)
+          total.add(part)
+          for uid in part.instanceUids { unseen[uid] = nil }
+        }
+      } catch { throw CommandFailure(error, during: "stopped; continue with --since \(date)") }
+      for (study, id) in unseen.values {
+        studies[study, default: Difference()].notInPacs.append(id)
+      }
+      total.notInPacs += unseen.values.map(\.id)
+      for (uid, study) in studies.sorted(by: { $0.key < $1.key })
+      where study.missing > 0 || !study.notInPacs.isEmpty {
+        var line: JSONObject = [
+          "type": "study", "study_uid": .string(uid), "study_date": .string(date),
+          "problem": .string(study.problem),
+        ]
+        if compare { line["not_in_pacs"] = .array(study.notInPacs.sorted().map { .string($0) }) }
+        show(study, "\(date) \(uid)", line, output)
+      }
+    }
+    var line: JSONObject = ["type": "summary"]
+    if compare { line["not_in_pacs"] = JSONValue(total.notInPacs.count) }
+    show(total, "total", line, output)
+    return total.fetched == total.missing && total.notInPacs.isEmpty ? .success : .someFailed
+  }
+
+  private func instances(
+    on days: ClosedRange<Int>, _ cluster: ClusterConnection
+  ) async throws -> [Int: Instances] {
+    var found: [Int: Instances] = [:]
+    try await ImageLister(cluster.imageOwner(), timeouts: connection.timeouts).pages { page in
+      for image in page {
+        guard let tags = image.tags?.dicom, let day = CalendarDay(tags.studyDate)?.number,
+          days.contains(day)
+        else { continue }
+        found[day, default: [:]][tags.instanceUid] = (tags.studyUid, image.imageID.hex)
+      }
+    }
+    return found
+  }
+
+  private func show(_ found: Difference, _ name: String, _ start: JSONObject, _ output: Output) {
+    var line = start
+    line["in_pacs"] = JSONValue(found.inPacs)
+    line["missing"] = JSONValue(found.missing)
+    line["fetched"] = JSONValue(found.fetched)
+    output.emit(line)
+    var text = "\(name): \(found.inPacs) in the PACS, \(found.missing) missing here, "
+    text += compare ? "\(found.notInPacs.count) only here" : "\(found.fetched) fetched"
+    output.print(printable(found.problem.isEmpty ? text : "\(text); \(found.problem)"))
+  }
+}

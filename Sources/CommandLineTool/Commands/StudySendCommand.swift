@@ -1,0 +1,143 @@
+import ArgumentParser
+import Base
+import ClusterClient
+import Messages
+import RPC
+import Terminal
+
+struct StudySendCommand: ToolCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "send",
+    abstract: "Send a study, or all studies, to a PACS.",
+    discussion: """
+      The gateway reads each instance back from the PACS and compares it with the original. After \
+      an interruption, the same command continues. Requires the roles uploader and reader.
+
+      EXAMPLE
+        sfmedir study send --all --to PACS
+
+      JSON: a line {"type":"image"} for each sent image with image_id, status (same_bytes, \
+      same_values, failed), error, advice, code, reason; then one {"type":"summary"} with \
+      same_bytes, same_values, proven_earlier, failed, not_tried.
+      """)
+
+  @OptionGroup var outputOptions: OutputOptions
+  @OptionGroup var connection: ConnectionOptions
+  @Argument(help: "The Study Instance UID.") var study: String?
+  @Flag(help: "Send all DICOM objects of this owner.") var all = false
+  @Option(help: ArgumentHelp("The title of a PACS that the gateway knows.", valueName: "title"))
+  var to: String
+  @Flag(help: "Also send what an interrupted run has proven.") var restart = false
+
+  private static let concurrency = 3
+
+  func validate() throws {
+    guard all == (study == nil), study != "", !to.isEmpty else {
+      throw ValidationError("give either a study's UID or --all, and a title after --to")
+    }
+  }
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    let cluster = try await connection.connect(output)
+    defer { cluster.close() }
+    try cluster.require(.reader)
+    let sender = try InstanceSender(cluster, to: to, timeouts: connection.timeouts)
+    var sizes: [[UInt8]: UInt64] = [:]
+    try await ImageLister(cluster.imageOwner(), timeouts: connection.timeouts)
+      .pages(ListOwnImagesRequest(studyUid: study ?? "")) { page in
+        // An image with unreadable tags may be an instance, so it must count as a failure.
+        for image in page where image.tags?.dicom != nil || !image.problem.isEmpty {
+          sizes[image.imageID] = min(image.tags?.fileBytes ?? 0, 1 << 32)
+        }
+      }
+    guard !sizes.isEmpty else {
+      throw CommandFailure(
+        .notFound, "this owner has no such study", advice: "'sfmedir study list' shows all studies")
+    }
+    var progress = try sender.progress(ofStudy: study ?? "", restart: restart)
+    var waiting = sizes.keys.filter { !progress.proven.contains($0) }[...]
+    var tally = Tally(earlier: sizes.count - waiting.count)
+    if tally.earlier > 0 {
+      output.remark(
+        "continuing after \(Units.count(tally.earlier, "instance")); if the PACS has lost them "
+          + "since, use --restart")
+    }
+    let display = ProgressReporter(output: output)
+    display.update {
+      $0.filesTotal = waiting.count
+      $0.bytesTotal = waiting.reduce(0) { $0 + sizes[$1, default: 0] }
+    }
+    display.start()
+    try await withThrowingTaskGroup(of: ([UInt8], Result<SendInstanceReply, any Error>).self) {
+      group in
+      var running = 0
+      while true {
+        while running < Self.concurrency, !tally.givesUp, let id = waiting.popFirst() {
+          running += 1
+          group.addTask {
+            do { return (id, .success(try await sender.send(id))) } catch {
+              return (id, .failure(error))
+            }
+          }
+        }
+        guard let (id, result) = try await group.next(), !Task.isCancelled else { break }
+        running -= 1
+        if case .success = result { try progress.add(id) }
+        let line = tally.add(id, result)
+        output.emit(line)
+        display.update {
+          ($0.filesDone, $0.filesFailed) = ($0.filesDone + 1, tally.failures.count)
+          $0.bytesDone += sizes[id, default: 0]
+        }
+      }
+    }
+    await display.finish()
+    try Task.checkCancellation()
+    // A later run must not trust these proofs: the PACS may have lost the instances again.
+    if tally.outagesInARow == 0, waiting.isEmpty { try progress.remove() }
+    return tally.report(notTried: waiting.count, output)
+  }
+
+  private struct Tally {
+    let earlier: Int
+    var sameBytes = 0
+    var sameValues = 0
+    var failures: [CommandFailure] = []
+    var outagesInARow = 0
+
+    /// One such failure proves no outage: a PACS may abort because of one object.
+    var givesUp: Bool { outagesInARow >= 8 }
+
+    mutating func add(_ id: [UInt8], _ result: Result<SendInstanceReply, any Error>) -> JSONObject {
+      var line: JSONObject = ["type": "image", "image_id": .string(id.hex)]
+      switch result {
+      case .success(let reply):
+        if reply.sameBytes { sameBytes += 1 } else { sameValues += 1 }
+        line["status"] = reply.sameBytes ? "same_bytes" : "same_values"
+        outagesInARow = 0
+      case .failure(let error):
+        let failure = CommandFailure(error, during: "sending \(id.hex)")
+        failures.append(failure)
+        if failure.isUnanswered, failure.reason != "NotEnoughShadows" { outagesInARow += 1 }
+        line["status"] = "failed"
+        failure.add(to: &line)
+      }
+      return line
+    }
+
+    func report(notTried: Int, _ output: Output) -> ExitStatus {
+      output.fail(items: failures)
+      output.emit([
+        "type": "summary", "same_bytes": JSONValue(sameBytes), "same_values": JSONValue(sameValues),
+        "proven_earlier": JSONValue(earlier), "failed": JSONValue(failures.count),
+        "not_tried": JSONValue(notTried),
+      ])
+      output.print(
+        "\(Units.count(sameBytes + sameValues + earlier, "instance")) identical in the PACS: "
+          + "\(sameBytes) byte for byte, \(sameValues) in all values, \(earlier) proven earlier")
+      guard notTried > 0 else { return failures.isEmpty ? .success : .someFailed }
+      output.remark("\(notTried) not tried; run the command again to continue")
+      return .unavailable
+    }
+  }
+}

@@ -1,0 +1,118 @@
+/// Attributes in the order of their tags: an object, an item, a command or an identifier.
+public struct DataSet: Sendable, Equatable {
+  struct Element: Sendable, Equatable {
+    var tag: DicomTag
+    var value: Value
+  }
+
+  /// Slices share the memory that was read, and their indices are offsets in it.
+  enum Value: Sendable, Equatable {
+    case bytes(ArraySlice<UInt8>)
+    case items([DataSet])
+    /// Compressed pixels. The first fragment is the table of frame offsets.
+    case fragments([ArraySlice<UInt8>])
+  }
+
+  /// Invariant: the tags are strictly ascending.
+  var elements: [Element] = []
+  /// The byte order of binary values.
+  var isBigEndian = false
+  var characterSet = TextEncoding.utf8
+
+  public init() {}
+
+  /// Creates a data set of text values.
+  public init(_ texts: KeyValuePairs<DicomTag, String>) {
+    for (tag, text) in texts { set(tag, text) }
+  }
+
+  public func bytes(_ tag: DicomTag) -> ArraySlice<UInt8>? {
+    guard case .bytes(let bytes) = self[tag] else { return nil }
+    return bytes
+  }
+
+  /// The text without padding, or nil if it is absent or empty. Backslashes separate values.
+  /// Text is cut at 1,024 bytes, or at 64 KiB if the tag's type is UT.
+  public func string(_ tag: DicomTag) -> String? {
+    let limit = tag.vr == .ut ? 1 << 16 : 1024
+    guard let text = bytes(tag)?.prefix(limit).unpadded, !text.isEmpty else { return nil }
+    return characterSet.decode(text)
+  }
+
+  /// The first value of an attribute of type US, UL or IS.
+  public func integer(_ tag: DicomTag) -> Int? {
+    guard tag.vr == .us || tag.vr == .ul else {
+      return string(tag).flatMap { Int32($0.prefix { $0 != "\\" }) }.map(Int.init)
+    }
+    let width = tag.vr == .us ? 2 : 4
+    guard let bytes = bytes(tag), bytes.count >= width else { return nil }
+    return bytes.prefix(width).unsigned(bigEndian: isBigEndian)
+  }
+
+  /// The items of a sequence; empty if it is absent.
+  public func items(_ tag: DicomTag) -> [DataSet] {
+    guard case .items(let items) = self[tag] else { return [] }
+    return items
+  }
+
+  /// Sets text in UTF-8, and pads it.
+  public mutating func set(_ tag: DicomTag, _ text: String) {
+    var bytes = Array(text.utf8)
+    if bytes.count % 2 == 1 { bytes.append(tag.vr.padding) }
+    self[tag] = .bytes(bytes[...])
+  }
+
+  /// Sets an attribute of type US, UL or IS.
+  public mutating func set(_ tag: DicomTag, _ value: Int) {
+    guard tag.vr == .us || tag.vr == .ul else { return set(tag, String(value)) }
+    var bytes: [UInt8] = []
+    bytes.append(value, width: tag.vr == .us ? 2 : 4, bigEndian: isBigEndian)
+    self[tag] = .bytes(bytes[...])
+  }
+
+  public mutating func set(_ tag: DicomTag, bytes: [UInt8]) { self[tag] = .bytes(bytes[...]) }
+
+  public mutating func set(_ tag: DicomTag, items: [DataSet]) { self[tag] = .items(items) }
+
+  subscript(tag: DicomTag) -> Value? {
+    get {
+      let index = position(of: tag)
+      return index < elements.count && elements[index].tag == tag ? elements[index].value : nil
+    }
+    set {
+      let index = position(of: tag)
+      if index < elements.count, elements[index].tag == tag { elements.remove(at: index) }
+      if let newValue { elements.insert(Element(tag: tag, value: newValue), at: index) }
+    }
+  }
+
+  private func position(of tag: DicomTag) -> Int {
+    var (low, high) = (0, elements.count)
+    while low < high {
+      let middle = (low + high) / 2
+      if elements[middle].tag < tag { low = middle + 1 } else { high = middle }
+    }
+    return low
+  }
+}
+
+extension ArraySlice<UInt8> {
+  package var unpadded: Self {
+    var rest = drop { $0 == 0x20 }
+    while rest.last == 0x20 || rest.last == 0 { rest = rest.dropLast() }
+    return rest
+  }
+
+  /// The number in at most four bytes.
+  package func unsigned(bigEndian: Bool) -> Int {
+    bigEndian ? reduce(0) { $0 << 8 | Int($1) } : reversed().reduce(0) { $0 << 8 | Int($1) }
+  }
+}
+
+extension [UInt8] {
+  package mutating func append(_ value: Int, width: Int, bigEndian: Bool) {
+    for index in 0..<width {
+      append(UInt8(truncatingIfNeeded: value >> (8 * (bigEndian ? width - 1 - index : index))))
+    }
+  }
+}

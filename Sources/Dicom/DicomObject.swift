@@ -1,0 +1,65 @@
+/// A DICOM file (PS3.10), or a data set without a file header.
+public struct DicomObject: Sendable {
+  /// Group 0002; empty if the file has no header.
+  public let meta: DataSet
+  public let dataSet: DataSet
+  public let transferSyntax: String
+  /// The offset of the data set in the file. C-STORE sends the bytes from here on.
+  public let dataSetOffset: Int
+
+  /// Reads a whole file. Values share its memory.
+  public init(_ file: [UInt8]) throws(DicomError) { try self.init(file, isPrefix: false) }
+
+  /// Reads the attributes before the pixels, as far as the first bytes of a file hold them intact.
+  public init(prefix: [UInt8]) throws(DicomError) { try self.init(prefix, isPrefix: true) }
+
+  private init(_ file: [UInt8], isPrefix: Bool) throws(DicomError) {
+    guard let start = Self.start(of: file) else { throw .notDicom }
+    var reader = DataSetReader(file[start...])
+    meta = try reader.readMeta()
+    dataSetOffset = reader.rest.startIndex
+    transferSyntax = meta.string(.transferSyntaxUID) ?? reader.guessedSyntax
+    dataSet = try DataSet(reader.rest, transferSyntax: transferSyntax, isPrefix: isPrefix)
+  }
+
+  private static func start(of file: [UInt8]) -> Int? {
+    for offset in [128, 0] where file.dropFirst(offset).starts(with: "DICM".utf8) {
+      return offset + 4
+    }
+    let groups: [[UInt8]] = [[2, 0], [8, 0], [0, 8], [0, 0, 0, 0, 4, 0, 0, 0]]
+    return file.count >= 8 && groups.contains { file.starts(with: $0) } ? 0 : nil
+  }
+
+  /// The bytes of a file before its data set: preamble, "DICM" and group 0002.
+  public static func header(classUID: String, instanceUID: String, transferSyntax: String)
+    -> [UInt8]
+  {
+    var meta = DataSet([
+      .mediaClassUID: classUID, .mediaInstanceUID: instanceUID, .transferSyntaxUID: transferSyntax,
+      .implementationUID: DicomUID.implementation,
+      DicomTag(0x0002, 0x0013, .sh): DicomUID.implementationVersion,
+    ])
+    meta.set(DicomTag(0x0002, 0x0001, .ob), bytes: [0, 1])
+    return [UInt8](repeating: 0, count: 128) + Array("DICM".utf8)
+      + meta.encoded(asGroup: 2, transferSyntax: TransferSyntax.explicitLittleEndian)
+  }
+}
+
+/// A defect of a DICOM input. The descriptions contain no values of the input.
+public enum DicomError: Error, Equatable, Sendable, CustomStringConvertible {
+  case notDicom
+  case truncated
+  case malformed(offset: Int)
+  case tooLarge
+  case wrongRemainder
+
+  public var description: String {
+    switch self {
+    case .notDicom: "the file is not a DICOM file"
+    case .truncated: "the DICOM data end inside an attribute"
+    case .malformed(let offset): "the DICOM data are damaged at byte \(offset)"
+    case .tooLarge: "the DICOM data have too many attributes, levels or inflated bytes"
+    case .wrongRemainder: "the removed parts do not belong to this pseudonymised file"
+    }
+  }
+}

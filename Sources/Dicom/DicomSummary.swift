@@ -1,0 +1,77 @@
+/// The attributes by which objects are listed and grouped. Absent texts are empty.
+public struct DicomSummary: Sendable, Equatable {
+  public var patientID = ""
+  public var patientName = ""
+  public var issuer = ""
+  public var accession = ""
+  public var studyUID = ""
+  public var seriesUID = ""
+  public var instanceUID = ""
+  public var classUID = ""
+  public var transferSyntax = ""
+  public var modality = ""
+  public var bodyPart = ""
+  public var age = ""
+  public var sex = ""
+  public var studyDate = ""
+  public var seriesDescription = ""
+  public var instanceNumber: UInt32 = 0
+  /// The pixels have lost information in this or an earlier compression.
+  public var isLossy = false
+  /// The series may show a face. Also true for tomography that names no other part of the body.
+  public var isHead = false
+  public var hasPixels = false
+
+  public init() {}
+
+  init(_ set: DataSet, transferSyntax: String) {
+    patientID = set.string(.patientID) ?? ""
+    patientName = set.string(.patientName) ?? ""
+    issuer = set.string(.issuer) ?? ""
+    accession = set.string(.accession) ?? ""
+    studyUID = set.string(.studyUID) ?? ""
+    seriesUID = set.string(.seriesUID) ?? ""
+    instanceUID = set.string(.instanceUID) ?? ""
+    classUID = set.string(.classUID) ?? ""
+    modality = set.string(.modality) ?? ""
+    bodyPart = set.string(.bodyPart) ?? ""
+    sex = set.string(.sex) ?? ""
+    seriesDescription = set.string(.seriesDescription) ?? ""
+    self.transferSyntax = transferSyntax
+    age = Self.age(in: set) ?? ""
+    studyDate = CalendarDay(set.string(.studyDate))?.text ?? ""
+    instanceNumber = UInt32(clamping: set.integer(.instanceNumber) ?? 0)
+    hasPixels = set[.pixelData] != nil
+    let isLossless = TransferSyntax.codec(of: transferSyntax).map(Self.losslessCodecs.contains)
+    isLossy = isLossless == false || set.string(DicomTag(0x0028, 0x2110, .cs)) == "01"
+    let words = Vocabulary.words(
+      in: "\(bodyPart) \(seriesDescription) \(set.string(.studyDescription) ?? "")")
+    isHead =
+      words.contains(where: Vocabulary.head.contains) || set.string(.recognizableFeatures) == "YES"
+      || ["CT", "MR", "PT", "NM"].contains(modality)
+        && !words.contains(where: Vocabulary.belowHead.contains)
+  }
+
+  private static let losslessCodecs: Set = [57, 70, 80, 90, 92, 110, 201, 202]
+
+  private static func age(in set: DataSet) -> String? {
+    if let age = set.string(.age), age.utf8.count == 4, age.utf8.prefix(3).allSatisfy(\.isDigit),
+      ["D", "W", "M", "Y"].contains(age.suffix(1))
+    {
+      return age
+    }
+    guard let birth = CalendarDay(set.string(.birthDate)),
+      let study = CalendarDay(set.string(.studyDate)), birth.number <= study.number
+    else { return nil }
+    return "\(String(1000 + study.years(since: birth)).dropFirst())Y"
+  }
+}
+
+extension DicomObject {
+  public var summary: DicomSummary {
+    var summary = DicomSummary(dataSet, transferSyntax: transferSyntax)
+    if summary.classUID.isEmpty { summary.classUID = meta.string(.mediaClassUID) ?? "" }
+    if summary.instanceUID.isEmpty { summary.instanceUID = meta.string(.mediaInstanceUID) ?? "" }
+    return summary
+  }
+}

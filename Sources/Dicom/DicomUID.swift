@@ -1,0 +1,56 @@
+import Base
+
+/// Unique identifiers (PS3.5, section 9).
+public enum DicomUID {
+  /// Names SFMedIR in associations and file headers.
+  public static let implementation = "2.25.171903474683526049137520868314770926213"
+  public static let implementationVersion = "SFMEDIR"
+  public static let secondaryCapture = storage + "7"
+  static let storage = "1.2.840.10008.5.1.4.1.1."
+
+  /// Accepts at most 64 digits and dots. Real devices write leading zeros, so these pass.
+  public static func isValid(_ uid: String) -> Bool {
+    uid.utf8.count <= 64
+      && uid.utf8.split(separator: 0x2E, omittingEmptySubsequences: false).allSatisfy {
+        !$0.isEmpty && $0.allSatisfy(\.isDigit)
+      }
+  }
+
+  static let reportFamily = 88
+  static let documentFamily = 104
+
+  /// The number that related storage classes share; nil for private classes.
+  static func storageFamily(of uid: String) -> Int? {
+    uid.hasPrefix(storage) ? Int(uid.dropFirst(storage.count).prefix { $0 != "." }) : nil
+  }
+
+  public static func random() -> String { derived(from: SystemEntropy().bytes(16)) }
+
+  /// Makes a UID under 2.25 from the first 16 bytes of a hash, as a UUID of version 8.
+  public static func derived(from hash: [UInt8]) -> String {
+    var uuid = Array(hash[..<16])
+    uuid[6] = uuid[6] & 0x0F | 0x80
+    uuid[8] = uuid[8] & 0x3F | 0x80
+    return "2.25.\(uuid.reduce(UInt128(0)) { $0 << 8 | UInt128($1) })"
+  }
+}
+
+/// The UIDs of transfer syntaxes, and their properties.
+public enum TransferSyntax {
+  public static let implicitLittleEndian = "1.2.840.10008.1.2"
+  public static let explicitLittleEndian = "1.2.840.10008.1.2.1"
+  public static let explicitBigEndian = "1.2.840.10008.1.2.2"
+  public static let deflated = "1.2.840.10008.1.2.1.99"
+  static let runLength = "1.2.840.10008.1.2.5"
+
+  /// The last number of a syntax of the JPEG and MPEG families.
+  static func codec(of syntax: String) -> Int? {
+    let family = "1.2.840.10008.1.2.4."
+    return syntax.hasPrefix(family) ? Int(syntax.dropFirst(family.count)) : nil
+  }
+}
+
+extension UInt8 {
+  var isDigit: Bool { self &- 0x30 < 10 }
+  var isCapital: Bool { self &- 0x41 < 26 }
+}

@@ -1,0 +1,104 @@
+import Base
+
+/// Splits a DICOM file into a file for other sites and a remainder (docs/formats/pseudonym.md).
+public struct Pseudonymiser: Sendable {
+  private let secret: SecretBytes
+  private let allowed: Set<BurnedInRisk>
+
+  public init(secret: [UInt8], allowing allowed: Set<BurnedInRisk> = []) {
+    self.secret = SecretBytes(secret)
+    self.allowed = allowed
+  }
+
+  /// The same file and secret always give the same pseudonymised file. So do two files that differ
+  /// only in removed attributes.
+  public func pseudonymise(_ file: [UInt8]) throws(StaysAtSite) -> Pseudonymised {
+    let object: DicomObject
+    do { object = try DicomObject(file) } catch { throw .unparsable(error) }
+    let original = object.summary
+    let family = DicomUID.storageFamily(of: original.classUID)
+    if family == DicomUID.reportFamily { throw .report }
+    if family == DicomUID.documentFamily { throw .document }
+    let pixels = try CleanPixels(object)
+    for risk in BurnedInRisk.allCases where !allowed.contains(risk) {
+      if risk.applies(to: object.dataSet, original) { throw .burnedIn(risk) }
+    }
+    var clean = AllowList(for: original, self).apply(to: object.dataSet)
+    addPseudonyms(of: original, to: &clean)
+    clean[pixels.element.tag] = pixels.element.value
+    // The output of deflate depends on the version of zlib, and the image id must not.
+    let isDeflated = object.transferSyntax == TransferSyntax.deflated
+    let syntax = isDeflated ? TransferSyntax.explicitLittleEndian : object.transferSyntax
+    let output = clean.file(transferSyntax: syntax)
+    guard
+      let remainder = Remainder.make(
+        of: file, shared: isDeflated ? [] : pixels.unchanged, movedBy: output.count - pixels.end)
+    else { throw .unparsable(.tooLarge) }
+    let summary = DicomSummary(clean, transferSyntax: syntax)
+    return Pseudonymised(file: output, remainder: remainder, summary: summary)
+  }
+
+  /// Rebuilds the original file, and checks its digest.
+  public static func restore(_ file: [UInt8], remainder: [UInt8]) throws(DicomError) -> [UInt8] {
+    guard let original = Remainder.apply(remainder, to: file) else { throw .wrongRemainder }
+    return original
+  }
+
+  /// Shifts a date like all dates of this patient. The result is empty if the date is not valid.
+  public func shifted(date: String, of original: DicomSummary) -> String {
+    // A placeholder such as 19000101 or 19700101 would reveal the shift.
+    guard let day = CalendarDay(date), day.number > 0 else { return "" }
+    let days = 1 + hash("days", patient(original))[..<4].unsigned(bigEndian: true) % 730
+    return CalendarDay(number: day.number - days).text
+  }
+
+  func keyed(uid: String) -> String { DicomUID.derived(from: hash("uid", [uid])) }
+
+  private func patient(_ original: DicomSummary) -> [String] {
+    original.patientID.isEmpty ? [original.studyUID] : [original.patientID, original.issuer]
+  }
+
+  private func hash(_ purpose: String, _ texts: [String]) -> [UInt8] {
+    var message = Array("SFMedIR/pseudonym/\(purpose)/1".utf8)
+    for text in texts {
+      message.append(bigEndian: UInt32(text.utf8.count))
+      message += text.utf8
+    }
+    return secret.withBytes { hmacSHA256(key: $0, parts: [message]) }
+  }
+
+  private func addPseudonyms(of original: DicomSummary, to set: inout DataSet) {
+    let pseudonym = Array(hash("patient", patient(original))[..<12]).hex.uppercased()
+    set.set(.patientID, pseudonym)
+    set.set(.patientName, "PSEUDONYM^\(pseudonym.prefix(8))")
+    set.set(.sex, ["F", "M", "O"].contains(original.sex) ? original.sex : "")
+    if !original.age.isEmpty {
+      set.set(.age, original.age.hasSuffix("Y") ? min(original.age, "090Y") : original.age)
+    }
+    // The words that name the head may be gone, and other sites must still know.
+    if original.isHead { set.set(.recognizableFeatures, "YES") }
+    // The original may have these in its file header only.
+    if DicomUID.isValid(original.classUID) { set.set(.classUID, original.classUID) }
+    if !original.instanceUID.isEmpty { set.set(.instanceUID, keyed(uid: original.instanceUID)) }
+    let (identityRemoved, methods) = (DicomTag(0x0012, 0x0062, .cs), DicomTag(0x0012, 0x0064, .sq))
+    let temporalInformation = DicomTag(0x0028, 0x0303, .cs)
+    set.set(identityRemoved, "YES")
+    set.set(methods, items: Self.methods)
+    set.set(temporalInformation, "MODIFIED")
+  }
+
+  private static let methods = [
+    ("113100", "Basic Application Confidentiality Profile"),
+    ("113105", "Clean Descriptors Option"),
+    ("113107", "Retain Longitudinal Temporal Information Modified Dates Option"),
+    ("113108", "Retain Patient Characteristics Option"),
+  ].map { DataSet([.codeValue: $0.0, .codingScheme: "DCM", .codeMeaning: $0.1]) }
+}
+
+public struct Pseudonymised: Sendable {
+  public let file: [UInt8]
+  /// Identifies the patient. It is large if the original is deflated or has large private values.
+  public let remainder: [UInt8]
+  /// Describes the pseudonymised file.
+  public let summary: DicomSummary
+}

@@ -1,0 +1,150 @@
+import Base
+import Transport
+
+/// A connection to another DICOM node. One task uses it at a time, and ends it with ``abort()``.
+///
+/// Every wait has a timeout. Input and output each hold about 256 KiB at most: beyond that, reading
+/// pauses and the sender waits.
+package final class Association: TransportOwner, @unchecked Sendable {
+  private enum Goal { case connection, indication, room }
+
+  private struct Waiter {
+    let goal: Goal
+    let timer: TimerID
+    let continuation: CheckedContinuation<UpperLayer.Indication?, any Error>
+  }
+
+  private enum Link: Equatable {
+    case connecting
+    case open
+    /// Input that has arrived can still be read.
+    case lost(AssociationError)
+  }
+
+  private let loop: EventLoop
+  private let timeout: Duration
+  // The properties below are confined to the loop.
+  private let transport: ByteTransport
+  private var machine = UpperLayer()
+  private var link = Link.connecting
+  private var waiter: Waiter?
+
+  /// Starts the transport. Loop thread only.
+  package init(_ transport: ByteTransport, timeout: Duration) {
+    self.transport = transport
+    self.timeout = timeout
+    loop = transport.loop
+    transport.owner = self
+    transport.start()
+  }
+
+  /// Whether the peer has shown a certificate for this name.
+  package func peerHasName(_ name: String) async -> Bool {
+    await withCheckedContinuation { continuation in
+      loop.execute { [self] in continuation.resume(returning: transport.peerHasName(name)) }
+    }
+  }
+
+  /// Ends the association if it is still open. Any thread may call it.
+  package func abort() {
+    loop.execute { [self] in perform(.abort(.cancelled)) }
+  }
+
+  /// Also frees the socket at once, without waiting for the peer.
+  package func drop() {
+    abort()
+    loop.execute { [self] in transport.close() }
+  }
+
+  func connected() async throws { _ = try await wait(for: .connection) }
+
+  func submit(_ event: UpperLayer.Event) async throws {
+    _ = try await wait(for: .room, after: event)
+  }
+
+  func next(within limit: Duration? = nil) async throws -> UpperLayer.Indication? {
+    try await wait(for: .indication, within: limit)
+  }
+
+  private func wait(
+    for goal: Goal, after event: UpperLayer.Event? = nil, within limit: Duration? = nil
+  ) async throws -> UpperLayer.Indication? {
+    try await withTaskCancellationHandler {
+      try await withCheckedThrowingContinuation { continuation in
+        loop.execute { [self] in
+          precondition(waiter == nil, "two tasks use one association")
+          let deadline = loop.nowNanoseconds() + (limit ?? timeout).wholeNanoseconds
+          let timer = loop.schedule(atNanoseconds: deadline) { self.perform(.abort(.timeout)) }
+          waiter = Waiter(goal: goal, timer: timer, continuation: continuation)
+          if let event { perform(event) }
+          advance()
+        }
+      }
+    } onCancel: {
+      abort()
+    }
+  }
+
+  private func advance() {
+    switch waiter?.goal {
+    case .indication: perform(.next)
+    case .connection, .room:
+      if link == .open, transport.pendingBytes < PDU.maximumBytes { resume(.success(nil)) }
+    case nil: break
+    }
+    if case .lost(let error) = link, waiter != nil { perform(.abort(error)) }
+    transport.pauseReading(machine.isFull)
+  }
+
+  private func perform(_ event: UpperLayer.Event) {
+    for action in machine.step(event) {
+      switch action {
+      case .write(let unit):
+        guard link == .open else { continue }
+        let bytes = unit.encoded
+        transport.append(slice: bytes, from: 0, to: bytes.count)
+      case .deliver(let indication): resume(.success(indication))
+      case .close(let error):
+        link = .lost(error)
+        if transport.owner != nil {
+          transport.pauseReading(false)
+          transport.closeAfterFlush()
+        }
+        resume(.failure(error))
+      }
+    }
+  }
+
+  private func resume(_ result: Result<UpperLayer.Indication?, any Error>) {
+    guard let waiter = waiter.take() else { return }
+    loop.cancel(waiter.timer)
+    waiter.continuation.resume(with: result)
+  }
+
+  // MARK: TransportOwner
+
+  package var transportWantsFilling: Bool { false }
+  package func transportFill(_ read: (UnsafeMutableRawBufferPointer) -> Int) {}
+
+  package func transportHasRoom() {
+    // Sending makes the kernel delay its acknowledgements again.
+    transport.acknowledgeNow()
+    advance()
+  }
+
+  package func transportIsReady(_ peerURI: String?) {
+    link = .open
+    advance()
+  }
+
+  package func transportReceived(_ bytes: UnsafeRawBufferPointer) {
+    transport.acknowledgeNow()
+    machine.receive(bytes)
+    advance()
+  }
+
+  package func transportClosed(_ error: TransportError) {
+    link = .lost(.transport(error.message))
+    advance()
+  }
+}

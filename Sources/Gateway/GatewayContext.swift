@@ -1,0 +1,122 @@
+import Base
+import DicomNetwork
+import Logging
+import RPC
+
+/// What the parts of the gateway share.
+final class GatewayContext: Sendable {
+  struct Counters {
+    var received: UInt64 = 0
+    var turnedAway: UInt64 = 0
+    var stored: UInt64 = 0
+    var answers: UInt64 = 0
+    var rejectedAssociations: UInt64 = 0
+  }
+
+  let settings: GatewaySettings
+  let spool: Spool
+  let site: any Site
+  let loop: EventLoop
+  let logger: Logger
+  let backoff: Backoff
+  let tls: (server: TLSContext, client: TLSContext)?
+  /// The number of admitted callers.
+  let associations = Locked(0)
+  let counters = Locked(Counters())
+  /// Why the last object could not be spooled; nil if it could.
+  let spoolProblem = Locked<String?>(nil)
+  private let audit: any AuditTrail
+  /// Nil after the stop.
+  private let tasks = Locked<[UInt64: Task<Void, Never>]?>([:])
+  private let warnings = Locked<[String: TokenBucket]>([:])
+
+  /// Blocks on the disk.
+  init(
+    _ settings: GatewaySettings, folder: String, disk: any Disk = SystemDisk(), site: any Site,
+    audit: any AuditTrail, loop: EventLoop, logger: Logger, backoff: Backoff = Backoff()
+  ) throws {
+    self.settings = settings
+    self.site = site
+    self.audit = audit
+    self.loop = loop
+    self.logger = logger
+    self.backoff = backoff
+    tls = try (settings.tls?.read()).map {
+      try (TLSContext.foreign($0, server: true), TLSContext.foreign($0, server: false))
+    }
+    spool = try Spool(
+      folder, quotaBytes: settings.quotaBytes, reserveBytes: settings.reserveBytes, disk: disk)
+  }
+
+  /// Runs work that ``stop()`` cancels and waits for. Returns nil after the stop.
+  @discardableResult
+  func spawn(_ work: @escaping @Sendable () async -> Void) -> Task<Void, Never>? {
+    let id = UInt64.random(in: 0 ... .max)
+    return tasks.withLock { running in
+      guard running != nil else { return nil }
+      let task = Task.detached(executorPreference: loop) { [tasks] in
+        await work()
+        tasks.withLock { $0?[id] = nil }
+      }
+      running?[id] = task
+      return task
+    }
+  }
+
+  func stop() async {
+    let running = tasks.withLock { $0.take() ?? [:] }.values
+    for task in running { task.cancel() }
+    for task in running { await task.value }
+  }
+
+  /// Logs a warning unless it was frequent, because peers and retries could flood the log.
+  ///
+  /// - Returns: whether it was logged.
+  @discardableResult
+  func warn(_ message: Logger.Message, _ metadata: Logger.Metadata) -> Bool {
+    let now = SystemClock().monotonicNanoseconds()
+    let isAllowed = warnings.withLock {
+      $0["\(message)", default: TokenBucket(capacity: 10, perSecond: 0.1, at: now)].take(at: now)
+    }
+    if isAllowed { logger.warning(message, metadata: metadata) }
+    return isAllowed
+  }
+
+  /// The audit itself reports and counts the entries that it cannot write.
+  func record(_ action: String, _ detail: String) async {
+    try? await audit.record(AuditEvent(action: action, detail: detail))
+  }
+
+  /// Runs the body with a new association to a PACS.
+  func call<Value>(
+    _ archive: Archive, proposing syntaxes: [Syntax], providing: [String] = [],
+    _ body: (Association) async throws -> Value
+  ) async throws -> Value {
+    try await Association.with(
+      Negotiation(
+        from: settings.title, to: archive.title, proposing: syntaxes, providing: providing),
+      at: archive.address, tls: archive.caller.tlsName.flatMap { name in tls.map { ($1, name) } },
+      loop: loop, timeout: settings.timeout, body)
+  }
+}
+
+/// The SOP classes that the gateway treats specially.
+enum SOPClass {
+  static let verification = "1.2.840.10008.1.1"
+  static let commitment = "1.2.840.10008.1.20.1"
+  static let keyObjectSelection = "1.2.840.10008.5.1.4.1.1.88.59"
+  static let find = "1.2.840.10008.5.1.4.1.2.2.1"
+  static let move = "1.2.840.10008.5.1.4.1.2.2.2"
+
+  private static let standard = "1.2.840.10008."
+  /// The standard's storage classes outside their usual branch.
+  private static let others = [
+    "1.27", "1.29", "1.30", "4.34.1", "4.34.7", "4.34.10", "4.38.1", "4.39.1", "4.43.1", "4.44.1",
+    "4.45.1",
+  ].map { standard + "5.1." + $0 }
+
+  /// Private classes count as storage classes.
+  static func isStorage(_ uid: String) -> Bool {
+    uid.hasPrefix(standard + "5.1.4.1.1.") || !uid.hasPrefix(standard) || others.contains(uid)
+  }
+}

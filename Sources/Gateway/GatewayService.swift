@@ -1,0 +1,187 @@
+import Base
+import DaemonSupport
+import Dicom
+import DicomNetwork
+import Logging
+import Messages
+import Monitoring
+import RPC
+
+/// The DICOM node of a site. It has no keys, and hands all objects to the site's daemons.
+package final class GatewayService: NodeService {
+  let services: Services
+  let reception: Reception
+  private let identity: Identity
+
+  private var context: GatewayContext { services.context }
+
+  /// Opens spool and ports, and continues the work in the spool. Blocks.
+  package convenience init(
+    _ settings: GatewaySettings, node: Node, owner: Channel, user: Channel
+  ) throws {
+    let context = try GatewayContext(
+      settings, folder: node.settings.stateDirectory + "/spool",
+      site: SiteDaemons(owner: owner, user: user), audit: node.audit, loop: node.group.nextLoop(),
+      logger: node.logger)
+    try self.init(context, identity: node.identity)
+  }
+
+  init(_ context: GatewayContext, identity: Identity) throws {
+    self.identity = identity
+    services = Services(context)
+    reception = try Reception(services)
+    for entry in try context.spool.recover() {
+      if entry.kind == .query {
+        services.queries.add(entry, (try? context.spool.open(entry).head().dataSet) ?? DataSet())
+      } else {
+        services.forwarder.add(entry)
+      }
+    }
+  }
+
+  package var interceptors: [any ServerInterceptor] { [SiteGate(identity)] }
+
+  package var facts: Logger.Metadata {
+    ["title": "\(context.settings.title)", "dicom_ports": "\(reception.portNumbers)"]
+  }
+
+  package func start() async {
+    services.queries.start()
+    reception.start()
+  }
+
+  package func stop() async {
+    reception.close()
+    await context.stop()
+  }
+
+  package func reload() async {
+    guard let files = context.settings.tls, let tls = context.tls else { return }
+    do {
+      let credentials = try await offload { try files.read() }
+      try tls.server.reload(credentials)
+      try tls.client.reload(credentials)
+    } catch {
+      context.warn("DICOM certificates not reloaded", ["reason": "\(error)"])
+    }
+  }
+
+  /// Without keys, the gateway cannot tell which objects belong to erased images.
+  package func purge(through logIndex: UInt64) async throws -> [String] {
+    let status = status
+    guard status.spoolBytes > 0 else { return [] }
+    return [
+      "its spool has \(status.waitingObjects) waiting objects, \(status.refusedObjects) refused "
+        + "objects and \(status.waitingQueries) queries (\(status.spoolBytes) bytes with running "
+        + "transfers); they may be copies of erased images, see 'sfmedir pacs status'"
+    ]
+  }
+
+  var status: GatewayStatusReply {
+    let counters = context.counters.withLock { $0 }
+    var status = GatewayStatusReply(
+      node: identity.node, title: context.settings.title,
+      purpose: context.settings.purpose?.rawValue ?? "",
+      associations: UInt32(context.associations.withLock { $0 }),
+      spoolBytes: context.spool.usedBytes,
+      quotaBytes: context.spool.quotaBytes, receivedObjects: counters.received,
+      storedObjects: counters.stored, answers: counters.answers)
+    status.problems = context.spoolProblem.withLock { $0.map { ["last object: \($0)"] } ?? [] }
+    services.forwarder.report(into: &status)
+    services.queries.report(into: &status)
+    return status
+  }
+
+  package func collect(into page: inout MetricsPage) async {
+    let (status, counters) = (status, context.counters.withLock { $0 })
+    for (name, help, value) in [
+      ("sfmedir_gateway_associations", "Open associations.", UInt64(status.associations)),
+      ("sfmedir_gateway_waiting_objects", "Objects not yet stored.", status.waitingObjects),
+      ("sfmedir_gateway_backlog_seconds", "Age of the oldest one.", status.oldestWaitingSeconds),
+      ("sfmedir_gateway_refused_objects", "Objects that the owner refused.", status.refusedObjects),
+      ("sfmedir_gateway_waiting_queries", "Objects without an answer.", status.waitingQueries),
+      ("sfmedir_gateway_spool_bytes", "Used part of the spool.", status.spoolBytes),
+      ("sfmedir_gateway_spool_quota_bytes", "Size of the spool.", status.quotaBytes),
+    ] { page.gauge(name, help, value) }
+    for (name, help, value) in [
+      ("sfmedir_gateway_received_total", "Objects acknowledged.", counters.received),
+      ("sfmedir_gateway_turned_away_total", "Objects not acknowledged.", counters.turnedAway),
+      ("sfmedir_gateway_stored_total", "Objects that the owner stored.", counters.stored),
+      ("sfmedir_gateway_answers_total", "Answers sent to a PACS.", counters.answers),
+      ("sfmedir_gateway_rejections_total", "Associations rejected.", counters.rejectedAssociations),
+    ] { page.counter(name, help, value) }
+  }
+
+  // MARK: calls
+
+  package func register(in router: inout Router) {
+    let forwarder = services.forwarder
+    router.unary(PacsGatewayMethods.gatewayStatus) { _, _ in self.status }
+    router.unary(PacsGatewayMethods.retryRefused) { request, _ in
+      RefusedCount(objects: UInt64(forwarder.retry(request.numbers)))
+    }
+    router.unary(PacsGatewayMethods.discardRefused) { request, call in
+      let count = try await forwarder.discard(request.numbers)
+      call.audit(detail: "\(count) objects")
+      return RefusedCount(objects: UInt64(count))
+    }
+    router.streaming(PacsGatewayMethods.syncDay) { [self] call in
+      let request = try await call.receiveMessage()
+      try await withArchive(request.pacs, call.context) { archive in
+        try await CatchUp(
+          context: context, forwarder: forwarder, archive: archive, request: request
+        )
+        .run { try await call.send($0) }
+      }
+    }
+    router.streaming(PacsGatewayMethods.sendInstance) { try await self.sendInstance($0) }
+  }
+
+  private func sendInstance(
+    _ call: ServerCall<SendInstanceHeader, SendInstanceReply>
+  ) async throws {
+    let header = try await call.receiveMessage()
+    call.context.audit(images: [header.imageID])
+    let wrongSize = RPCError(.invalidArgument, "the file is too large, or not as announced")
+    guard header.fileBytes <= Refill.maximumBytes else { throw wrongSize }
+    try await withArchive(header.pacs, call.context) { archive in
+      let draft = try await offload { [context] in try Spool.Draft(in: context.spool) }
+      defer { withExtendedLifetime(draft) {} }
+      while let piece = try await call.receivePiece() {
+        try await offload { try draft.append(piece) }
+        guard draft.content.sizeBytes <= header.fileBytes else { throw wrongSize }
+      }
+      guard draft.content.sizeBytes == header.fileBytes else { throw wrongSize }
+      try await call.send(services.refill.send(draft.content, to: archive))
+    }
+  }
+
+  /// UNAVAILABLE and FAILED_PRECONDITION mean that other objects would fail too.
+  private func withArchive(
+    _ title: String, _ call: CallContext, _ body: (Archive) async throws -> Void
+  ) async throws {
+    let settings = context.settings
+    guard let archive = title.isEmpty ? settings.archives.first : settings.archive(titled: title)
+    else {
+      throw RPCError(
+        .failedPrecondition,
+        "the gateway has no such [[pacs]]; it has \(settings.archives.map(\.title))",
+        reason: "PacsFailed")
+    }
+    call.audit(detail: archive.title)
+    do { try await body(archive) } catch {
+      let text = "\(archive.title) at \(archive.address): \(error)"
+      switch error as? AssociationError {
+      case .status(.unknownDestination):
+        throw RPCError(
+          .failedPrecondition, "\(text); add the destination \(settings.title) there",
+          reason: "PacsFailed")
+      case .status, .unsupported: throw RPCError(.aborted, text, reason: "PacsFailed")
+      case .some: throw RPCError(.unavailable, text, reason: "PacsFailed")
+      case nil where error is DicomError: throw RPCError(.invalidArgument, "\(error)")
+      case nil where error is DiskError: throw RPCError(.unavailable, "spool: \(error)")
+      case nil: throw error
+      }
+    }
+  }
+}

@@ -1,0 +1,146 @@
+import Base
+import DaemonSupport
+import DicomNetwork
+import RPC
+
+/// The DICOM settings in `pacs.toml`.
+package struct GatewaySettings: Sendable {
+  enum Purpose: String, CaseIterable { case research, teaching }
+
+  let title: String
+  let similarTitle: String
+  /// Nil: SIMILAR is off.
+  let purpose: Purpose?
+  let listen: Address?
+  let tls: TLSFiles?
+  let maximumAssociations: Int
+  let timeout: Duration
+  let quietTime: Duration
+  let commitmentWait: Duration
+  let quotaBytes: UInt64
+  let reserveBytes: UInt64
+  let archives: [Archive]
+  let senders: [Caller]
+
+  package init(_ file: ConfigurationFile) throws(ConfigurationError) {
+    title = try file.title("title", default: "SFMEDIR")
+    similarTitle = try file.title("similar_title", default: "SIMILAR")
+    purpose = file.has("purpose") ? try file.choice("purpose") as Purpose : nil
+    tls = file.has("tls") ? try TLSFiles(file.table("tls")) : nil
+    listen = try tls == nil ? file.address("dicom_listen") : file.optionalAddress("dicom_listen")
+    maximumAssociations = try file.integer("maximum_associations", default: 16, in: 1...256)
+    timeout = .seconds(try file.integer("timeout_seconds", default: 60, in: 1...3600))
+    quietTime = .seconds(try file.integer("quiet_seconds", default: 2, in: 0...600))
+    commitmentWait = .seconds(
+      try file.integer("commitment_wait_seconds", default: 300, in: 0...86_400))
+    quotaBytes = UInt64(try file.integer("spool_mib", default: 20_480, in: 1...(1 << 24))) << 20
+    reserveBytes =
+      UInt64(try file.integer("reserve_free_mib", default: 1024, in: 0...(1 << 24))) << 20
+    archives = try file.tables("pacs").map(Archive.init)
+    senders = try file.tables("senders").map(Caller.init)
+
+    guard title != similarTitle else { throw file.invalid("similar_title", "equals title") }
+    guard Set(archives.map(\.title)).subtracting([Caller.anyTitle]).count == archives.count else {
+      throw file.invalid("pacs", "needs a different title for each PACS, and not \"*\"")
+    }
+    guard purpose == nil || !archives.isEmpty else {
+      throw file.invalid("purpose", "needs a [[pacs]] that takes the answers")
+    }
+    guard tls != nil || (archives.map(\.caller) + senders).allSatisfy({ $0.tlsName == nil }) else {
+      throw file.invalid("tls", "is missing, but a peer has a tls_name")
+    }
+  }
+
+  /// Checks the certificates, and returns a summary. Blocks on the disk.
+  package func check() throws -> String {
+    _ = try tls.map { try TLSContext.foreign($0.read(), server: true) }
+    return "title \(title); \(similarTitle) is " + (purpose.map { "for \($0)" } ?? "off")
+  }
+
+  func archive(titled title: String) -> Archive? { archives.first { $0.title == title } }
+
+  /// The entries that may admit this title. Only its own entry admits the title of a PACS.
+  func callers(titled title: String) -> [Caller] {
+    archive(titled: title).map { [$0.caller] }
+      ?? senders.filter { $0.title == title || $0.title == Caller.anyTitle }
+  }
+
+  func lists(host: String) -> Bool {
+    (archives.map(\.caller) + senders).contains { $0.mayCall(from: host) }
+  }
+}
+
+/// An entry of the allow-list.
+struct Caller: Sendable {
+  static let anyTitle = "*"
+
+  let title: String
+  /// If set, the peer must use TLS with a certificate for this name.
+  let tlsName: String?
+  private var networks: [Network] = []
+
+  init(_ table: ConfigurationTable) throws(ConfigurationError) {
+    title = try table.title("title")
+    tlsName = try table.optionalString("tls_name")
+    for text in try table.strings("from") {
+      guard let network = Network(text) else {
+        throw table.invalid("from", "has '\(text)'; it takes \"10.1.2.3\" or \"10.1.0.0/16\"")
+      }
+      networks.append(network)
+    }
+  }
+
+  func mayCall(from host: String) -> Bool { networks.contains { $0.contains(host) } }
+}
+
+/// A PACS. The gateway calls no other DICOM nodes.
+struct Archive: Sendable {
+  let caller: Caller
+  let address: Address
+  let mayAskForCommitment: Bool
+
+  var title: String { caller.title }
+
+  init(_ table: ConfigurationTable) throws(ConfigurationError) {
+    caller = try Caller(table)
+    address = try table.address("address")
+    mayAskForCommitment = try table.boolean("storage_commitment", default: false)
+  }
+}
+
+/// The hospital's own certificates for DICOM.
+struct TLSFiles: Sendable {
+  let listen: Address
+  private let certificate: String
+  private let key: String
+  private let authority: String
+
+  init(_ table: ConfigurationTable) throws(ConfigurationError) {
+    listen = try table.address("listen")
+    certificate = try table.absolutePath("certificate_file")
+    key = try table.absolutePath("key_file")
+    authority = try table.absolutePath("authority_file")
+  }
+
+  /// Blocks on the disk.
+  func read() throws -> Credentials {
+    func text(_ path: String) throws -> String {
+      let bytes = try PrivateFile.read(path, maximumBytes: 1 << 20, secret: path == key)
+      return String(decoding: bytes, as: UTF8.self)
+    }
+    return try Credentials(
+      certificatePEM: text(certificate), privateKeyPEM: text(key), authorityPEM: text(authority))
+  }
+}
+
+extension ConfigurationSection {
+  fileprivate func title(
+    _ key: String, default fallback: String? = nil
+  ) throws(ConfigurationError) -> String {
+    let text = try string(key, default: fallback)
+    guard Negotiation.isTitle(text) else {
+      throw invalid(key, "is '\(text)'; a title has 1 to 16 ASCII characters and no backslash")
+    }
+    return text
+  }
+}

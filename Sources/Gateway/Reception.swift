@@ -1,0 +1,153 @@
+import Base
+import DicomNetwork
+import RPC
+
+/// Listens for DICOM connections, and admits the callers of the allow-list.
+///
+/// A connection counts against the limit of associations only after its admission. Until then it
+/// must make room for newer ones, so silent connections lock nobody out.
+final class Reception: Sendable {
+  private final class Port: ListenerOwner {
+    let listener: Listener
+    let take: @Sendable (AcceptedSocket) -> Void
+    let context: GatewayContext
+
+    init(
+      _ address: Address, _ context: GatewayContext,
+      take: @escaping @Sendable (AcceptedSocket) -> Void
+    ) throws {
+      do { listener = try Listener(address: address, loop: context.loop) } catch {
+        throw RPCError(.unavailable, "DICOM: \(error)")
+      }
+      self.take = take
+      self.context = context
+    }
+
+    func accepted(_ socket: AcceptedSocket) { take(socket) }
+    func acceptingPaused() { context.warn("cannot accept: too many open files", [:]) }
+  }
+
+  private let services: Services
+  private let ports = Locked<[Port]>([])
+  /// Connections that are not admitted, oldest first.
+  private let strangers = Locked<[(association: Association, host: String)]>([])
+
+  static let maximumStrangers = 64
+  private static let requestTimeout = Duration.seconds(10)
+
+  private var context: GatewayContext { services.context }
+  /// The ports in use; that with TLS is the last.
+  var portNumbers: [UInt16] { ports.withLock { $0.map(\.listener.port) } }
+
+  /// The lookup of host names may block.
+  init(_ services: Services) throws {
+    self.services = services
+    let settings = context.settings
+    for (address, tls) in [(settings.listen, nil), (settings.tls?.listen, context.tls?.server)] {
+      guard let address else { continue }
+      let port = try Port(address, context) { self.take($0, tls) }
+      ports.withLock { $0.append(port) }
+    }
+  }
+
+  func start() {
+    for port in ports.withLock({ $0 }) { context.loop.execute { port.listener.start(owner: port) } }
+  }
+
+  func close() {
+    for port in ports.withLock({ exchange(&$0, with: []) }) {
+      context.loop.execute { port.listener.close() }
+    }
+  }
+
+  private func take(_ socket: AcceptedSocket, _ tls: TLSContext?) {
+    let (host, loop) = (Address(socket.peerName)?.host ?? "", context.loop)
+    guard
+      let transport = tls.map({ socket.transport(tls: $0, on: loop) })
+        ?? socket.plainTransport(on: loop)
+    else { return }
+    makeRoom()
+    let association = Association(transport, timeout: context.settings.timeout)
+    // All unlisted hosts count as one.
+    strangers.withLock { $0.append((association, context.settings.lists(host: host) ? host : "")) }
+    let id = ObjectIdentifier(association)
+    transport.onOver = { [self] in forget(id) }
+    if transport.owner == nil { forget(id) }
+    if context.spawn({ await self.serve(association, host) }) == nil { association.drop() }
+  }
+
+  private func forget(_ id: ObjectIdentifier) {
+    strangers.withLock { $0.removeAll { ObjectIdentifier($0.association) == id } }
+  }
+
+  /// Drops the oldest connection of the host that has the most.
+  private func makeRoom() {
+    let waiting = strangers.withLock { $0 }
+    guard waiting.count >= Self.maximumStrangers else { return }
+    Dictionary(grouping: waiting, by: \.host).values.max { $0.count < $1.count }?[0]
+      .association.drop()
+  }
+
+  private func serve(_ association: Association, _ host: String) async {
+    defer { association.abort() }
+    let request: Negotiation
+    do { request = try await association.receiveRequest(within: Self.requestTimeout) } catch {
+      context.warn(
+        "connection ended before its request", ["from": "\(host)", "reason": "\(error)"])
+      return
+    }
+    let (calling, called) = (request.callingTitle, request.calledTitle)
+    let caller = "from \(calling) at \(host) to \(called)"
+    if let (rejection, advice) = await refusal(of: request, host, association) ?? takePlace() {
+      context.counters.withLock { $0.rejectedAssociations += 1 }
+      let isLogged = context.warn(
+        "association rejected",
+        ["title": "\(calling)", "from": "\(host)", "called": "\(called)", "advice": "\(advice)"])
+      await association.reject(rejection)
+      if isLogged { await context.record("rejected association", caller) }
+      return
+    }
+    forget(ObjectIdentifier(association))
+    let objects = await Session(
+      services: services, association: association, request: request, host: host
+    ).run()
+    context.associations.withLock { $0 -= 1 }
+    if objects > 0 { await context.record("received objects", "\(objects) \(caller)") }
+  }
+
+  private func takePlace() -> (Rejection, advice: String)? {
+    context.associations.withLock {
+      guard $0 < context.settings.maximumAssociations else {
+        return (.tryLater, "if this is frequent, raise maximum_associations in pacs.toml")
+      }
+      $0 += 1
+      return nil
+    }
+  }
+
+  private func refusal(
+    of request: Negotiation, _ host: String, _ association: Association
+  ) async -> (Rejection, advice: String)? {
+    let (settings, title) = (context.settings, request.callingTitle)
+    guard Negotiation.isTitle(title) else { return (.unknownCaller, "it needs a valid title") }
+    let entries = settings.callers(titled: title)
+    var advice =
+      entries.contains { $0.title == title }
+      ? "to allow it, add '\(host)' to 'from' of its entry in pacs.toml"
+      : "to allow it, add to pacs.toml: [[senders]] title = '\(title)' from = ['\(host)']"
+    for entry in entries where entry.mayCall(from: host) {
+      if let name = entry.tlsName, await !association.peerHasName(name) {
+        advice = "it must use TLS with a certificate for \(name), its tls_name in pacs.toml"
+        continue
+      }
+      switch request.calledTitle {
+      case settings.title: return nil
+      case settings.similarTitle where settings.purpose != nil: return nil
+      case settings.similarTitle:
+        return (.unknownCalledTitle, "to turn this title on, set 'purpose' in pacs.toml")
+      default: return (.unknownCalledTitle, "it must call the title \(settings.title)")
+      }
+    }
+    return (.unknownCaller, advice)
+  }
+}

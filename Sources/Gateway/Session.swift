@@ -1,0 +1,154 @@
+import Base
+import Dicom
+import DicomNetwork
+import RPC
+
+/// The parts of the gateway that take requests.
+struct Services: Sendable {
+  let context: GatewayContext
+  let forwarder: Forwarder
+  let queries: SimilarQueries
+  let commitments: Commitments
+  let refill: Refill
+
+  init(_ context: GatewayContext) {
+    self.context = context
+    forwarder = Forwarder(context)
+    queries = SimilarQueries(context)
+    commitments = Commitments(context, forwarder)
+    refill = Refill(context)
+  }
+}
+
+/// Serves one association of a caller on the allow-list.
+struct Session: Sendable {
+  let services: Services
+  let association: Association
+  let request: Negotiation
+  let host: String
+
+  private var context: GatewayContext { services.context }
+  private var title: String { request.callingTitle }
+  private var isQuery: Bool { request.calledTitle == context.settings.similarTitle }
+
+  /// Returns the number of acknowledged objects.
+  func run() async -> Int {
+    var objects = 0
+    do {
+      try await association.accept { select($0, among: $1) }
+      while true {
+        if try await serve(association.receiveCommand()) { objects += 1 }
+      }
+    } catch {
+      if error as? AssociationError != .released, !Task.isCancelled {
+        context.warn(
+          "association ended without a release",
+          ["title": "\(title)", "from": "\(host)", "reason": "\(error)"])
+      }
+    }
+    return objects
+  }
+
+  private func select(_ classUID: String, among syntaxes: [String]) -> String? {
+    if classUID == SOPClass.commitment {
+      guard !isQuery, context.settings.archive(titled: title)?.mayAskForCommitment == true
+      else { return nil }
+      return [TransferSyntax.explicitLittleEndian, TransferSyntax.implicitLittleEndian]
+        .first(where: syntaxes.contains)
+    }
+    guard classUID == SOPClass.verification || SOPClass.isStorage(classUID) else { return nil }
+    // Senders name the syntax of their file first. Many offer the retired one without using it.
+    return syntaxes.first { $0 != TransferSyntax.explicitBigEndian } ?? syntaxes.first
+  }
+
+  /// Returns whether an object was acknowledged.
+  private func serve(_ command: Command) async throws -> Bool {
+    let classUID = command.syntax.classUID
+    if command.operation == .store, SOPClass.isStorage(classUID), command.hasData {
+      let status =
+        try await isQuery
+        ? services.queries.receiving(from: title) { try await store(command) } : store(command)
+      context.counters.withLock {
+        if status == .success { $0.received += 1 } else { $0.turnedAway += 1 }
+      }
+      try await association.send(command.response(status))
+      return status == .success
+    }
+    if command.operation == .action, classUID == SOPClass.commitment,
+      let archive = context.settings.archive(titled: title)
+    {
+      let request = try await association.receiveDataSet(
+        of: command, maximumBytes: Commitments.maximumRequestBytes)
+      try await services.commitments.take(request, from: archive) {
+        try await association.send(command.response($0))
+      }
+      return false
+    }
+    try await association.receiveData(of: command) { _ in }
+    if command.operation != .cancel {
+      try await association.send(
+        command.response(command.operation == .echo ? .success : .unknownOperation))
+    }
+    return false
+  }
+
+  private func store(_ command: Command) async throws -> Status {
+    guard let uid = command.fields.string(.affectedInstance), uid.utf8.count <= 64 else {
+      try await association.receiveData(of: command) { _ in }
+      return .invalidInstance
+    }
+    var unwritten = DicomObject.header(
+      classUID: command.syntax.classUID, instanceUID: uid,
+      transferSyntax: command.syntax.transferSyntax)
+    // After a failure, the rest is read and dropped: the response must follow the data.
+    var written = Result<Spool.Draft?, any Error>.success(nil)
+    try await association.receiveData(of: command) { piece in
+      guard case .success(let draft) = written else { return }
+      unwritten += piece
+      guard unwritten.count >= SpoolFile.pieceBytes else { return }
+      let bytes = exchange(&unwritten, with: [])
+      written = try await offload { Result { try write(bytes, to: draft) } }
+    }
+    do {
+      let status = try await offload { [unwritten, written] in
+        try commit(write(unwritten, to: written.get()), command, uid)
+      }
+      context.spoolProblem.withLock { $0 = nil }
+      return status
+    } catch {
+      context.spoolProblem.withLock { $0 = "\(error)" }
+      context.warn(
+        "object turned away: the spool is full or failing; see 'sfmedir pacs status'",
+        ["title": "\(title)", "reason": "\(error)"])
+      return .outOfResources
+    }
+  }
+
+  private func write(_ bytes: [UInt8], to begun: Spool.Draft?) throws -> Spool.Draft {
+    let draft = try begun ?? Spool.Draft(in: context.spool)
+    try draft.append(bytes)
+    return draft
+  }
+
+  /// Blocks on the disk.
+  private func commit(_ draft: Spool.Draft, _ command: Command, _ uid: String) throws -> Status {
+    let head = try? (isQuery ? draft.content.head() : draft.content.head(bytes: 16 << 10)).dataSet
+    // The PACS forwards our answers too. A refusal would stay in its queue as an error.
+    if head?.isAnswer == true { return .success }
+    if isQuery {
+      guard let head, head.string(.studyUID) != nil else { return .cannotUnderstand }
+      // A study also has reports, which cannot be searched for.
+      guard head.integer(.rows) != nil else { return .success }
+      guard services.queries.hasRoom else { return .outOfResources }
+      services.queries.add(try draft.commit(.query, title: title, instanceUID: uid), head)
+    } else if !services.refill.claims(draft, command, from: title) {
+      try services.forwarder.checkRoom(for: draft.content.sizeBytes, from: title)
+      let isNote = command.syntax.classUID == SOPClass.keyObjectSelection
+      // The owner goes by the UID in the data set.
+      services.forwarder.add(
+        try draft.commit(
+          isNote ? .note : .object, title: title, instanceUID: head?.string(.instanceUID) ?? uid))
+    }
+    return .success
+  }
+}

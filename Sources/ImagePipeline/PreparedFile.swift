@@ -1,0 +1,175 @@
+import Base
+import Dicom
+import ImageCipher
+import Imaging
+import Messages
+
+/// A file before encryption, split into the part for other sites and the part for its own.
+struct PreparedFile {
+  /// What the shadows will hold.
+  private(set) var bytes: [UInt8]
+  private(set) var contents: RecordContents
+  private(set) var subject: DicomSubject?
+  private(set) var tokens: StudyTokens?
+  private(set) var effects = StudyEffects()
+
+  /// The masters' limit for the instances that one note keeps out.
+  private static let maximumRejected = 10_000
+
+  init(
+    _ file: PlainImage, _ pictures: FilePictures, naming: ImageNaming, pseudonymises: Bool
+  ) throws(PipelineError) {
+    bytes = file.bytes
+    contents = RecordContents(
+      shared: ImageTags(
+        fileName: file.fileName, format: pictures.format.rawValue,
+        frames: UInt32(clamping: pictures.count),
+        fileBytes: UInt64(bytes.count), fileDigest: file.digest, tags: file.tags))
+    let id = naming.imageID(fileDigest: file.digest)
+    if pictures.format == .dicom {
+      try describeDicom(pictures, naming)
+      if pseudonymises { pseudonymise(as: id, naming) }
+    } else if pseudonymises, file.tags.contains(where: { $0.key == SubjectTokens.patientTag }) {
+      contents.identity = ImageIdentity(tags: contents.shared)
+      contents.shared.tags.removeAll {
+        [SubjectTokens.patientTag, SubjectTokens.studyTag].contains($0.key)
+      }
+      // File names often repeat the patient's id.
+      contents.shared.fileName = "\(id).\(pictures.format.rawValue)"
+      contents.shared.pseudonymised = true
+    }
+  }
+
+  mutating func setSize(of image: GrayImage) {
+    let (width, height) = (UInt32(image.width), UInt32(image.height))
+    (contents.shared.width, contents.shared.height) = (width, height)
+    contents.identity?.tags?.width = width
+    contents.identity?.tags?.height = height
+  }
+
+  private mutating func describeDicom(_ pictures: FilePictures, _ naming: ImageNaming)
+    throws(PipelineError)
+  {
+    if case .frames(let file) = pictures { subject = file.subject }
+    let whole = try? DicomObject(bytes)
+    guard let object = whole ?? (try? DicomObject(prefix: bytes)) else { return }
+    guard !object.dataSet.isAnswer else { throw .ownAnswer }
+    let summary = object.summary
+    if !summary.patientID.isEmpty || subject == nil { subject = DicomSubject(summary) }
+    contents.shared.dicom = DicomTags(summary)
+    contents.shared.burntInText = object.mayShowText
+    guard contents.shared.encoded().count <= TagLimits.maximumDicomBytes else {
+      throw .unusableTags(
+        "the tags of a DICOM object may have \(TagLimits.maximumDicomBytes) bytes")
+    }
+    let pixels = try pictures.pixelDigest()
+    contents.identity = ImageIdentity(
+      tags: contents.shared,
+      contentDigest: pixels ?? sha256(Array(bytes.dropFirst(object.dataSetOffset))),
+      subjectDigest: naming.token(
+        [[11]] + object.dataSet.correctableValues.map { Array($0.utf8) }, byteCount: 16),
+      // A damaged copy has lost something too.
+      lossy: summary.isLossy || (pixels == nil && (whole == nil || summary.hasPixels)),
+      patientIssuer: Array(summary.issuer.utf8))
+    tokens = StudyTokens(
+      study: naming.token(.study, summary.studyUID),
+      series: naming.token(.series, summary.seriesUID),
+      instance: naming.token(.instance, summary.instanceUID),
+      accession: naming.token(.accession, summary.accession))
+    if let note = whole?.rejectionNote {
+      effects.rejected = note.instanceUIDs.filter { $0 != summary.instanceUID }.map {
+        naming.token(.instance, $0)
+      }
+      // IHE lets an instance return whose time of retention has expired.
+      if note.reason != .retentionExpired {
+        tokens?.rejected = Array(effects.rejected.prefix(Self.maximumRejected))
+      }
+    } else if let text = whole?.reportText {
+      effects.report = CaseOutcome(source: "report", date: summary.studyDate, text: text)
+    }
+  }
+
+  private mutating func pseudonymise(as id: ImageID, _ naming: ImageNaming) {
+    let result: Pseudonymised
+    do throws(StaysAtSite) { result = try pseudonymised(naming) } catch {
+      return keepAtSite("\(error)")
+    }
+    guard result.remainder.count <= SealedIdentity.maximumTextBytes else {
+      return keepAtSite("its identifying and private attributes exceed 64 KiB")
+    }
+    guard contents.identity != nil,
+      (try? Pseudonymiser.restore(result.file, remainder: result.remainder)) == bytes
+    else { return keepAtSite("the original cannot be rebuilt from the pseudonymised file") }
+    let original = contents.shared
+    bytes = result.file
+    contents.shared = ImageTags(
+      fileName: "\(id).dcm", format: original.format, frames: original.frames,
+      fileBytes: UInt64(bytes.count),
+      fileDigest: sha256(bytes), dicom: DicomTags(result.summary), pseudonymised: true,
+      burntInText: original.burntInText)
+    if contents.needsRemainder { contents.remainder = result.remainder }
+  }
+
+  /// Pictures that may show text are pseudonymised too, so that a later rule can share them.
+  private func pseudonymised(_ naming: ImageNaming) throws(StaysAtSite) -> Pseudonymised {
+    let risks = contents.shared.burntInText ? BurnedInRisk.allCases : []
+    return try naming.pseudonymiser(allowing: Set(risks)).pseudonymise(bytes)
+  }
+
+  private mutating func keepAtSite(_ reason: String) {
+    contents.shared.staysAtSite = reason
+    contents.identity?.tags?.staysAtSite = reason
+  }
+}
+
+/// What a DICOM object says about other objects.
+public struct StudyEffects: Sendable {
+  /// The tokens of the instances that a rejection note removes.
+  public internal(set) var rejected: [[UInt8]] = []
+  /// The text of a report, for the report's own record.
+  public internal(set) var report: CaseOutcome?
+}
+
+extension DataSet {
+  /// A copy that differs in one of these is a correction, even if its pixels are the same.
+  fileprivate var correctableValues: [String] {
+    let laterality = [DicomTag(0x0020, 0x0060, .cs), DicomTag(0x0020, 0x0062, .cs)]
+    let orientation = [
+      DicomTag(0x0018, 0x5100, .cs), DicomTag(0x0018, 0x5101, .cs), DicomTag(0x0020, 0x0020, .cs),
+      DicomTag(0x0020, 0x0037, .ds),
+    ]
+    let rescale = [DicomTag(0x0028, 0x1052, .ds), DicomTag(0x0028, 0x1053, .ds)]
+    let named: [DicomTag] = [
+      .patientID, .issuer, .patientName, .birthDate, .sex, .accession, .studyUID, .seriesUID,
+      .studyDate, .bodyPart, .burnedInAnnotation,
+    ]
+    return [named, laterality, orientation, rescale].joined().map { tag in
+      let text = string(tag) ?? ""
+      guard tag.vr == .ds else { return text }
+      // Archives write the same number in different ways.
+      let numbers = text.split { $0 == "\\" || $0 == " " }
+      return numbers.map { Double($0)?.description ?? String($0) }.joined(separator: " ")
+    }
+  }
+}
+
+extension DicomSubject {
+  fileprivate init(_ summary: DicomSummary) {
+    self.init()
+    patientID = Array(summary.patientID.utf8)
+    issuerOfPatientID = Array(summary.issuer.utf8)
+    studyInstanceUID = Array(summary.studyUID.utf8)
+  }
+}
+
+extension DicomTags {
+  fileprivate init(_ summary: DicomSummary) {
+    self.init(
+      patientID: summary.patientID, patientName: summary.patientName, accession: summary.accession,
+      studyUid: summary.studyUID, seriesUid: summary.seriesUID, instanceUid: summary.instanceUID,
+      classUid: summary.classUID, transferSyntax: summary.transferSyntax,
+      modality: summary.modality,
+      bodyPart: summary.bodyPart, age: summary.age, sex: summary.sex, studyDate: summary.studyDate,
+      seriesDescription: summary.seriesDescription, instanceNumber: summary.instanceNumber)
+  }
+}

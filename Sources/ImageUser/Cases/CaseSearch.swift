@@ -1,0 +1,140 @@
+import Base
+import Dicom
+import ImagePipeline
+import Imaging
+import Messages
+import RPC
+import Similarity
+
+/// A query and the most similar cases, each of another patient.
+struct CaseSearch: Sendable {
+  struct Query: Sendable {
+    let picture: GrayImage
+    /// Empty unless the query is a DICOM file.
+    let subject: DicomSummary
+    let analysed: ImageUser.AnalysedQuery
+
+    var caption: String {
+      CaseText.joined(subject.modality, CaseText.patient(age: subject.age, sex: subject.sex))
+    }
+  }
+
+  struct Case: Sendable {
+    let candidate: Ranking.Candidate
+    let site: String
+    let tags: ImageTags
+    /// Nil if the case must not be shown.
+    var thumbnail: GrayImage?
+
+    /// Two cases that share one of these texts are of one patient.
+    var marks: Set<String> {
+      let aliases = tags.tags.filter { $0.key == "patient" }.map(\.value)
+      var marks = CaseSearch.marks(
+        patients: aliases + [tags.dicom?.patientID ?? ""], study: tags.dicom?.studyUid ?? "", site)
+      // Sites have different pseudonyms for a patient who has brought pictures along.
+      if let thumbnail { marks.insert("pixels \(thumbnail.samples.hashValue)") }
+      return marks
+    }
+  }
+
+  let query: Query
+  var cases: [Case] = []
+  /// What a reader must know about the results, in sentences.
+  var notes: [String] = []
+
+  static func marks(patients: [String], study: String, _ site: String) -> Set<String> {
+    Set(patients.filter { !$0.isEmpty }.map { "patient \(site) \($0)" })
+      .union(study.isEmpty ? [] : ["study \(study)"])
+  }
+}
+
+extension ImageUser {
+  /// Leaves room for patients who are withheld, or whose records are false.
+  private static let rankedPatients: UInt32 = 68
+  /// The page keeps query pictures in memory.
+  private static let keptQuerySide = 1024
+
+  func caseQuery(_ file: [UInt8], region: PictureRegion?) throws -> CaseSearch.Query {
+    let decoded = try ImageDecoder.picture(of: file)
+    let subject = decoded.format == .dicom ? try Self.attributes(of: file).summary : DicomSummary()
+    return CaseSearch.Query(
+      picture: decoded.image.limited(to: Self.keptQuerySide), subject: subject,
+      analysed: try analyse(decoded.image, region: region))
+  }
+
+  static func attributes(of file: [UInt8]) throws(RPCError) -> DicomObject {
+    do { return try DicomObject(prefix: file) } catch {
+      throw RPCError(.invalidArgument, "the file is no DICOM object: \(error)")
+    }
+  }
+
+  func findCases(like query: CaseSearch.Query, _ context: CallContext) async throws -> CaseSearch {
+    let ranking = try await ranking(
+      for: query.analysed, QueryImagesHeader(count: Self.rankedPatients), context)
+    var search = CaseSearch(query: query)
+    var seen = CaseSearch.marks(
+      patients: [query.subject.patientID], study: query.subject.studyUID, site)
+    var (rest, hasGaps) = (ranking.candidates[...], false)
+    while !rest.isEmpty, search.cases.count < CaseSheet.maximumCases {
+      let batch = Array(rest.prefix(CaseSheet.maximumCases - search.cases.count))
+      rest = rest.dropFirst(batch.count)
+      let fetched = try await batch.fetchEach { try await self.fetchCase($0, context) }
+      if fetched.count < batch.count { hasGaps = true }
+      for found in fetched {
+        let marks = found.marks
+        if found.thumbnail != nil, seen.isDisjoint(with: marks) { search.cases.append(found) }
+        seen.formUnion(marks)
+      }
+    }
+    search.notes = CaseText.notes(ranking.summary, cases: search.cases.count, hasGaps: hasGaps)
+    context.audit(images: search.cases.map(\.candidate.image.bytes))
+    return search
+  }
+
+  private func fetchCase(
+    _ candidate: Ranking.Candidate, _ context: CallContext
+  ) async throws -> CaseSearch.Case {
+    // The query's own picture reveals its patient under any pseudonym.
+    let isQuery = Similarity.Likeness(distance: candidate.distance) == .samePicture
+    let opened = try await fetch(candidate.image, 0, withFile: !isQuery, context)
+    defer { opened.memory?.leave() }
+    var found = CaseSearch.Case(
+      candidate: candidate, site: Identity.site(of: opened.record.owner), tags: opened.record.tags)
+    if isQuery || opened.sealed.withheld || opened.match != .matches { return found }
+    found.thumbnail = try await picture(of: opened, candidate.frame, side: CaseSheet.pictureSide)
+    return found
+  }
+
+  func picture(of opened: Opened, _ frame: UInt32, side: Int) async throws -> GrayImage {
+    try await computing.run(for: nil) {
+      try await offload {
+        try ImageDecoder.decode(opened.file, frame: Int(frame)).image.limited(to: side)
+      }
+    }
+  }
+}
+
+extension Array where Element: Sendable {
+  /// Fetches a few at a time, and keeps the order. Omits those whose error concerns only them.
+  func fetchEach<Value: Sendable>(
+    _ fetch: @escaping @Sendable (Element) async throws -> Value
+  ) async throws -> [Value] {
+    try await withThrowingTaskGroup(of: (Int, Value?).self) { group in
+      var values = [Value?](repeating: nil, count: count)
+      for (index, element) in enumerated() {
+        if index >= ImageUserLimits.resultsInWork, let (done, value) = try await group.next() {
+          values[done] = value
+        }
+        group.addTask {
+          do { return (index, try await fetch(element)) } catch {
+            let answer = RPCError(answering: error)
+            if ResultRelay.endsQuery(answer) || answer.code == .resourceExhausted { throw answer }
+            return (index, nil)
+          }
+        }
+      }
+      for try await (done, value) in group { values[done] = value }
+      return values.compactMap { $0 }
+    }
+  }
+}

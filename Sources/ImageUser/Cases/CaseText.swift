@@ -1,0 +1,50 @@
+import ImagePipeline
+import Imaging
+import Messages
+import Similarity
+
+/// The words that the summary picture and the page share.
+enum CaseText {
+  /// More than a card can show. Tags of other sites can have any length.
+  private static let maximumPartBytes = 64
+
+  static func joined(_ parts: String..., separator: String = ", ") -> String {
+    parts.filter { !$0.isEmpty }
+      .map { String(decoding: $0.utf8.prefix(maximumPartBytes), as: UTF8.self) }
+      .joined(separator: separator)
+  }
+
+  /// For example "54 y F". Ages from 90 on are rare enough to identify a patient.
+  static func patient(age: String, sex: String) -> String {
+    var text = ""
+    let units = ["Y": "y", "M": "mo", "W": "wk", "D": "d"]
+    if let number = UInt16(age.dropLast()), let unit = units[String(age.suffix(1))] {
+      text = unit == "y" && number >= 90 ? "90+ y" : "\(number) \(unit)"
+    }
+    return joined(text, ["F", "M", "O"].contains(sex) ? sex : "", separator: " ")
+  }
+
+  static func likeness(_ candidate: Ranking.Candidate) -> String {
+    Messages.Likeness(Similarity.Likeness(distance: candidate.distance)).term
+  }
+
+  static func notes(_ summary: QuerySummary, cases: Int, hasGaps: Bool) -> [String] {
+    var notes = ["Similar in appearance; the disease may differ."]
+    if cases == 0 {
+      notes = ["No case of another patient was found."]
+    } else if cases < CaseSheet.maximumCases {
+      notes.append("No further patients were found.")
+    }
+    if summary.remarks.contains(.nearlyConstant) {
+      notes.append("The query is almost blank.")
+    } else if summary.remarks.contains(.unknownKind) {
+      notes.append("The model does not know this kind of picture.")
+    } else if summary.diagnosisByChance {
+      notes.append("For this kind of picture, outcomes agree only by chance.")
+    }
+    if hasGaps || !summary.problem.isEmpty || summary.unreadablePictures > 0 {
+      notes.append("Some cases were not available.")
+    }
+    return notes
+  }
+}

@@ -1,0 +1,74 @@
+import Base
+import Dicom
+import Imaging
+import Messages
+import RPC
+
+extension ImageUser {
+  /// Answers a DICOM picture with a summary picture for the same study.
+  func similar(_ call: ServerCall<SimilarHeader, SimilarHeader>, page: WebPage?) async throws {
+    let header = try await call.receiveMessage()
+    let (query, study) = try await receiveQuery(header.fileBytes, of: call) { [self] file in
+      // A copy of the start, so that the attributes do not keep the whole file in memory.
+      let attributes = try Self.attributes(of: Array(file.prefix(4 << 20))).dataSet
+      guard !attributes.isAnswer else {
+        throw RPCError(.invalidArgument, "a summary picture is no query; send an original picture")
+      }
+      guard DicomUID.isValid(attributes.string(.studyUID) ?? "") else {
+        throw RPCError(.invalidArgument, "the query has no Study Instance UID for the answer")
+      }
+      return (try caseQuery(file, region: nil), attributes)
+    }
+    call.context.audit(detail: "summary picture for the PACS")
+    let search = try await findCases(like: query, call.context)
+    let number = await page?.keep(search, for: nil)
+    let file = try await computing.run(for: nil) {
+      try await offload { search.answer(in: study, number: number) }
+    }
+    try await call.send(SimilarHeader(fileBytes: UInt64(file.count)))
+    try await call.send(bulk: file)
+  }
+}
+
+extension CaseSearch {
+  /// A retry gets the same UIDs, so the PACS keeps one copy. If the cases have changed, the picture
+  /// is another instance of the same series.
+  ///
+  /// - Parameter number: of the search on the page.
+  fileprivate func answer(in study: DataSet, number: String?) -> [UInt8] {
+    let subject = query.subject
+    let legend = cases.isEmpty ? [] : ["The code below a case is its outcome."]
+    let sheet = CaseSheet(
+      query: CaseSheet.Card(
+        image: query.picture, title: "Query",
+        note: subject.instanceNumber > 0 ? "image \(subject.instanceNumber)" : "",
+        detail: query.caption),
+      cases: cases.enumerated().map { $1.card(rank: $0 + 1) },
+      notes: legend + notes
+        + (number.map { ["Series and reports: search \($0) on the SFMedIR page."] } ?? [])
+    )
+    let series = sha256(Array("SFMedIR/answer/1 \(subject.studyUID) \(subject.instanceUID)".utf8))
+    return DataSet.answer(
+      to: study, pixels: sheet.pixels, width: sheet.width, height: sheet.height,
+      seriesUID: DicomUID.derived(from: series),
+      instanceUID: DicomUID.derived(from: sha256(series + sha256(sheet.pixels))),
+      milliseconds: SystemClock().wallMilliseconds()
+    ).file()
+  }
+}
+
+extension CaseSearch.Case {
+  /// The card enters another patient's record, so it has no name, number, date, site or free text.
+  func card(rank: Int) -> CaseSheet.Card {
+    let (dicom, outcome) = (tags.dicom ?? DicomTags(), tags.outcome ?? CaseOutcome())
+    // Without DICOM attributes, nothing says whether a name is burnt into the pixels.
+    let mayShowName = tags.dicom == nil || tags.burntInText || !tags.staysAtSite.isEmpty
+    let code = CaseText.joined(
+      outcome.code, outcome.system.isEmpty ? "" : "(\(outcome.system))", separator: " ")
+    return CaseSheet.Card(
+      image: mayShowName ? nil : thumbnail,
+      title: "\(rank).  " + (outcome.code.isEmpty ? "No outcome" : code),
+      note: CaseText.likeness(candidate),
+      detail: CaseText.joined(dicom.modality, CaseText.patient(age: dicom.age, sex: dicom.sex)))
+  }
+}

@@ -1,0 +1,121 @@
+import Messages
+
+/// The index of tokens, and the rules for DICOM instances.
+///
+/// Invariant: of an owner's images with one instance token, at most one is not removed.
+extension StateMachine {
+  /// Why a record has a token. Tokens of patients, studies and instances never collide.
+  enum TokenPurpose: Int64 {
+    case describes = 0
+    case rejects = 1
+    /// Officers have erased this instance. The row outlives the record.
+    case erased = 2
+  }
+
+  private func tokenRows(of record: ImageRecord) -> [[DatabaseValue]] {
+    func rows(_ tokens: [[UInt8]], _ purpose: TokenPurpose) -> [[DatabaseValue]] {
+      tokens.filter { !$0.isEmpty }.map {
+        [.blob($0), .integer(purpose.rawValue), .blob(record.imageID)]
+      }
+    }
+    let tokens = record.tokens ?? StudyTokens()
+    let own = [
+      record.patientToken, record.aliasToken, tokens.study, tokens.instance, tokens.accession,
+    ]
+    return rows(own, .describes) + rows(tokens.rejected, .rejects)
+  }
+
+  func insertTokens(of record: ImageRecord) throws(DatabaseError) {
+    for row in tokenRows(of: record) {
+      try database.query("INSERT OR IGNORE INTO tokens VALUES (?, ?, ?)", row)
+    }
+  }
+
+  func deleteTokens(of record: ImageRecord) throws(DatabaseError) {
+    for row in tokenRows(of: record) {
+      try database.query("DELETE FROM tokens WHERE token = ? AND purpose = ? AND image_id = ?", row)
+    }
+  }
+
+  func keepTombstone(of record: ImageRecord) throws(DatabaseError) {
+    guard let token = record.tokens?.instance, !token.isEmpty else { return }
+    try database.query(
+      "INSERT OR IGNORE INTO tokens VALUES (?, ?, ?)",
+      [.blob(token), .integer(TokenPurpose.erased.rawValue), .blob(record.imageID)])
+  }
+
+  /// The id of the owner's first image that has the token and is not removed.
+  func image(
+    that purpose: TokenPurpose, _ token: [UInt8], owner: String, inStudy study: [UInt8]? = nil
+  ) throws(DatabaseError) -> [UInt8]? {
+    var id: [UInt8]?
+    try database.query(
+      """
+      SELECT t.image_id FROM tokens t CROSS JOIN pictures p ON p.image_id = t.image_id
+      CROSS JOIN images i ON i.image_id = t.image_id
+      WHERE token = ? AND purpose = ? AND removed_at = 0 AND owner = ? AND (? OR EXISTS (
+        SELECT 1 FROM tokens s WHERE s.token = ? AND s.image_id = t.image_id
+        AND s.purpose = \(TokenPurpose.describes.rawValue)))
+      ORDER BY t.image_id LIMIT 1
+      """,
+      [
+        .blob(token), .integer(purpose.rawValue), .text(owner), .integer(study == nil ? 1 : 0),
+        .blob(study ?? []),
+      ]
+    ) { (row) throws(DatabaseError) in id = row.blob(0) }
+    return id
+  }
+
+  /// Why an upload of this instance must not take effect; nil if it may.
+  ///
+  /// Only the owner can compare two copies. It names the one that it has compared.
+  func instanceRefusal(of record: ImageRecord, replacing expected: [UInt8]) throws(DatabaseError)
+    -> LogOutcome?
+  {
+    guard let token = record.tokens?.instance else { return nil }
+    if try image(that: .rejects, token, owner: record.owner, inStudy: record.tokens?.study) != nil {
+      return LogOutcome(
+        .failedPrecondition, "a rejection note names this instance", reason: "InstanceRejected")
+    }
+    let present = try image(that: .describes, token, owner: record.owner)
+    // For a person, the owner overrides an erasure by naming the new image itself.
+    if expected != record.imageID, expected != present,
+      try database.hasRow(
+        "tokens WHERE token = ? AND purpose = ?",
+        [.blob(token), .integer(TokenPurpose.erased.rawValue)])
+    {
+      return LogOutcome(
+        .failedPrecondition, "officers have erased this instance", reason: "InstanceErased")
+    }
+    guard let present, present != expected
+    else { return nil }
+    return LogOutcome(
+      .failedPrecondition, "another copy of this instance is stored", reason: "InstanceExists")
+  }
+
+  /// Makes room for a record that is about to become visible. Returns the removed id, or none.
+  func removeOtherCopy(of record: ImageRecord, at time: UInt64) throws(DatabaseError) -> [UInt8] {
+    guard let token = record.tokens?.instance,
+      let id = try image(that: .describes, token, owner: record.owner)
+    else { return [] }
+    _ = try setRemoval(of: id, owner: record.owner, to: max(1, time))
+    return id
+  }
+
+  func apply(_ restore: RestoreImage, at time: UInt64) throws(DatabaseError) -> Applied {
+    var replaced: [UInt8] = []
+    if let record = try row(restore.imageID)?.record, record.owner == restore.owner,
+      record.isRemoved
+    {
+      if restore.forUpload,
+        let refusal = try instanceRefusal(of: record, replacing: restore.replaces)
+      {
+        return Applied(outcome: refusal)
+      }
+      replaced = try removeOtherCopy(of: record, at: time)
+    }
+    var applied = try setRemoval(of: restore.imageID, owner: restore.owner, to: 0)
+    applied.replaced = replaced
+    return applied
+  }
+}

@@ -1,0 +1,210 @@
+import Base
+import Dicom
+import Messages
+import RPC
+import TestSupport
+import Testing
+
+@testable import DicomNetwork
+@testable import Gateway
+
+@Suite(.timeLimit(.minutes(3))) struct GatewayTests {
+  private let outage = RPCError(.unavailable, "no master")
+  private let tooLarge = RPCError(.resourceExhausted, "too large", reason: "ImageTooLarge")
+
+  @Test func objectsSurviveAnOutageAndACrashUnchanged() async throws {
+    try await Hospital.run { hospital in
+      hospital.change { $0.siteError = outage }
+      let newest = slice(1, pixels: 600_000)
+      try await hospital.send([slice(1), slice(2), newest])
+      try await hospital.restart()
+      await eventually { !hospital.gateway.status.problems.isEmpty }
+      let remarks = try await hospital.gateway.purge(through: 0)
+      #expect(remarks.first?.contains("3 waiting objects") == true)
+      hospital.change { $0.siteError = nil }
+      await eventually { hospital.gateway.status.waitingObjects == 0 }
+      #expect(hospital.state.stored == ["3.1": newest.bytes, "3.2": slice(2).bytes])
+      #expect(hospital.state.audit == ["received objects 3 from PACS at 127.0.0.1 to SFMEDIR"])
+      #expect(try await hospital.gateway.purge(through: 0).isEmpty)
+    }
+  }
+
+  @Test func aFullSpoolAnswersA700() async throws {
+    try await Hospital.run("spool_mib = 1") { hospital in
+      await #expect(throws: AssociationError.status(.outOfResources)) {
+        try await hospital.send([slice(1, pixels: 1_500_000)])
+      }
+      #expect(hospital.gateway.status.problems.count == 1)
+      await eventually { hospital.gateway.status.spoolBytes == 0 }
+      try await hospital.send([slice(2)])
+    }
+  }
+
+  @Test(arguments: ["ImageTooLarge", "Bug"])
+  func refusedObjectsStayUntilRetriedDiscardedOrReplaced(reason: String) async throws {
+    try await Hospital.run { hospital in
+      hospital.change { $0.siteError = RPCError(.internalError, "no", reason: reason) }
+      try await hospital.send([slice(1), slice(2), slice(3)])
+      await eventually { hospital.gateway.status.refusedObjects == 3 }
+      hospital.change { $0.siteError = nil }
+      try await hospital.restart()
+      let first = try #require(hospital.gateway.status.refused.first)
+      #expect(first.reason.contains(reason))
+      let forwarder = hospital.gateway.services.forwarder
+      #expect(try await forwarder.discard([first.number]) == 1)
+      try await hospital.send([slice(2)])
+      #expect(forwarder.retry([]) == 1)
+      await eventually { hospital.gateway.status.spoolBytes == 0 }
+      #expect(hospital.state.stored == ["3.2": slice(2).bytes, "3.3": slice(3).bytes])
+    }
+  }
+
+  @Test func onlyTheSameBytesReplaceARefusedObject() async throws {
+    try await Hospital.run { hospital in
+      for (error, sizes) in [(tooLarge, [8, 6, 8]), (nil, [2])] as [(RPCError?, [Int])] {
+        hospital.change { $0.siteError = error }
+        try await hospital.send(sizes.map { slice(1, pixels: $0) })
+        await eventually { hospital.gateway.status.waitingObjects == 0 }
+        try await hospital.restart()
+        #expect(hospital.gateway.status.refusedObjects == 2)
+      }
+    }
+  }
+
+  @Test func refusedObjectsLeaveRoomForOtherSenders() async throws {
+    try await Hospital.run("spool_mib = 1") { hospital in
+      hospital.change { $0.siteError = tooLarge }
+      var accepted: [Bool] = []
+      for (number, size) in [400, 200, 120, 120, 120].enumerated() {
+        accepted.append((try? await hospital.send([slice(number, pixels: size * 1000)])) != nil)
+        await eventually { hospital.gateway.status.waitingObjects == 0 }
+      }
+      #expect(accepted == [true, false, true, true, false])
+      let forwarder = hospital.gateway.services.forwarder
+      try forwarder.checkRoom(for: 120_000, from: "CT")
+      #expect(try await forwarder.discard([]) == 3)
+      try await hospital.send([slice(9, pixels: 400_000)])
+    }
+  }
+
+  @Test func theLogSaysHowToAdmitARejectedCaller() async throws {
+    try await Hospital.run { hospital in
+      for (title, called, reason, advice) in [
+        ("MR", "SFMEDIR", Rejection.unknownCaller, "title = 'MR' from = ['127.0.0.1']"),
+        ("FAR", "SFMEDIR", .unknownCaller, "add '127.0.0.1' to 'from'"),
+        ("CT", "OTHER", .unknownCalledTitle, "call the title SFMEDIR"),
+        ("CT", "SIMILAR", .unknownCalledTitle, "set 'purpose'"),
+      ] {
+        await #expect(throws: AssociationError.rejected(reason)) {
+          try await hospital.call(from: title, to: called)
+        }
+        #expect(hospital.log.contains(advice))
+      }
+    }
+  }
+
+  @Test func networksMatchTheirAddressesOnly() {
+    for (network, host, matches) in [
+      ("10.1.0.0/16", "::ffff:10.1.2.3", true), ("10.1.0.0/16", "10.2.0.1", false),
+      ("0.0.0.0/0", "::1", false), ("::/0", "fd00::1", true), ("::/0", "", false),
+    ] { #expect(Network(network)?.contains(host) == matches) }
+    for text in ["", "pacs", "beef", "10.0.0.1/33", "10.0.0.1/"] { #expect(Network(text) == nil) }
+  }
+
+  @Test func silentConnectionsTakeNoPlaceOfAnAssociation() async throws {
+    try await Hospital.run("maximum_associations = 1") { hospital in
+      let silent = try (0..<Reception.maximumStrangers + 5).map { _ in
+        try PlainClient(port: hospital.address.port)
+      }
+      try await hospital.call { _ in
+        await #expect(throws: AssociationError.rejected(.tryLater)) { try await hospital.call() }
+      }
+      withExtendedLifetime(silent) {}
+    }
+  }
+
+  @Test func commitmentAttestsOnlyWhatTheMastersHave() async throws {
+    try await Hospital.run { hospital in
+      /// The failure reasons of instances 1 to 3.
+      func ask(as title: String = "PACS") async throws -> [Int] {
+        var request = DataSet([.transactionUID: "7"])
+        let items = (1...3).map {
+          DataSet([.referencedClassUID: privateClass, .referencedInstanceUID: "3.\($0)"])
+        }
+        request.set(.referencedInstances, items: items)
+        hospital.change { ($0.reports, $0.rejections) = ([], 1) }
+        try await hospital.call(from: title, SOPClass.commitment) {
+          try await $0.call(Command(.action, Syntax(SOPClass.commitment)), request)
+        }
+        await eventually { !hospital.state.reports.isEmpty }
+        return hospital.state.reports[0].items(.failedInstances).map { $0.integer(.failureReason)! }
+      }
+      try await hospital.send((1...3).map { slice($0) })
+      #expect(try await ask() == [])
+      // One image is removed, and the correction of another is refused.
+      hospital.change { ($0.stored["3.1"], $0.siteError) = (nil, tooLarge) }
+      try await hospital.send([slice(2, pixels: 4)])
+      #expect(try await ask() == [0x112, 0x110])
+      hospital.change { $0.siteError = outage }
+      #expect(try await ask() == [0x110, 0x110, 0x110])
+      await #expect(throws: AssociationError.unsupported(Syntax(SOPClass.commitment))) {
+        try await ask(as: "CT")
+      }
+    }
+  }
+
+  @Test func aStudyGetsOneAnswerWhichIsNeverStored() async throws {
+    try await Hospital.run("purpose = 'teaching'\nquiet_seconds = 600") { hospital in
+      try await hospital.send([slice(3), slice(1), slice(2)], to: "SIMILAR")
+      hospital.change { $0.rejections = 2 }
+      try await hospital.restart("purpose = 'teaching'\nquiet_seconds = 0")
+      await eventually { hospital.gateway.status.waitingQueries == 0 }
+      let answers = Array(hospital.state.archived.values)
+      #expect(answers.map { $0.string(.studyUID) } == ["1"])
+      for title in ["SFMEDIR", "SIMILAR"] { try await hospital.send(answers, to: title) }
+      await eventually { hospital.gateway.status.spoolBytes == 0 }
+      #expect(hospital.state.queries == ["3.2 teaching, asked by PACS"])
+      #expect(hospital.state.stored.isEmpty)
+    }
+  }
+
+  @Test func catchUpMovesOnlyWhatIsMissing() async throws {
+    try await Hospital.run { hospital in
+      hospital.change {
+        $0.archived = ["3.1": slice(1), "3.2": slice(2), "3.3": slice(3)]
+        $0.stored = ["3.2": []]
+      }
+      let services = hospital.gateway.services
+      var counts: [[UInt32]] = []
+      for compare in [true, false, false] {
+        try await CatchUp(
+          context: services.context, forwarder: services.forwarder,
+          archive: services.context.settings.archives[0],
+          request: SyncDayRequest(date: "20260101", compare: compare)
+        ).run { counts.append([$0.instances, $0.missing, $0.fetched]) }
+      }
+      #expect(counts == [[3, 2, 0], [3, 2, 2], [3, 0, 0]])
+    }
+  }
+
+  @Test func aRefillFindsADamagedCopyAndDoesNotStoreIt() async throws {
+    try await Hospital.run { hospital in
+      let services = hospital.gateway.services
+      func send(_ object: DataSet, _ syntax: String) async throws -> Bool {
+        let draft = try Spool.Draft(in: services.context.spool)
+        try draft.append(object.file(transferSyntax: syntax))
+        return try await services.refill.send(
+          draft.content, to: services.context.settings.archives[0]
+        ).sameBytes
+      }
+      #expect(try await send(slice(1), TransferSyntax.implicitLittleEndian))
+      let isSame = try await send(slice(2), TransferSyntax.explicitLittleEndian)
+      #expect(!isSame)
+      hospital.change { $0.archived["3.1"]?.set(.pixelData, bytes: [0, 0x20]) }
+      let error = await rpcError { try await send(slice(1), TransferSyntax.implicitLittleEndian) }
+      #expect(error?.reason == "PacsDiffers")
+      await eventually { hospital.gateway.status.spoolBytes == 0 }
+      #expect(hospital.state.stored.isEmpty)
+    }
+  }
+}

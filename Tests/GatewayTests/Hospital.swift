@@ -1,0 +1,168 @@
+import Base
+import DaemonSupport
+import Dicom
+import RPC
+import Simulator
+import TestSupport
+
+@testable import DicomNetwork
+@testable import Gateway
+
+/// A real gateway between a small PACS and a site in memory.
+final class Hospital: Site, AuditTrail, ListenerOwner, @unchecked Sendable {
+  struct State {
+    var siteError: RPCError?
+    var stored: [String: [UInt8]] = [:]
+    var queries: [String] = []
+    var audit: [String] = []
+    var archived: [String: DataSet] = [:]
+    var reports: [DataSet] = []
+    /// The PACS rejects so many associations.
+    var rejections = 0
+  }
+
+  let log = CapturedLog()
+  let loop = EventLoop(name: "test")
+  private(set) var gateway: GatewayService!
+  private let shared = Locked(State())
+  private let listener: Listener
+  private var disk = SimulatedDisk()
+
+  var state: State { shared.withLock { $0 } }
+  var address: Address { Address(host: "127.0.0.1", port: gateway.reception.portNumbers[0]) }
+
+  func change(_ body: (inout State) -> Void) { shared.withLock(body) }
+
+  private init() throws {
+    listener = try Listener(address: Address(host: "127.0.0.1", port: 0), loop: loop)
+    loop.execute { self.listener.start(owner: self) }
+  }
+
+  static func run(_ settings: String = "", _ body: (Hospital) async throws -> Void) async throws {
+    let hospital = try Hospital()
+    defer { hospital.loop.stop() }
+    try await hospital.restart(settings)
+    try await body(hospital)
+    await hospital.gateway.stop()
+  }
+
+  /// Starts a gateway with what a power failure would leave.
+  func restart(_ settings: String = "") async throws {
+    var random = SplitMix64(seed: 1)
+    disk = disk.afterCrash(.dropAll, &random)
+    await gateway?.stop()
+    let text = """
+      \(settings)
+      dicom_listen = "127.0.0.1:0"
+      reserve_free_mib = 0
+      senders = [{title = "CT", from = ["127.0.0.0/8"]}, {title = "FAR", from = ["10.0.0.0/8"]}]
+      [[pacs]]
+      title = "PACS"
+      from = ["127.0.0.1"]
+      address = "127.0.0.1:\(listener.port)"
+      storage_commitment = true
+      """
+    let context = try GatewayContext(
+      GatewaySettings(ConfigurationFile(path: "pacs.toml", text: text)), folder: "/spool",
+      disk: disk, site: self, audit: self, loop: loop, logger: log.logger,
+      backoff: Backoff(first: .milliseconds(1)))
+    gateway = try GatewayService(
+      context, identity: Identity(cluster: "test", role: .gateway, node: "g")!)
+    await gateway.start()
+  }
+
+  func call(
+    from title: String = "PACS", to called: String = "SFMEDIR", _ classUID: String = privateClass,
+    _ body: (Association) async throws -> Void = { _ in }
+  ) async throws {
+    try await Association.with(
+      Negotiation(from: title, to: called, proposing: [Syntax(classUID)]), at: address, loop: loop,
+      timeout: .seconds(100), body)
+  }
+
+  func send(_ objects: [DataSet], to called: String = "SFMEDIR") async throws {
+    try await call(to: called) {
+      for object in objects {
+        let uid = object.string(.instanceUID)!
+        try await $0.call(Command(.store, Syntax(privateClass), [.affectedInstance: uid]), object)
+      }
+    }
+  }
+
+  // MARK: the site
+
+  func record(_ event: AuditEvent) { change { $0.audit.append("\(event.action) \(event.detail)") } }
+
+  func store(_ file: SpoolFile, named name: String, from title: String) throws {
+    if let error = state.siteError { throw error }
+    let head = try file.head()
+    let bytes = try file.file.read(at: UInt64(head.dataSetOffset), count: Int(file.sizeBytes))
+    change { $0.stored[head.dataSet.string(.instanceUID)!] = bytes }
+  }
+
+  func stored(among instanceUIDs: [String]) throws -> Set<String> {
+    if let error = state.siteError, !error.refusesObject { throw error }
+    return Set(state.stored.keys).intersection(instanceUIDs)
+  }
+
+  func similar(to file: SpoolFile, purpose: String) throws -> [UInt8] {
+    let query = try file.head().dataSet
+    change { $0.queries.append("\(query.string(.instanceUID)!) \(purpose)") }
+    return DataSet.answer(
+      to: query, pixels: [0, 0], width: 2, height: 1, seriesUID: "9",
+      instanceUID: DicomUID.random(),
+      milliseconds: 0
+    ).file()
+  }
+
+  // MARK: the PACS
+
+  func acceptingPaused() {}
+
+  func accepted(_ socket: AcceptedSocket) {
+    let peer = Association(socket.plainTransport(on: loop), timeout: .seconds(100))
+    Task {
+      defer { peer.abort() }
+      _ = try await peer.receiveRequest(within: .seconds(100))
+      change { $0.rejections -= 1 }
+      if state.rejections >= 0 { return await peer.reject(.tryLater) }
+      try await peer.accept { $1.first }
+      while true { try await serve(peer.receiveCommand(), peer) }
+    }
+  }
+
+  private func serve(_ command: Command, _ peer: Association) async throws {
+    let data = try await peer.receiveDataSet(of: command, maximumBytes: 1 << 20)
+    let uid = data.string(.instanceUID) ?? ""
+    switch command.operation {
+    // Like Orthanc, it keeps the first copy of an instance.
+    case .store: change { $0.archived[uid] = $0.archived[uid] ?? data }
+    case .move: try await send(uid.split(separator: "\\").compactMap { state.archived[String($0)] })
+    case .find:
+      for object in state.archived.values {
+        var response = command.response(.pending)
+        response.fields.set(.dataSetType, 0)
+        try await peer.send(response)
+        try await peer.send(data: object.bytes)
+      }
+    default: change { $0.reports.append(data) }
+    }
+    try await peer.send(command.response(.success))
+  }
+}
+
+let privateClass = "1.3.12.2.1107.5.9.1"
+
+func slice(_ number: Int, pixels: Int = 2) -> DataSet {
+  var object = DataSet([
+    .classUID: privateClass, .studyUID: "1", .seriesUID: "2", .instanceUID: "3.\(number)",
+    .instanceNumber: "\(number)",
+  ])
+  object.set(.rows, 1)
+  object.set(.pixelData, bytes: [UInt8](repeating: 0, count: pixels))
+  return object
+}
+
+extension DataSet {
+  var bytes: [UInt8] { encoded(transferSyntax: TransferSyntax.implicitLittleEndian) }
+}

@@ -1,0 +1,77 @@
+import Base
+import Simulator
+import Testing
+
+@testable import Gateway
+
+@Suite struct SpoolTests {
+  private let content = [UInt8](repeating: 7, count: 600)
+
+  private func open(_ disk: SimulatedDisk) throws -> Spool {
+    try Spool("/spool", quotaBytes: 1 << 20, reserveBytes: 0, disk: disk)
+  }
+
+  private func add(_ uid: String, to spool: Spool) throws -> SpoolEntry {
+    let draft = try Spool.Draft(in: spool)
+    try draft.append(content)
+    try draft.append(content)
+    return try draft.commit(.object, title: "../A_B", instanceUID: uid)
+  }
+
+  @Test(arguments: CrashModel.allCases)
+  func noPowerFailureLosesAnAcknowledgedObject(model: CrashModel) throws {
+    var random = SplitMix64(seed: 1)
+    for point in 0... {
+      let disk = SimulatedDisk()
+      let spool = try open(disk)
+      disk.cutPower(atOperation: disk.operations + point)
+      var (kept, removed, refused) = ([SpoolEntry](), [UInt64](), [UInt64]())
+      let run = Result {
+        for uid in ["1", "../2", "3"] { kept.append(try add(uid, to: spool)) }
+        for entry in kept.prefix(2) {
+          try spool.refuse(entry, because: "why")
+          refused.append(entry.number)
+        }
+        let first = kept.removeFirst()
+        try spool.remove([first])
+        removed.append(first.number)
+      }
+      let after = disk.afterCrash(model, &random)
+      let reopened = try open(after)
+      let found = try reopened.recover()
+      #expect(Set(kept.map(\.number)).isSubset(of: found.map(\.number)), "\(point)")
+      for entry in found {
+        #expect(!removed.contains(entry.number) && entry.title == "../A_B")
+        #expect(entry.refusal == "why" || !refused.contains(entry.number))
+        #expect(try reopened.open(entry).file.read(at: 0, count: 2000) == content + content)
+      }
+      try reopened.remove(found)
+      #expect(after.paths.isEmpty && reopened.usedBytes == 0, "\(point)")
+      if case .success = run { break }
+    }
+  }
+
+  @Test(arguments: 0..<6) func aFailedWriteLeavesNothing(operation: Int) throws {
+    let disk = SimulatedDisk()
+    let spool = try open(disk)
+    disk.fail(operation: disk.operations + operation, code: 5)
+    #expect(throws: DiskError.self) { try add("1", to: spool) }
+    #expect(disk.paths.isEmpty && spool.usedBytes == 0)
+  }
+
+  @Test func fourRunAtATimeAndCopiesAndNotesKeepTheirOrder() {
+    var backlog = Backlog()
+    let entries = ["a", "a", "note", "b", "c", "d", "e"].enumerated().map {
+      SpoolEntry(number: UInt64($0), kind: $1 == "note" ? .note : .object, title: "", instance: $1)
+    }
+    for entry in entries { backlog.add(entry) }
+    func started(after finished: Int...) -> [UInt64] {
+      for index in finished { backlog.finish(entries[index]) }
+      return (0..<7).compactMap { _ in backlog.next()?.number }
+    }
+    #expect(started() == [0, 3, 4, 5])
+    #expect(started(after: 3, 4) == [6])
+    #expect(started(after: 0) == [1])
+    #expect(started(after: 1) == [2])
+  }
+}

@@ -1,0 +1,354 @@
+import Base
+import Dicom
+import Enrollment
+import ImagePipeline
+import ImageTestSupport
+import Messages
+import RPC
+import Testing
+
+@testable import ImageOwner
+
+/// DICOM objects with a real master.
+@Suite struct StudyTests {
+  private let fixture: OwnerFixture
+  private static let storage = "1.2.840.10008.5.1.4.1.1."
+  private static let grants = [Grant(collection: "mo-1:research", site: "north")]
+  private let options = CallOptions(timeout: .seconds(300))
+
+  init() async throws {
+    let rules = [
+      CollectionRule(
+        modality: "US", bodyPart: "liver", collection: "research", allowsBurntInText: true)
+    ]
+    fixture = try OwnerFixture(network: await .withRealMaster(), rules: rules) {
+      $0.gatewayRemovalsPerDay = 1
+    }
+  }
+
+  private func object(_ number: Int, kind: String) -> DataSet {
+    DataSet([
+      .classUID: Self.storage + kind, .instanceUID: "1.2.3.\(number)", .studyUID: "1.2.1",
+      .seriesUID: "1.2.2",
+      .patientID: "P-4711", .patientName: "MILLER", .accession: "A-0815", .studyDate: "20200304",
+      .modality: "MR",
+    ])
+  }
+
+  private func slice(
+    _ number: Int = 1, shade: Int = 1, frames: Int = 1, _ changes: [DicomTag: String] = [:]
+  ) -> DataSet {
+    var set = object(number, kind: "4")
+    let numbers: [DicomTag: Int] = [
+      .rows: 16, .columns: 16, .samplesPerPixel: 1, .bitsAllocated: 8, .bitsStored: 8, .highBit: 7,
+      .pixelRepresentation: 0, .numberOfFrames: frames,
+    ]
+    for (tag, value) in numbers { set.set(tag, value) }
+    for (tag, text) in changes { set.set(tag, text) }
+    set.set(.photometricInterpretation, "MONOCHROME2")
+    set.set(.pixelData, bytes: (0..<256 * frames).map { UInt8($0 * shade % 251) })
+    return set
+  }
+
+  private func report(_ text: String) -> DataSet {
+    var set = object(90, kind: "88.11")
+    set.set(DicomTag(0x0040, 0xA730, .sq), items: [DataSet([DicomTag(0x0040, 0xA160, .ut): text])])
+    return set
+  }
+
+  @discardableResult
+  private func store(_ set: DataSet, into collection: String = "") async throws -> StoreImageReply {
+    try await fixture.store(set.file(), name: "MILLER.dcm", into: collection)
+  }
+
+  private func listed(_ request: ListOwnImagesRequest = .init(studyUid: "1.2.1")) async throws
+    -> [OwnImage]
+  {
+    try await fixture.ask(ImageOwnerMethods.listOwnImages, request).images
+  }
+
+  private func undo(_ id: [UInt8]) async throws {
+    #expect(try await fixture.ask(ImageOwnerMethods.restoreImage, .init(imageID: id)).existed)
+  }
+
+  private func fetch(_ id: [UInt8], as user: String = "mu-1", keys: KeyRing = TestImages.keys())
+    async throws
+    -> (record: ImageRecord, tags: ImageTags, file: [UInt8])
+  {
+    let stored = try await fixture.network.fetch(#require(ImageID(id)), as: user)
+    let opener = ImageOpener(keys: keys)
+    let opened = try opener.open(stored.record)
+    return (stored.record, opened.tags, try opener.file(from: stored.sealed, of: opened))
+  }
+
+  private func fetchElsewhere(_ id: [UInt8]) async throws -> (
+    record: ImageRecord, tags: ImageTags, file: [UInt8]
+  ) {
+    try await fixture.network.publish(TestImages.keys(grants: Self.grants))
+    let name = KeyName.image(CollectionName(owner: "mo-1", name: "research"))
+    let key = try #require(TestImages.keys().key(name, version: 1))
+    return try await fetch(id, as: "north/mu-1", keys: KeyRing(keys: [KeyID(name, 1): key]))
+  }
+
+  @Test func otherSitesGetPseudonymsAndTheOwnSiteGetsTheOriginal() async throws {
+    let id = try await store(slice(), into: "research").imageID
+    try await store(slice(2))
+    let tags = [TagEntry(key: "patient", value: "P-4711")]
+    let png = try await fixture.store(
+      TestImages.png(), name: "MILLER.png", tags: tags, into: "research")
+    for id in [id, png.imageID] {
+      let far = try await fetchElsewhere(id)
+      #expect(far.record.sealedIdentity.isEmpty && far.record.sealedRemainder.isEmpty)
+      for secret in ["MILLER", "P-4711", "A-0815", "20200304", "1.2.3.1"] {
+        #expect((far.file + far.tags.encoded()).firstRange(of: secret.utf8) == nil, "\(secret)")
+      }
+      #expect(throws: PipelineError.self) {
+        try ImageOpener(keys: TestImages.keys()).open(far.record)
+      }
+    }
+    let own = try await fetch(id)
+    #expect(own.file == slice().file() && own.tags.dicom?.patientName == "MILLER")
+    let request = ListImagesRequest(studyToken: try #require(own.record.tokens).study)
+    for (user, count) in [("mu-1", 2), ("north/mu-1", 1), ("south/mu-1", 0)] {
+      let records = try await fixture.network.masterChannel(as: .imageUser, user)
+        .unary(MasterCloudMethods.listImages, request, options).records
+      #expect(records.count == count)
+      #expect(
+        records.allSatisfy {
+          $0.sealedRemainder.isEmpty && $0.sealedIdentity.isEmpty == (count < 2)
+        })
+    }
+    #expect(try await listed(.init(patient: "P-4711")).count == 3)
+    await fixture.stop()
+  }
+
+  @Test func theIdentitySurvivesAThiefAnotherUploadAndNewKeys() async throws {
+    let id = try await store(slice(), into: "research").imageID
+    let good = try await fetch(id).record
+    var bad = try RecordResealer(keys: TestImages.keys()).resealed(good, into: "research")
+    bad.sealedRemainder = []
+    _ = try await fixture.network.masterChannel(as: .imageOwner, "mo-1").unary(
+      MasterCloudMethods.resealImage,
+      .init(record: bad, previousDigest: sha256(good.wrappedDataKey)), options)
+    try await undo(id)
+    #expect(try await fetch(id).file == slice().file())
+    _ = try await fixture.ask(ImageOwnerMethods.removeImage, .init(imageID: id))
+    try await store(slice(), into: "research")
+    try await fixture.network.publish(TestImages.keys(imageVersions: 2, older: .closed))
+    #expect(await fixture.network.keyUsage()?.count { $0.records > 0 } == 2)
+    #expect(try await fixture.owner.rewrap() == 1)
+    let keys = TestImages.keys(imageVersions: 2, older: .retired)
+    #expect(try await fetch(id, keys: keys).file == slice().file())
+    await fixture.stop()
+  }
+
+  @Test func copiesOfAnInstanceAreStoredOnceAndCorrectionsReplaceThem() async throws {
+    let first = try await store(slice()).imageID
+    let lossy = DicomTag(0x0028, 0x2110, .cs)
+    for copy in [
+      slice().file(transferSyntax: TransferSyntax.implicitLittleEndian),
+      slice(shade: 2, [lossy: "01"]).file(),
+      Array(slice().file().dropLast(100)),
+    ] {
+      #expect(try await fixture.store(copy) == StoreImageReply(imageID: first, existed: true))
+    }
+    #expect(
+      await fixture.refusal(slice(shade: 2, [lossy: "01", .patientID: "2"]).file())?.reason
+        == "LossyCorrection")
+    let position = try await changes(since: nil).position
+    let corrected = try await store(slice(1, [.patientName: "MUELLER"]))
+    #expect(corrected.removedIDs == [first])
+    #expect(try await changes(since: position).changes.filter(\.deleted).map(\.imageID) == [first])
+    try await undo(first)
+    #expect(try await listed().map(\.imageID) == [first])
+    try await store(slice(1, [.patientName: "MUELLER"]))
+    #expect(try await listed().map(\.imageID) == [corrected.imageID])
+    await fixture.stop()
+  }
+
+  private func changes(since position: ChangePosition?) async throws -> ImageChanges {
+    let call = try await fixture.network.masterChannel(as: .imageUser, "mu-1").open(
+      MasterCloudMethods.streamChanges, options)
+    try await call.sendLast(StreamChangesRequest(position: position))
+    return try await call.receiveOnly()
+  }
+
+  @Test func concurrentCopiesLeaveOneImage() async throws {
+    try await withThrowingDiscardingTaskGroup { group in
+      for copy in 1...4 {
+        group.addTask { try await store(slice(1, [.manufacturer: "\(copy)"])) }
+        group.addTask { try await store(slice(2, shade: copy)) }
+      }
+    }
+    #expect(try await listed().count == 2)
+    #expect(
+      try await listed(.init(removed: true)).map(\.tags?.dicom?.instanceUid)
+        == .init(repeating: "1.2.3.2", count: 3))
+    await fixture.stop()
+  }
+
+  private var note: DataSet {
+    var (note, item) = (object(9, kind: "88.59"), DataSet())
+    item.set(
+      .referencedInstances, items: [1, 2].map { DataSet([.referencedInstanceUID: "1.2.3.\($0)"]) })
+    note.set(
+      DicomTag(0x0040, 0xA043, .sq), items: [DataSet([.codeValue: "113037", .codingScheme: "DCM"])])
+    note.set(DicomTag(0x0040, 0xA730, .sq), items: [item])
+    return note
+  }
+
+  private func forward(_ set: DataSet, tags: [TagEntry] = [], into collection: String = "") async
+    -> RPCError?
+  {
+    await refusalOf {
+      let call = try await fixture.network.channel(
+        to: fixture.server.address, of: .imageOwner, as: .gateway, "pacs-1"
+      ).open(ImageOwnerMethods.storeImage, options)
+      let file = set.file()
+      try await call.send(
+        StoreImageHeader(
+          fileName: "a.dcm", fileBytes: UInt64(file.count), tags: tags, collection: collection))
+      // An early refusal arrives as the reply.
+      try? await call.send(bulk: file)
+      try? await call.finishSending()
+      _ = try await call.receiveOnly()
+    }
+  }
+
+  @Test func aGatewayRemovesLittleAndChoosesNothing() async {
+    #expect(await forward(slice(), into: "research")?.code == .permissionDenied)
+    #expect(await forward(slice(), tags: [.init(key: "a", value: "b")])?.code == .permissionDenied)
+    for shade in 1...2 { #expect(await forward(slice(shade: shade)) == nil) }
+    for set in [slice(shade: 3), note] { #expect(await forward(set)?.reason == "TooManyRemovals") }
+    #expect(fixture.network.audit.alarms.count == 1)
+    let tomorrow = ContinuousClock.now + .seconds(86_400)
+    #expect(fixture.owner.gatewayRemovals.withLock { $0.admit([1], limit: 1, at: tomorrow) })
+    await fixture.stop()
+  }
+
+  @Test func notesCopiesAndOutcomesDoNotReachOtherPatients() async throws {
+    let other: [DicomTag: String] = [.studyUID: "1.9", .patientID: "2"]
+    try await store(slice(1, other))
+    #expect(await fixture.refusal(slice(shade: 2).file())?.reason == "InstanceConflict")
+    #expect(try await store(note).removedIDs == [])
+    #expect(try await store(slice(2, other)).dropped == "")
+    let request = ImportOutcomeRequest(
+      accession: "A-0815", outcome: .init(code: "C71", source: "report"))
+    let refusal = await refusalOf {
+      _ = try await fixture.ask(ImageOwnerMethods.importOutcome, request)
+    }
+    #expect(refusal?.reason == "AmbiguousAccession")
+    await fixture.stop()
+  }
+
+  @Test func aCorrectionReplacesAnImageButDoesNotShareIt() async throws {
+    var values: [DicomTag: String] = [.modality: "US", .bodyPart: "LIVER"]
+    let first = try await store(slice(1, values), into: "default").imageID
+    values[DicomTag(0x0020, 0x0060, .cs)] = "L"
+    #expect(try await store(slice(1, values)).removedIDs == [first])
+    #expect(try await listed().map(\.collection) == ["default"])
+    _ = try await fixture.ask(
+      ImageOwnerMethods.withholdPatient, .init(patient: "P-4711", withheld: true))
+    values[.patientID] = "2"
+    try await store(slice(1, values))
+    #expect(try await listed(.init(patient: "2")).map(\.withheld) == [true])
+    await fixture.stop()
+  }
+
+  @Test func recordsThatAMasterListsWronglyAreNotBelieved() async throws {
+    // The fake master ignores the selection of a list.
+    let fake = try OwnerFixture()
+    _ = try await fake.store(slice().file())
+    for request in [ListOwnImagesRequest(studyUid: "1.9"), .init(patient: "2")] {
+      #expect(try await fake.ask(ImageOwnerMethods.listOwnImages, request).images.isEmpty)
+    }
+    await fake.stop()
+    await fixture.stop()
+  }
+
+  @Test func burntInTextIsNotedWithoutPseudonymisation() async throws {
+    let sealer = ImageSealer(
+      owner: "mo-1", model: fixture.owner.model, keys: TestImages.keys(), pseudonymises: false)
+    let file = try PlainImage(bytes: slice(1, [.modality: "US"]).file(), path: "a.dcm", tags: [])
+    #expect(try sealer.seal(file, into: "default").tags.burntInText)
+    await fixture.stop()
+  }
+
+  @Test func rejectedInstancesAndOwnAnswersAreDropped() async throws {
+    let id = try await store(slice()).imageID
+    #expect(try await store(note).removedIDs == [id])
+    let answer = DataSet.answer(
+      to: slice(), pixels: [1, 2, 3, 4], width: 2, height: 2, seriesUID: "1.5", instanceUID: "1.6",
+      milliseconds: 0)
+    for set in [slice(), slice(shade: 2), slice(2), answer] {
+      #expect(try await store(set).dropped != "")
+    }
+    let question = CheckInstancesRequest(instanceUids: ["1.2.3.1", "1.2.3.9", "1.6", ""])
+    #expect(
+      try await fixture.ask(ImageOwnerMethods.checkInstances, question).stored == [
+        false, true, false, false,
+      ])
+    try await undo(id)
+    #expect(try await listed().count == 2)
+    await fixture.stop()
+  }
+
+  @Test func objectsThatMayNameThePatientStayAtTheSite() async throws {
+    var large = slice(2)
+    large.set(DicomTag(0x0029, 0x1010, .ob), bytes: SystemEntropy().bytes(70_000))
+    let damaged = Array(slice(4).file().dropLast(100))
+    for file in [report("text").file(), large.file(), slice(3, [.modality: "US"]).file(), damaged] {
+      let reply = try await fixture.store(file, into: "research")
+      let stored = try await fetch(reply.imageID)
+      #expect(
+        reply.staysAtSite != "" && stored.record.collection == "default" && stored.file == file)
+      let move = MoveImageRequest(imageID: reply.imageID, collection: "research")
+      #expect(
+        await refusalOf { _ = try await fixture.ask(ImageOwnerMethods.moveImage, move) }?.reason
+          == "StaysAtSite")
+    }
+    let allowed = try await store(slice(5, [.modality: "US", .bodyPart: "LIVER"]))
+    #expect(try await fetchElsewhere(allowed.imageID).tags.pseudonymised)
+    await fixture.stop()
+  }
+
+  @Test func theBestOutcomeReachesEarlierAndLaterImagesAndItsTextStays() async throws {
+    func add(_ code: String, _ source: String, to accession: String = "A-0815") async throws
+      -> [UInt64]
+    {
+      let outcome = CaseOutcome(code: code, source: source, date: "20200304")
+      let reply = try await fixture.ask(
+        ImageOwnerMethods.importOutcome, .init(accession: accession, outcome: outcome))
+      return [reply.images, reply.changed]
+    }
+    try await store(slice())
+    try await store(report("Mr Miller is ill"))
+    #expect(try await add("C71", "pathology") == [2, 2])
+    #expect(try await add("D33", "follow-up") == [2, 0])
+    #expect(try await add("D33", "pathology", to: "other") == [0, 0])
+    #expect(
+      await refusalOf { _ = try await add("Mr Miller", "report") }?.reason == "UnusableOutcome")
+    let later = try await store(slice(2), into: "research").imageID
+    for tags in try await listed().compactMap(\.tags) {
+      let text = tags.width == 0 ? "Mr Miller is ill" : ""
+      #expect(
+        tags.outcome == CaseOutcome(code: "C71", source: "pathology", date: "20200304", text: text))
+    }
+    let far = try await fetchElsewhere(later).tags
+    #expect(
+      far.outcome == CaseOutcome(code: "C71", source: "pathology", date: far.dicom?.studyDate ?? "")
+    )
+    await fixture.stop()
+  }
+
+  @Test func sixtyFourFramesAreIndexedAndEachIsChecked() async throws {
+    var (record, _, file) = try await fetch(store(slice(frames: 70)).imageID)
+    #expect(record.pictures.count == 64 && record.pictures.last?.frame == 69)
+    record.pictures = [record.pictures[0], record.pictures[63]]
+    let (model, keys) = (fixture.owner.model, TestImages.keys())
+    #expect(try RecordMatch(record, file: file, model: model, keys: keys) == .matches)
+    file[(file.count - 256)...].reverse()
+    #expect(try RecordMatch(record, file: file, model: model, keys: keys) == .otherPicture)
+    await fixture.stop()
+  }
+}

@@ -1,0 +1,82 @@
+import Base
+import Dicom
+import ImageTestSupport
+import Messages
+import RPC
+import Testing
+
+@testable import ImageUser
+@testable import Imaging
+
+@Suite struct SimilarTests {
+  @Test func theAnswerJoinsTheStudyAndARetryHasTheSameUIDs() async throws {
+    let fixture = try UserFixture()
+    let query = try scan(0, patient: 1)
+    let empty = try await fixture.similar(query)
+    let id = try await fixture.store(scan(1, patient: 2))
+    let answer = try await fixture.similar(query)
+    #expect(answer.isAnswer && answer.string(.seriesDescription) == "Similar cases")
+    #expect(answer.string(.studyUID) == "1.2.1" && answer.string(.patientName) == "Name^1")
+    #expect(answer.string(.seriesUID) == empty.string(.seriesUID))
+    #expect(answer.string(.instanceUID) != empty.string(.instanceUID))
+    let callers = fixture.network.audit.callers(of: ImageUserMethods.similar, image: id.bytes)
+    #expect(callers == ["pacs-1"])
+    #expect(try await fixture.similar(query).string(.instanceUID) == answer.string(.instanceUID))
+    for file in [answer.file(), TestImages.png(), try scan(0, patient: 1, [.studyUID: ""])] {
+      #expect(await refusalOf { _ = try await fixture.similar(file) }?.code == .invalidArgument)
+    }
+    await fixture.stop()
+  }
+
+  @Test func casesAreOfDifferentPatientsAndNeverOfTheQueryOrWithheldOrFalse() async throws {
+    let fixture = try UserFixture(network: await .withRealMaster())
+    try await fixture.store(scan(1, patient: 1, [.studyUID: "1.9"]))
+    // The query's picture under another id, and a further picture of that patient.
+    try await fixture.store(scan(0, patient: 2))
+    try await fixture.store(scan(2, patient: 2), owner: "mo-2")
+    try await fixture.withhold(patientOf: fixture.store(scan(3, patient: 3)))
+    try await fixture.store(scan(4, patient: 4))
+    try await fixture.store(scan(5, patient: 4), owner: "mo-2")
+    try await fixture.store(scan(6, patient: 5)) { $0.pictures[0].codes[0].code ^= 0xFFFF }
+    let cases = try await fixture.cases(like: scan(0, patient: 1))
+    #expect(cases.map(\.tags.dicom?.patientID) == ["ID-4"])
+    for index in 10..<21 { try await fixture.store(scan(index, patient: index)) }
+    #expect(try await fixture.cases(like: scan(0, patient: 1)).count == 10)
+    await fixture.stop()
+  }
+
+  @Test func picturesThatMayShowANameStayOffTheSummary() async throws {
+    let fixture = try UserFixture()
+    let plain = try await fixture.store(scan(1, patient: 2))
+    try await fixture.store(scan(2, patient: 3, [.burnedInAnnotation: "YES"]))
+    try await fixture.store(scan(3, patient: 4, [.modality: "US"]))
+    try await fixture.store(TestImages.png())
+    let cases = try await fixture.cases(like: scan(0, patient: 1))
+    #expect(cases.count == 4)
+    #expect(cases.filter { $0.card(rank: 1).image != nil }.map(\.candidate.image) == [plain])
+    await fixture.stop()
+  }
+
+  @Test func theThumbnailIsTheFoundFrame() async throws {
+    let fixture = try UserFixture()
+    var set = try DicomObject(scan(1, patient: 2, [.numberOfFrames: "3"])).dataSet
+    let frames = try (1...3).map { try DicomObject(scan($0, patient: 2)).dataSet.bytes(.pixelData) }
+    set.set(.pixelData, bytes: frames.flatMap { $0 ?? [] })
+    try await fixture.store(set.file())
+    var shown: Set<UInt32> = []
+    for index in 4..<10 {
+      let found = try #require(try await fixture.cases(like: scan(index, patient: 1)).first)
+      let expected = try ImageDecoder.decode(set.file(), frame: Int(found.candidate.frame))
+      #expect(found.thumbnail == expected.image)
+      shown.insert(found.candidate.frame)
+    }
+    #expect(shown != [1])
+    await fixture.stop()
+  }
+
+  @Test func ageAndSexCarryNoOtherText() {
+    #expect(CaseText.patient(age: "054Y", sex: "F") == "54 y F")
+    #expect(CaseText.patient(age: "103Y", sex: "") == "90+ y")
+    #expect(CaseText.patient(age: "Miller", sex: "Anna") == "")
+  }
+}
