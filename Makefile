@@ -13,7 +13,7 @@ CHAOS_PROGRAMS = [ -n "$$SFMEDIR_BIN" ] || for product in sfmedir sfmedir-simula
 
 # Calls between daemons have deadlines. Simulations and arithmetic take all cores, so they run apart
 # from the tests that make such calls, and of those only a few run at the same time.
-CALL_TESTS = AuditTests|KeyControlTests|SlaveCloudTests|EnrollmentTests|MasterCloudTests|MonitoringTests|ImageOwnerTests|ImageUserTests|ClusterTests|InteropTests
+CALL_TESTS = GatewayTests|DicomNetworkTests|AuditTests|KeyControlTests|SlaveCloudTests|EnrollmentTests|MasterCloudTests|MonitoringTests|ImageOwnerTests|ImageUserTests|ClusterTests|InteropTests
 FEW_TESTS = SWT_EXPERIMENTAL_MAXIMUM_PARALLELIZATION_WIDTH=6
 # Tests of the audit export need a receiver. Debian starts it at once, so only tests install it.
 TEST_PACKAGES = rsyslog rsyslog-openssl

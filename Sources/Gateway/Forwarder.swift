@@ -91,11 +91,6 @@ final class Forwarder: Sendable {
 
   private func forward(_ original: SpoolEntry) async throws {
     var entry = original
-    // A sender waits for its acknowledgements, so it gets disk and processors first. Objects of a
-    // backlog are older than a second and do not wait.
-    for _ in 0..<20 where entry.ageSeconds == 0 && context.associations.withLock({ $0 > 0 }) {
-      try await Task.sleep(for: .milliseconds(50))
-    }
     do { try await store(entry) } catch {
       try Task.checkCancellation()
       entry.refusal = String("\(error)".prefix(300))

@@ -160,7 +160,8 @@ private let lastingKey = PeerKey(digest: [1], expiresAtMilliseconds: .max)
     let browser = try Browser(UserFixture(keys: granted, network: network, node: "north/mu-1"))
     var ids: [ImageID] = []
     for index in 1...7 {
-      let file = try scan(index, patient: 2, [.bodyPart: part])
+      let file = try scan(
+        index, patient: 2, [.bodyPart: part, .seriesDescription: "", .studyDescription: ""])
       ids.append(try await browser.fixture.store(file, into: "research"))
     }
     let token = try #require(try await browser.logIn("north/ida").first)

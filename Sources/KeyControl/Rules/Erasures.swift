@@ -129,6 +129,7 @@ extension KeyStoreContents {
       [
         "backups made before \(timeText(milliseconds: now))",
         "copies that people have fetched; 'sfmedir audit --image ID' names them",
+        "thumbnails in summary pictures that a PACS has received",
         "free blocks of the nodes' file systems",
         "the ids of the images, which stay in audit journals and in the masters' history",
       ]
