@@ -79,9 +79,11 @@ import Testing
       let outcome = try await cluster.run(["upload", folder, "--recursive"])
       #expect(outcome.status == 1)
       let failures = outcome.lines.filter { $0["status"]?.text == "failed" }
-      #expect(failures.count == 4)
+      #expect(failures.count == 3)
       for failure in failures { #expect(failure["error"]?.text?.isEmpty == false) }
-      #expect(try await cluster.run(["ls"]).lines.allSatisfy { $0["image_id"] == nil })
+      // A DICOM object is stored even if its picture cannot be decoded.
+      let stored = try await cluster.run(["ls"]).lines.compactMap { $0["format"]?.text }
+      #expect(stored == ["dicom"])
       // For a single file, its own exit code.
       #expect(try await cluster.run(["upload", folder + "/text.png"]).status == 65)
     }

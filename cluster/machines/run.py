@@ -86,6 +86,7 @@ class Test:
         self._admin.run(script(GUIDE, "### Check a backup"))
         self._timed("officers", "officers shared, erased and audited", self._share_and_erase)
         self._timed("restore_kce", "the KCE was restored with three shares", self._restore_kce)
+        self._timed("gateway", "a gateway joined and listens", self._add_gateway)
         self._compare()
         if not self._is_small:
             self._follow_readme()
@@ -145,6 +146,17 @@ class Test:
         if max(exposure.values()) > MAXIMUM_EXPOSURE:
             raise MachineFailed(f"the exposure of a unit is above {MAXIMUM_EXPOSURE}: {exposure}")
         say(f"the exposure of each unit is at most {max(exposure.values())}")
+
+    def _add_gateway(self):
+        self._officers.decide("sfmedir member add gateway-1 --role gateway --out sfmedir-pacs.join")
+        machine = self._machines["mo-1"]
+        machine.put(self._admin.home / "sfmedir-pacs.join")
+        machine.run(
+            "install -D -m 600 -t /etc/credstore sfmedir-pacs.join\n"
+            "cp /usr/share/doc/sfmedir*/examples/pacs.toml /etc/sfmedir/\n"
+            "systemctl restart sfmedir-pacs\n"
+            ": </dev/tcp/127.0.0.1/11112"
+        )
 
     def _restart(self):
         self._admin.run(script(GUIDE, "### Upgrade or restart"))
