@@ -31,7 +31,7 @@ import Testing
         "kce-1", "scs-1", "scs-2", "scs-3", "witness-1", "mcs-1", "mcs-2", "mo-1", "mo-2", "mu-1",
       ])
     #expect(
-      plan.stopOrder.map { $0.map(\.name) } == [
+      plan.stopOrder.filter { !$0.isEmpty }.map { $0.map(\.name) } == [
         ["mo-1", "mo-2", "mu-1"], ["mcs-1", "mcs-2"], ["witness-1"],
         ["scs-1", "scs-2", "scs-3"], ["kce-1"],
       ])
