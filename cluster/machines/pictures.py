@@ -8,7 +8,7 @@ import time
 from machines import MachineFailed
 
 # The operator may not store or open pictures.
-CLINICIAN = "HOME=/home/anna sfmedir"
+CLINICIAN = "HOME=/srv/anna sfmedir"
 QUERY = f"{CLINICIAN} query pictures/1/*-0001-* -k 1"
 
 
