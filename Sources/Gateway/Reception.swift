@@ -5,7 +5,7 @@ import RPC
 /// Listens for DICOM connections, and admits the callers of the allow-list.
 ///
 /// A connection counts against the limit of associations only after its admission. Until then it
-/// must make room for newer ones, so silent connections lock nobody out.
+/// must make room for newer ones, so silent connections cannot block other callers.
 final class Reception: Sendable {
   private final class Port: ListenerOwner {
     let listener: Listener

@@ -35,7 +35,7 @@ final class SimilarQueries: Sendable {
   private let answering = AdmissionGate(name: "answers", places: 4, bytes: 1, queueLimit: 4096)
 
   private static let maximumStudies = 256
-  /// Nobody waits longer for an answer.
+  /// The gateway stops retrying a query after this time.
   private static let patienceSeconds: UInt64 = 3600
 
   init(_ context: GatewayContext) { self.context = context }

@@ -5,7 +5,7 @@ import ImageCipher
 import Messages
 
 /// Derives image identifiers. The same file of the same owner always gets the same identifier, so
-/// uploads can be repeated. Only the owner has its id secret, so nobody else can see whether it has
+/// uploads can be repeated. Only the owner has its id secret, so others cannot see whether it has
 /// a given file or patient.
 ///
 /// id = first 16 bytes of HMAC-SHA256(key, owner || 0 || SHA-256 of the file), where key =

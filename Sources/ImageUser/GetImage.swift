@@ -13,7 +13,7 @@ extension ImageUser {
     var file: [UInt8] = []
     /// Released after the file has been sent.
     var memory: AdmissionPass?
-    /// Nil if nobody has fetched the image since the start.
+    /// Nil if this daemon has not checked the record since its start.
     var match: RecordMatch?
   }
 

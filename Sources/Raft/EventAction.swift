@@ -12,7 +12,7 @@ public enum Event: Sendable {
   case persisted(number: UInt64)
   /// The state machine is durable up to this index, so the log may be compacted.
   case checkpointed(Index)
-  /// Compacts the entries that nobody needs now, however few they are.
+  /// Compacts the entries that no voter needs now, however few they are.
   case compact
   /// A complete snapshot was received from the leader of `term`. It is not installed yet.
   case snapshotArrived(from: NodeID, term: Term, base: LogBase)

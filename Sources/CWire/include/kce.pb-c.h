@@ -184,7 +184,7 @@ struct  Sfmedir__V1__KeysRequest
    */
   Sfmedir__V1__KeyKind kind;
   /*
-   * For image keys. Empty: all collections.
+   * For image keys. Empty: all collections of the caller's site.
    */
   char *collection;
   /*

@@ -26,7 +26,7 @@ struct ListCommand: ToolCommand {
   @OptionGroup var connection: ConnectionOptions
   @OptionGroup var age: AgeOptions
 
-  @Flag(help: "List the images of all owners, through the image user's daemon.") var all = false
+  @Flag(help: "List all images that this site may open, of any owner.") var all = false
   @Flag(help: "List this owner's removed images, which can still be restored.") var removed = false
 
   func validate() throws {

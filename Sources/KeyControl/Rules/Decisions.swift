@@ -58,7 +58,7 @@ extension KeyStoreContents {
     }
     decision.site = officers.contains { $0.site == proposal.site } ? proposal.site : ""
     decision.needed = UInt32(policy.officersNeeded)
-    // Act on a copy first, so that nobody is asked to sign what would fail.
+    // Act on a copy first, so that officers do not sign an action that would fail.
     var changed = self
     let value = try act(&changed, decision)
     guard proposal.needsSignatures, !decision.isComplete else {

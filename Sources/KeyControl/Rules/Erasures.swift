@@ -79,7 +79,7 @@ extension KeyStoreContents {
     }
   }
 
-  /// Signs the receipts of the erasures that wait for nobody, and returns these erasures.
+  /// Signs the receipts of the erasures that all nodes have confirmed, and returns them.
   mutating func finishErasures(_ reports: NodeReports, at now: UInt64) throws -> [Erasure] {
     var finished: [Erasure] = []
     for (place, erasure) in state.erasures.enumerated()

@@ -134,7 +134,7 @@ extension KeyStoreContents {
   }
 
   /// Issues a certificate for a registered key. Before the last third of the present one's life it
-  /// returns that one, so that a lost reply locks nobody out.
+  /// returns that one, so that a member can retry after a lost reply.
   mutating func renew(_ key: PublicKey, _ policy: TrustPolicy, at now: UInt64) throws -> Certificate
   {
     let digest = key.digest
