@@ -3,12 +3,14 @@
 .PHONY: help demo test coverage build protos lint bench bench-rpc bench-shadows bench-segments \
   bench-repair bench-metadata bench-failover bench-restart bench-model eval sim chaos chaos-ci \
   soak fuzz sanitize check-monitoring check-alerts check-ec2 check-containers deb machines \
-  machines-ci machines-ec2 check-versions check-pacs check-trust documentation clean
+  machines-ci machines-ec2 check-versions check-pacs check-trust check-federation \
+  documentation clean
 
 # The main file of each daemon is Daemon.swift, in a folder with the daemon's name.
 DAEMONS = $(notdir $(patsubst %/Daemon.swift,%,$(wildcard Sources/*/Daemon.swift)))
 # Chaos tests run the programs of SFMEDIR_BIN, or build them.
-CHAOS_PROGRAMS = [ -n "$$SFMEDIR_BIN" ] || for product in sfmedir sfmedir-simulate $(DAEMONS); do \
+CHAOS_PROGRAMS = [ -n "$$SFMEDIR_BIN" ] || \
+  for product in sfmedir sfmedir-simulate sfmedir-trainer $(DAEMONS); do \
   swift build -c release --product $$product || exit; done
 
 # Calls between daemons have deadlines. Simulations and arithmetic take all cores, so they run apart
@@ -106,12 +108,15 @@ bench-restart: build ## measure a master's start with a million images; ARGUMENT
 eval: build ## evaluate the models; DATA=folder with tmri, amri and kct, OUT=folder
 	@cluster/eval/run.sh '$(DATA)' $(OUT)
 
-sim: ## simulate faults of the masters' consensus; SEEDS=2000 ARGUMENTS='--from 4711'
+sim: ## simulate faults of consensus and federation; SEEDS=2000 ARGUMENTS='--from 4711'
 	@cluster/install-dependencies.sh
 	SFMEDIR_PART=simulator swift build -c release --scratch-path .build-simulator \
 	  --product sfmedir-simulate
 	@.build-simulator/release/sfmedir-simulate --seeds $(or $(SEEDS),2000) $(ARGUMENTS)
 	@.build-simulator/release/sfmedir-simulate --mutants --seeds $(shell echo $$(( $(or $(SEEDS),2000) / 10 > 100 ? $(or $(SEEDS),2000) / 10 : 100 ))) $(ARGUMENTS)
+	@.build-simulator/release/sfmedir-simulate sum --seeds $(or $(SEEDS),10000)
+	@.build-simulator/release/sfmedir-simulate sum --mutants
+	@.build-simulator/release/sfmedir-simulate sum-cost
 
 chaos: ## break network, processes and disks of a cluster; SCENARIO=name ARGUMENTS=--random
 	@cluster/install-dependencies.sh iproute2 nftables
@@ -127,6 +132,9 @@ check-pacs: ## test the gateway with real DICOM peers; DATA=folder with dicom, S
 	@cluster/install-dependencies.sh
 	@$(CHAOS_PROGRAMS)
 	@cluster/pacs/check.py '$(DATA)' $(STEPS)
+
+check-federation: ## train with five real owners, and attack them; DATA=folder with tmri, STEPS=faults
+	@cluster/train/federation.sh '$(DATA)' '$(or $(OUT),.build-federation)' $(STEPS)
 
 check-versions: ## upgrade and downgrade a cluster, with a build that has one more log command
 	@cluster/install-dependencies.sh
@@ -196,5 +204,5 @@ machines-ec2: deb ## run the user data for EC2 with cloud-init on booted machine
 clean: ## delete all builds
 	rm -rf .build .build-asan .build-containers .build-coverage .build-deb .build-deb-debug \
 	  .build-fuzz .build-machines .build-simulator .build-tsan .build-versions .build-docs \
-	  cluster/bench/masters/.build-etcd-load \
+	  .build-federation cluster/bench/masters/.build-etcd-load \
 	  cluster/bench/rpc/.build-grpc-cpp cluster/bench/rpc/grpc-swift/.build cluster/ec2/.build-tools

@@ -59,6 +59,7 @@ let package = Package(
       name: "CWire", cSettings: [.unsafeFlags(["-O2"])],
       linkerSettings: [.linkedLibrary("protobuf-c")]),
     .target(name: "CSystem", cSettings: [.unsafeFlags(["-O3"])]),
+    .target(name: "CSandbox"),
     .target(name: "CSyslog", linkerSettings: [.linkedLibrary("ssl"), .linkedLibrary("crypto")]),
     .target(name: "CAllocationCount", cSettings: [.unsafeFlags(["-O2"])]),
     .target(name: "CKernels", cSettings: [.unsafeFlags(["-O3"])]),
@@ -79,6 +80,7 @@ let package = Package(
     .target(name: "SegmentStore", dependencies: ["Base", metrics], swiftSettings: fast),
     .target(name: "Dicom", dependencies: ["Base", "CZlib"], swiftSettings: fast),
     .target(name: "Raft", swiftSettings: fast),
+    .target(name: "Campaigns", dependencies: ["Base"], swiftSettings: fast),
     .target(
       name: "Shadows", dependencies: ["Base", "CISAL", "CKernels", "COpenSSL"],
       swiftSettings: fast),
@@ -92,6 +94,7 @@ let package = Package(
       name: "DeepHash", dependencies: ["Base", "CKernels", "COpenBLAS"], swiftSettings: fast),
 
     // Level 3
+    .target(name: "Federation", dependencies: ["Base", "Shadows", crypto], swiftSettings: fast),
     .target(
       name: "DicomNetwork", dependencies: ["Base", "Dicom", "Transport"], swiftSettings: onLoops),
     .target(
@@ -119,7 +122,9 @@ let package = Package(
       swiftSettings: house),
     .target(
       name: "HashTraining",
-      dependencies: ["Base", "CKernels", "DeepHash", "Imaging", "Similarity"],
+      dependencies: [
+        "Base", "CKernels", "Campaigns", "DeepHash", "Dicom", "Imaging", "Similarity",
+      ],
       swiftSettings: fast),
     .target(
       name: "ImagePipeline",
@@ -129,12 +134,20 @@ let package = Package(
         logging,
       ],
       swiftSettings: house),
+    .target(
+      name: "ModelRollout",
+      dependencies: [
+        "Base", "Campaigns", "DaemonSupport", "Enrollment", "ImagePipeline", "Messages", "RPC",
+        "Similarity", logging,
+      ],
+      swiftSettings: house),
 
     // Level 4: the roles, which meet only through Protos/
     .target(
       name: "KeyControl",
       dependencies: [
-        "Base", "DaemonSupport", "Enrollment", "Messages", "Monitoring", "RPC", "Shadows", logging,
+        "Base", "Campaigns", "DaemonSupport", "Enrollment", "Federation", "Messages", "Monitoring",
+        "RPC", "Shadows", logging,
       ],
       swiftSettings: house),
     .target(
@@ -151,7 +164,8 @@ let package = Package(
     .target(
       name: "ImageOwner",
       dependencies: [
-        "Base", "Enrollment", "ImagePipeline", "Messages", "RPC", "Similarity", logging,
+        "Base", "Campaigns", "DaemonSupport", "Enrollment", "Federation", "ImagePipeline",
+        "Messages", "Monitoring", "RPC", "Similarity", logging,
       ],
       swiftSettings: house),
     .target(
@@ -195,14 +209,15 @@ let package = Package(
     .executableTarget(
       name: "sfmedir-mo",
       dependencies: [
-        "Base", "DaemonSupport", "ImageOwner", "RPC", "Similarity", argumentParser,
+        "Base", "DaemonSupport", "ImageOwner", "ImagePipeline", "ModelRollout", "Monitoring", "RPC",
+        "Similarity", argumentParser, logging,
       ],
       swiftSettings: house),
     .executableTarget(
       name: "sfmedir-mu",
       dependencies: [
-        "Base", "DaemonSupport", "ImageUser", "Messages", "RPC", "Similarity", argumentParser,
-        logging,
+        "Base", "DaemonSupport", "ImageUser", "Messages", "ModelRollout", "ImagePipeline", "RPC",
+        "Similarity", argumentParser, logging,
       ],
       swiftSettings: house),
     .executableTarget(
@@ -228,9 +243,15 @@ let package = Package(
     .target(
       name: "ModelCommands",
       dependencies: [
-        "Base", "DeepHash", "HashTraining", "Imaging", "Similarity", "Terminal", argumentParser,
+        "Base", "Campaigns", "DeepHash", "HashTraining", "Imaging", "Similarity", "Terminal",
+        argumentParser,
       ],
       swiftSettings: cold),
+    .executableTarget(
+      name: "sfmedir-trainer",
+      dependencies: [
+        "Base", "CSandbox", "Campaigns", "HashTraining", "ModelCommands", argumentParser,
+      ], swiftSettings: cold),
     .target(
       name: "Benchmarks",
       dependencies: [
@@ -242,20 +263,21 @@ let package = Package(
     .target(
       name: "CommandLineTool",
       dependencies: [
-        "Audit", "Base", "Benchmarks", "ClusterClient", "DevCluster", "Dicom", "Enrollment",
-        "ImagePipeline",
-        "Imaging", "Messages", "ModelCommands", "RPC", "SegmentStore", "Terminal", argumentParser,
-        logging,
+        "Audit", "Base", "Benchmarks", "Campaigns", "ClusterClient", "DevCluster", "Dicom",
+        "Enrollment", "ImagePipeline", "Imaging", "Messages", "ModelCommands", "ModelRollout",
+        "RPC", "SegmentStore", "Terminal", argumentParser, logging,
       ],
       swiftSettings: cold),
     .executableTarget(
       name: "sfmedir", dependencies: ["CommandLineTool", "DaemonSupport"], swiftSettings: house),
 
     .target(
-      name: "Simulator", dependencies: ["Base", "Raft", "Replication", "SegmentStore"],
+      name: "Simulator",
+      dependencies: ["Base", "Federation", "Raft", "Replication", "SegmentStore"],
       swiftSettings: fast),
     .executableTarget(
-      name: "sfmedir-simulate", dependencies: ["Simulator", argumentParser], swiftSettings: house),
+      name: "sfmedir-simulate", dependencies: ["Base", "Simulator", argumentParser],
+      swiftSettings: house),
     .executableTarget(
       name: "sfmedir-rpc-bench",
       dependencies: ["Base", "CAllocationCount", "Messages", "RPC", argumentParser, logging],
@@ -325,6 +347,9 @@ let package = Package(
     .testTarget(
       name: "SimulatorTests", dependencies: ["Base", "Raft", "Simulator"], swiftSettings: house),
     .testTarget(
+      name: "FederationTests", dependencies: ["Base", "Federation", "Shadows", "Simulator"],
+      exclude: ["Reference"], resources: [.copy("Resources")], swiftSettings: house),
+    .testTarget(
       name: "ShadowsTests", dependencies: ["Base", "CISAL", "CKernels", "Shadows"],
       resources: [.copy("Resources")], swiftSettings: house),
     .testTarget(
@@ -342,7 +367,8 @@ let package = Package(
       dependencies: ["Base", "CAllocationCount", "CKernels", "DeepHash", "HashTraining"],
       resources: [.copy("Resources")], swiftSettings: house),
     .testTarget(
-      name: "HashTrainingTests", dependencies: ["DeepHash", "HashTraining", "Imaging"],
+      name: "HashTrainingTests",
+      dependencies: ["Base", "Campaigns", "DeepHash", "Dicom", "HashTraining", "Imaging"],
       swiftSettings: house),
     .testTarget(
       name: "EnrollmentTests",
@@ -360,10 +386,17 @@ let package = Package(
     .testTarget(
       name: "KeyControlTests",
       dependencies: [
-        "Audit", "Base", "DaemonSupport", "Enrollment", "KeyControl", "Messages", "RPC",
-        "TestSupport", logging,
+        "Audit", "Base", "Campaigns", "DaemonSupport", "Enrollment", "Federation", "KeyControl",
+        "Messages", "Monitoring", "RPC", "Simulator", "TestSupport", logging,
       ],
       resources: [.copy("Resources")], swiftSettings: house),
+    .testTarget(
+      name: "ModelRolloutTests",
+      dependencies: [
+        "Base", "Campaigns", "Enrollment", "ImagePipeline", "ImageTestSupport", "Messages",
+        "ModelRollout", "RPC", "Similarity", "TestSupport",
+      ],
+      swiftSettings: house),
     .testTarget(
       name: "ImagePipelineTests",
       dependencies: [
@@ -374,16 +407,17 @@ let package = Package(
     .testTarget(
       name: "ImageOwnerTests",
       dependencies: [
-        "Base", "Dicom", "Enrollment", "ImageCipher", "ImageOwner", "ImagePipeline",
-        "ImageTestSupport",
-        "Imaging", "Messages", "RPC", "Similarity",
+        "Base", "Campaigns", "DaemonSupport", "Dicom", "Enrollment", "Federation", "ImageCipher",
+        "ImageOwner", "ImagePipeline", "ImageTestSupport", "Imaging", "Messages", "Monitoring",
+        "RPC", "Similarity", "TestSupport",
       ],
       swiftSettings: house),
     .testTarget(
       name: "ImageUserTests",
       dependencies: [
         "Base", "Dicom", "Enrollment", "ImageCipher", "ImagePipeline", "ImageTestSupport",
-        "ImageUser", "Imaging", "Messages", "Monitoring", "RPC", "TestSupport", "Transport",
+        "ImageUser", "Imaging", "Messages", "Monitoring", "RPC", "Similarity", "TestSupport",
+        "Transport",
       ],
       swiftSettings: house),
     .testTarget(
@@ -413,7 +447,8 @@ let package = Package(
     .testTarget(
       name: "CommandLineToolTests",
       dependencies: [
-        "Base", "Benchmarks", "ClusterClient", "CommandLineTool", "DaemonSupport", "DeepHash",
+        "Base", "Benchmarks", "Campaigns", "ClusterClient", "CommandLineTool", "DaemonSupport",
+        "DeepHash",
         "DevCluster", "HashTraining", "Messages", "ModelCommands", "RPC", "Terminal", "TestSupport",
         argumentParser, logging,
       ],
@@ -439,7 +474,7 @@ let parts: [String: Set<String>] = [
   ],
   "deephash": [
     "Base", "CAllocationCount", "CDicom", "CImage", "CKernels", "COpenBLAS", "COpenSSL", "CSystem",
-    "DeepHash",
+    "CZlib", "Campaigns", "DeepHash", "Dicom",
     "DeepHashTests", "HashTraining", "HashTrainingTests", "Imaging", "ImagingTests", "Similarity",
     "SimilarityTests",
   ],
@@ -450,10 +485,12 @@ let parts: [String: Set<String>] = [
     "Monitoring", "RPC", "RPCTesting", "Raft", "Replication", "SegmentStore", "Shadows",
     "SlaveCloud",
     "SlaveCloudTests", "TestSupport", "Transport", "sfmedir-kce", "sfmedir-mcs",
+    "Campaigns", "Federation", "Simulator",
   ],
   "raft": ["Raft", "RaftTests"],
   "simulator": [
-    "Base", "COpenSSL", "CSystem", "Raft", "RaftTests", "Replication", "ReplicationTests",
+    "Base", "CISAL", "CKernels", "COpenSSL", "CSystem", "Federation", "FederationTests", "Raft",
+    "RaftTests", "Replication", "ReplicationTests", "Shadows",
     "SegmentStore", "SegmentStoreTests", "Simulator", "SimulatorTests", "sfmedir-simulate",
   ],
 ]

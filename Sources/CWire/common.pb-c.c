@@ -97,6 +97,96 @@ void   sfmedir__v1__masked_code__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__masked_code__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   sfmedir__v1__code_origin__init
+                     (Sfmedir__V1__CodeOrigin         *message)
+{
+  static const Sfmedir__V1__CodeOrigin init_value = SFMEDIR__V1__CODE_ORIGIN__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__code_origin__get_packed_size
+                     (const Sfmedir__V1__CodeOrigin *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__code_origin__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__code_origin__pack
+                     (const Sfmedir__V1__CodeOrigin *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__code_origin__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__code_origin__pack_to_buffer
+                     (const Sfmedir__V1__CodeOrigin *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__code_origin__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__CodeOrigin *
+       sfmedir__v1__code_origin__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__CodeOrigin *)
+     protobuf_c_message_unpack (&sfmedir__v1__code_origin__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__code_origin__free_unpacked
+                     (Sfmedir__V1__CodeOrigin *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__code_origin__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__coding__init
+                     (Sfmedir__V1__Coding         *message)
+{
+  static const Sfmedir__V1__Coding init_value = SFMEDIR__V1__CODING__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__coding__get_packed_size
+                     (const Sfmedir__V1__Coding *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__coding__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__coding__pack
+                     (const Sfmedir__V1__Coding *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__coding__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__coding__pack_to_buffer
+                     (const Sfmedir__V1__Coding *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__coding__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__Coding *
+       sfmedir__v1__coding__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__Coding *)
+     protobuf_c_message_unpack (&sfmedir__v1__coding__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__coding__free_unpacked
+                     (Sfmedir__V1__Coding *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__coding__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   sfmedir__v1__searchable_picture__init
                      (Sfmedir__V1__SearchablePicture         *message)
 {
@@ -140,6 +230,51 @@ void   sfmedir__v1__searchable_picture__free_unpacked
   if(!message)
     return;
   assert(message->base.descriptor == &sfmedir__v1__searchable_picture__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__recoded_image__init
+                     (Sfmedir__V1__RecodedImage         *message)
+{
+  static const Sfmedir__V1__RecodedImage init_value = SFMEDIR__V1__RECODED_IMAGE__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__recoded_image__get_packed_size
+                     (const Sfmedir__V1__RecodedImage *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__recoded_image__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__recoded_image__pack
+                     (const Sfmedir__V1__RecodedImage *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__recoded_image__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__recoded_image__pack_to_buffer
+                     (const Sfmedir__V1__RecodedImage *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__recoded_image__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__RecodedImage *
+       sfmedir__v1__recoded_image__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__RecodedImage *)
+     protobuf_c_message_unpack (&sfmedir__v1__recoded_image__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__recoded_image__free_unpacked
+                     (Sfmedir__V1__RecodedImage *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__recoded_image__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__study_tokens__init
@@ -295,7 +430,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__empty__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__empty__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__masked_code__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__masked_code__field_descriptors[5] =
 {
   {
     "code_space",
@@ -345,17 +480,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__masked_code__field_descriptor
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "model",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MaskedCode, model),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__masked_code__field_indices_by_name[] = {
   2,   /* field[2] = bits */
   3,   /* field[3] = code */
   0,   /* field[0] = code_space */
   1,   /* field[1] = index_key_version */
+  4,   /* field[4] = model */
 };
 static const ProtobufCIntRange sfmedir__v1__masked_code__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__masked_code__descriptor =
 {
@@ -365,14 +513,103 @@ const ProtobufCMessageDescriptor sfmedir__v1__masked_code__descriptor =
   "Sfmedir__V1__MaskedCode",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__MaskedCode),
-  4,
+  5,
   sfmedir__v1__masked_code__field_descriptors,
   sfmedir__v1__masked_code__field_indices_by_name,
   1,  sfmedir__v1__masked_code__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__masked_code__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__searchable_picture__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__code_origin__field_descriptors[2] =
+{
+  {
+    "code_space",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CodeOrigin, code_space),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "model",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CodeOrigin, model),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__code_origin__field_indices_by_name[] = {
+  0,   /* field[0] = code_space */
+  1,   /* field[1] = model */
+};
+static const ProtobufCIntRange sfmedir__v1__code_origin__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__code_origin__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.CodeOrigin",
+  "CodeOrigin",
+  "Sfmedir__V1__CodeOrigin",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__CodeOrigin),
+  2,
+  sfmedir__v1__code_origin__field_descriptors,
+  sfmedir__v1__code_origin__field_indices_by_name,
+  1,  sfmedir__v1__code_origin__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__code_origin__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__coding__field_descriptors[1] =
+{
+  {
+    "origins",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__Coding, n_origins),
+    offsetof(Sfmedir__V1__Coding, origins),
+    &sfmedir__v1__code_origin__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__coding__field_indices_by_name[] = {
+  0,   /* field[0] = origins */
+};
+static const ProtobufCIntRange sfmedir__v1__coding__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__coding__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.Coding",
+  "Coding",
+  "Sfmedir__V1__Coding",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__Coding),
+  1,
+  sfmedir__v1__coding__field_descriptors,
+  sfmedir__v1__coding__field_indices_by_name,
+  1,  sfmedir__v1__coding__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__coding__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__searchable_picture__field_descriptors[5] =
 {
   {
     "frame",
@@ -422,17 +659,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__searchable_picture__field_des
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "second_descriptor",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SearchablePicture, second_descriptor),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__searchable_picture__field_indices_by_name[] = {
   1,   /* field[1] = codes */
   0,   /* field[0] = frame */
   2,   /* field[2] = sealed_descriptor */
   3,   /* field[3] = sealed_regions */
+  4,   /* field[4] = second_descriptor */
 };
 static const ProtobufCIntRange sfmedir__v1__searchable_picture__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__searchable_picture__descriptor =
 {
@@ -442,11 +692,75 @@ const ProtobufCMessageDescriptor sfmedir__v1__searchable_picture__descriptor =
   "Sfmedir__V1__SearchablePicture",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SearchablePicture),
-  4,
+  5,
   sfmedir__v1__searchable_picture__field_descriptors,
   sfmedir__v1__searchable_picture__field_indices_by_name,
   1,  sfmedir__v1__searchable_picture__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__searchable_picture__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__recoded_image__field_descriptors[3] =
+{
+  {
+    "image_id",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RecodedImage, image_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "previous_digest",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RecodedImage, previous_digest),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "pictures",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__RecodedImage, n_pictures),
+    offsetof(Sfmedir__V1__RecodedImage, pictures),
+    &sfmedir__v1__searchable_picture__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__recoded_image__field_indices_by_name[] = {
+  0,   /* field[0] = image_id */
+  2,   /* field[2] = pictures */
+  1,   /* field[1] = previous_digest */
+};
+static const ProtobufCIntRange sfmedir__v1__recoded_image__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__recoded_image__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.RecodedImage",
+  "RecodedImage",
+  "Sfmedir__V1__RecodedImage",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__RecodedImage),
+  3,
+  sfmedir__v1__recoded_image__field_descriptors,
+  sfmedir__v1__recoded_image__field_indices_by_name,
+  1,  sfmedir__v1__recoded_image__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__recoded_image__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__study_tokens__field_descriptors[5] =

@@ -187,6 +187,141 @@ void   sfmedir__v1__has_images_reply__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__has_images_reply__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   sfmedir__v1__check_excluded_request__init
+                     (Sfmedir__V1__CheckExcludedRequest         *message)
+{
+  static const Sfmedir__V1__CheckExcludedRequest init_value = SFMEDIR__V1__CHECK_EXCLUDED_REQUEST__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__check_excluded_request__get_packed_size
+                     (const Sfmedir__V1__CheckExcludedRequest *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__check_excluded_request__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__check_excluded_request__pack
+                     (const Sfmedir__V1__CheckExcludedRequest *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__check_excluded_request__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__check_excluded_request__pack_to_buffer
+                     (const Sfmedir__V1__CheckExcludedRequest *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__check_excluded_request__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__CheckExcludedRequest *
+       sfmedir__v1__check_excluded_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__CheckExcludedRequest *)
+     protobuf_c_message_unpack (&sfmedir__v1__check_excluded_request__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__check_excluded_request__free_unpacked
+                     (Sfmedir__V1__CheckExcludedRequest *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__check_excluded_request__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__check_excluded_reply__init
+                     (Sfmedir__V1__CheckExcludedReply         *message)
+{
+  static const Sfmedir__V1__CheckExcludedReply init_value = SFMEDIR__V1__CHECK_EXCLUDED_REPLY__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__check_excluded_reply__get_packed_size
+                     (const Sfmedir__V1__CheckExcludedReply *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__check_excluded_reply__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__check_excluded_reply__pack
+                     (const Sfmedir__V1__CheckExcludedReply *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__check_excluded_reply__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__check_excluded_reply__pack_to_buffer
+                     (const Sfmedir__V1__CheckExcludedReply *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__check_excluded_reply__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__CheckExcludedReply *
+       sfmedir__v1__check_excluded_reply__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__CheckExcludedReply *)
+     protobuf_c_message_unpack (&sfmedir__v1__check_excluded_reply__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__check_excluded_reply__free_unpacked
+                     (Sfmedir__V1__CheckExcludedReply *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__check_excluded_reply__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__translation__init
+                     (Sfmedir__V1__Translation         *message)
+{
+  static const Sfmedir__V1__Translation init_value = SFMEDIR__V1__TRANSLATION__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__translation__get_packed_size
+                     (const Sfmedir__V1__Translation *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__translation__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__translation__pack
+                     (const Sfmedir__V1__Translation *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__translation__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__translation__pack_to_buffer
+                     (const Sfmedir__V1__Translation *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__translation__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__Translation *
+       sfmedir__v1__translation__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__Translation *)
+     protobuf_c_message_unpack (&sfmedir__v1__translation__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__translation__free_unpacked
+                     (Sfmedir__V1__Translation *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__translation__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   sfmedir__v1__search_images_request__init
                      (Sfmedir__V1__SearchImagesRequest         *message)
 {
@@ -905,6 +1040,186 @@ void   sfmedir__v1__reseal_image_request__free_unpacked
   if(!message)
     return;
   assert(message->base.descriptor == &sfmedir__v1__reseal_image_request__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__set_codes_request__init
+                     (Sfmedir__V1__SetCodesRequest         *message)
+{
+  static const Sfmedir__V1__SetCodesRequest init_value = SFMEDIR__V1__SET_CODES_REQUEST__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__set_codes_request__get_packed_size
+                     (const Sfmedir__V1__SetCodesRequest *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__set_codes_request__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__set_codes_request__pack
+                     (const Sfmedir__V1__SetCodesRequest *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__set_codes_request__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__set_codes_request__pack_to_buffer
+                     (const Sfmedir__V1__SetCodesRequest *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__set_codes_request__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__SetCodesRequest *
+       sfmedir__v1__set_codes_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__SetCodesRequest *)
+     protobuf_c_message_unpack (&sfmedir__v1__set_codes_request__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__set_codes_request__free_unpacked
+                     (Sfmedir__V1__SetCodesRequest *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__set_codes_request__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__set_codes_reply__init
+                     (Sfmedir__V1__SetCodesReply         *message)
+{
+  static const Sfmedir__V1__SetCodesReply init_value = SFMEDIR__V1__SET_CODES_REPLY__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__set_codes_reply__get_packed_size
+                     (const Sfmedir__V1__SetCodesReply *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__set_codes_reply__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__set_codes_reply__pack
+                     (const Sfmedir__V1__SetCodesReply *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__set_codes_reply__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__set_codes_reply__pack_to_buffer
+                     (const Sfmedir__V1__SetCodesReply *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__set_codes_reply__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__SetCodesReply *
+       sfmedir__v1__set_codes_reply__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__SetCodesReply *)
+     protobuf_c_message_unpack (&sfmedir__v1__set_codes_reply__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__set_codes_reply__free_unpacked
+                     (Sfmedir__V1__SetCodesReply *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__set_codes_reply__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__coding_count__init
+                     (Sfmedir__V1__CodingCount         *message)
+{
+  static const Sfmedir__V1__CodingCount init_value = SFMEDIR__V1__CODING_COUNT__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__coding_count__get_packed_size
+                     (const Sfmedir__V1__CodingCount *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__coding_count__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__coding_count__pack
+                     (const Sfmedir__V1__CodingCount *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__coding_count__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__coding_count__pack_to_buffer
+                     (const Sfmedir__V1__CodingCount *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__coding_count__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__CodingCount *
+       sfmedir__v1__coding_count__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__CodingCount *)
+     protobuf_c_message_unpack (&sfmedir__v1__coding_count__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__coding_count__free_unpacked
+                     (Sfmedir__V1__CodingCount *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__coding_count__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__count_codes_reply__init
+                     (Sfmedir__V1__CountCodesReply         *message)
+{
+  static const Sfmedir__V1__CountCodesReply init_value = SFMEDIR__V1__COUNT_CODES_REPLY__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__count_codes_reply__get_packed_size
+                     (const Sfmedir__V1__CountCodesReply *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__count_codes_reply__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__count_codes_reply__pack
+                     (const Sfmedir__V1__CountCodesReply *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__count_codes_reply__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__count_codes_reply__pack_to_buffer
+                     (const Sfmedir__V1__CountCodesReply *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__count_codes_reply__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__CountCodesReply *
+       sfmedir__v1__count_codes_reply__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__CountCodesReply *)
+     protobuf_c_message_unpack (&sfmedir__v1__count_codes_reply__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__count_codes_reply__free_unpacked
+                     (Sfmedir__V1__CountCodesReply *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__count_codes_reply__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__set_withheld_request__init
@@ -2056,7 +2371,147 @@ const ProtobufCMessageDescriptor sfmedir__v1__has_images_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__has_images_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__search_images_request__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__check_excluded_request__field_descriptors[1] =
+{
+  {
+    "names",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__CheckExcludedRequest, n_names),
+    offsetof(Sfmedir__V1__CheckExcludedRequest, names),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__check_excluded_request__field_indices_by_name[] = {
+  0,   /* field[0] = names */
+};
+static const ProtobufCIntRange sfmedir__v1__check_excluded_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__check_excluded_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.CheckExcludedRequest",
+  "CheckExcludedRequest",
+  "Sfmedir__V1__CheckExcludedRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__CheckExcludedRequest),
+  1,
+  sfmedir__v1__check_excluded_request__field_descriptors,
+  sfmedir__v1__check_excluded_request__field_indices_by_name,
+  1,  sfmedir__v1__check_excluded_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__check_excluded_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__check_excluded_reply__field_descriptors[2] =
+{
+  {
+    "excluded",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BOOL,
+    offsetof(Sfmedir__V1__CheckExcludedReply, n_excluded),
+    offsetof(Sfmedir__V1__CheckExcludedReply, excluded),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "version",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CheckExcludedReply, version),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__check_excluded_reply__field_indices_by_name[] = {
+  0,   /* field[0] = excluded */
+  1,   /* field[1] = version */
+};
+static const ProtobufCIntRange sfmedir__v1__check_excluded_reply__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__check_excluded_reply__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.CheckExcludedReply",
+  "CheckExcludedReply",
+  "Sfmedir__V1__CheckExcludedReply",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__CheckExcludedReply),
+  2,
+  sfmedir__v1__check_excluded_reply__field_descriptors,
+  sfmedir__v1__check_excluded_reply__field_indices_by_name,
+  1,  sfmedir__v1__check_excluded_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__check_excluded_reply__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__translation__field_descriptors[2] =
+{
+  {
+    "code_space",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__Translation, code_space),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "values",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__Translation, values),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__translation__field_indices_by_name[] = {
+  0,   /* field[0] = code_space */
+  1,   /* field[1] = values */
+};
+static const ProtobufCIntRange sfmedir__v1__translation__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__translation__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.Translation",
+  "Translation",
+  "Sfmedir__V1__Translation",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__Translation),
+  2,
+  sfmedir__v1__translation__field_descriptors,
+  sfmedir__v1__translation__field_indices_by_name,
+  1,  sfmedir__v1__translation__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__translation__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__search_images_request__field_descriptors[4] =
 {
   {
     "codes",
@@ -2094,16 +2549,29 @@ static const ProtobufCFieldDescriptor sfmedir__v1__search_images_request__field_
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "translations",
+    4,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__SearchImagesRequest, n_translations),
+    offsetof(Sfmedir__V1__SearchImagesRequest, translations),
+    &sfmedir__v1__translation__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__search_images_request__field_indices_by_name[] = {
   0,   /* field[0] = codes */
   1,   /* field[1] = count */
   2,   /* field[2] = maximum_age_milliseconds */
+  3,   /* field[3] = translations */
 };
 static const ProtobufCIntRange sfmedir__v1__search_images_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__search_images_request__descriptor =
 {
@@ -2113,7 +2581,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__search_images_request__descriptor 
   "Sfmedir__V1__SearchImagesRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SearchImagesRequest),
-  3,
+  4,
   sfmedir__v1__search_images_request__field_descriptors,
   sfmedir__v1__search_images_request__field_indices_by_name,
   1,  sfmedir__v1__search_images_request__number_ranges,
@@ -2504,7 +2972,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__image_change__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__image_change__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__described_picture__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__described_picture__field_descriptors[5] =
 {
   {
     "frame",
@@ -2542,16 +3010,42 @@ static const ProtobufCFieldDescriptor sfmedir__v1__described_picture__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "second_space",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DescribedPicture, second_space),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "second_descriptor",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DescribedPicture, second_descriptor),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__described_picture__field_indices_by_name[] = {
   1,   /* field[1] = code_space */
   0,   /* field[0] = frame */
   2,   /* field[2] = sealed_descriptor */
+  4,   /* field[4] = second_descriptor */
+  3,   /* field[3] = second_space */
 };
 static const ProtobufCIntRange sfmedir__v1__described_picture__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__described_picture__descriptor =
 {
@@ -2561,7 +3055,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__described_picture__descriptor =
   "Sfmedir__V1__DescribedPicture",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__DescribedPicture),
-  3,
+  5,
   sfmedir__v1__described_picture__field_descriptors,
   sfmedir__v1__described_picture__field_indices_by_name,
   1,  sfmedir__v1__described_picture__number_ranges,
@@ -2978,7 +3472,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__delete_image_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__delete_image_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_records_request__field_descriptors[7] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_records_request__field_descriptors[8] =
 {
   {
     "after",
@@ -3064,10 +3558,23 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_records_request__field_d
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "coding",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ListRecordsRequest, selection_case),
+    offsetof(Sfmedir__V1__ListRecordsRequest, coding),
+    &sfmedir__v1__coding__descriptor,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__list_records_request__field_indices_by_name[] = {
   6,   /* field[6] = abridged */
   0,   /* field[0] = after */
+  7,   /* field[7] = coding */
   1,   /* field[1] = image_id */
   5,   /* field[5] = limit */
   3,   /* field[3] = outdated */
@@ -3077,7 +3584,7 @@ static const unsigned sfmedir__v1__list_records_request__field_indices_by_name[]
 static const ProtobufCIntRange sfmedir__v1__list_records_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_records_request__descriptor =
 {
@@ -3087,7 +3594,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_records_request__descriptor =
   "Sfmedir__V1__ListRecordsRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListRecordsRequest),
-  7,
+  8,
   sfmedir__v1__list_records_request__field_descriptors,
   sfmedir__v1__list_records_request__field_indices_by_name,
   1,  sfmedir__v1__list_records_request__number_ranges,
@@ -3143,6 +3650,171 @@ const ProtobufCMessageDescriptor sfmedir__v1__reseal_image_request__descriptor =
   sfmedir__v1__reseal_image_request__field_indices_by_name,
   1,  sfmedir__v1__reseal_image_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__reseal_image_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__set_codes_request__field_descriptors[1] =
+{
+  {
+    "images",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__SetCodesRequest, n_images),
+    offsetof(Sfmedir__V1__SetCodesRequest, images),
+    &sfmedir__v1__recoded_image__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__set_codes_request__field_indices_by_name[] = {
+  0,   /* field[0] = images */
+};
+static const ProtobufCIntRange sfmedir__v1__set_codes_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__set_codes_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.SetCodesRequest",
+  "SetCodesRequest",
+  "Sfmedir__V1__SetCodesRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__SetCodesRequest),
+  1,
+  sfmedir__v1__set_codes_request__field_descriptors,
+  sfmedir__v1__set_codes_request__field_indices_by_name,
+  1,  sfmedir__v1__set_codes_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__set_codes_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__set_codes_reply__field_descriptors[1] =
+{
+  {
+    "skipped",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SetCodesReply, skipped),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__set_codes_reply__field_indices_by_name[] = {
+  0,   /* field[0] = skipped */
+};
+static const ProtobufCIntRange sfmedir__v1__set_codes_reply__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__set_codes_reply__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.SetCodesReply",
+  "SetCodesReply",
+  "Sfmedir__V1__SetCodesReply",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__SetCodesReply),
+  1,
+  sfmedir__v1__set_codes_reply__field_descriptors,
+  sfmedir__v1__set_codes_reply__field_indices_by_name,
+  1,  sfmedir__v1__set_codes_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__set_codes_reply__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__coding_count__field_descriptors[2] =
+{
+  {
+    "coding",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CodingCount, coding),
+    &sfmedir__v1__coding__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "images",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CodingCount, images),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__coding_count__field_indices_by_name[] = {
+  0,   /* field[0] = coding */
+  1,   /* field[1] = images */
+};
+static const ProtobufCIntRange sfmedir__v1__coding_count__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__coding_count__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.CodingCount",
+  "CodingCount",
+  "Sfmedir__V1__CodingCount",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__CodingCount),
+  2,
+  sfmedir__v1__coding_count__field_descriptors,
+  sfmedir__v1__coding_count__field_indices_by_name,
+  1,  sfmedir__v1__coding_count__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__coding_count__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__count_codes_reply__field_descriptors[1] =
+{
+  {
+    "counts",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__CountCodesReply, n_counts),
+    offsetof(Sfmedir__V1__CountCodesReply, counts),
+    &sfmedir__v1__coding_count__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__count_codes_reply__field_indices_by_name[] = {
+  0,   /* field[0] = counts */
+};
+static const ProtobufCIntRange sfmedir__v1__count_codes_reply__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__count_codes_reply__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.CountCodesReply",
+  "CountCodesReply",
+  "Sfmedir__V1__CountCodesReply",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__CountCodesReply),
+  1,
+  sfmedir__v1__count_codes_reply__field_descriptors,
+  sfmedir__v1__count_codes_reply__field_indices_by_name,
+  1,  sfmedir__v1__count_codes_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__count_codes_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__set_withheld_request__field_descriptors[2] =
@@ -5346,7 +6018,7 @@ const ProtobufCEnumDescriptor sfmedir__v1__shadow_state__descriptor =
   sfmedir__v1__shadow_state__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__master_cloud__method_descriptors[24] =
+static const ProtobufCMethodDescriptor sfmedir__v1__master_cloud__method_descriptors[27] =
 {
   { "PutImage", &sfmedir__v1__put_image_header__descriptor, &sfmedir__v1__put_image_reply__descriptor },
   { "HasImages", &sfmedir__v1__has_images_request__descriptor, &sfmedir__v1__has_images_reply__descriptor },
@@ -5358,6 +6030,9 @@ static const ProtobufCMethodDescriptor sfmedir__v1__master_cloud__method_descrip
   { "RestoreImage", &sfmedir__v1__delete_image_request__descriptor, &sfmedir__v1__delete_image_reply__descriptor },
   { "ListRecords", &sfmedir__v1__list_records_request__descriptor, &sfmedir__v1__list_images_reply__descriptor },
   { "ResealImage", &sfmedir__v1__reseal_image_request__descriptor, &sfmedir__v1__empty__descriptor },
+  { "CheckExcluded", &sfmedir__v1__check_excluded_request__descriptor, &sfmedir__v1__check_excluded_reply__descriptor },
+  { "SetCodes", &sfmedir__v1__set_codes_request__descriptor, &sfmedir__v1__set_codes_reply__descriptor },
+  { "CountCodes", &sfmedir__v1__empty__descriptor, &sfmedir__v1__count_codes_reply__descriptor },
   { "SetWithheld", &sfmedir__v1__set_withheld_request__descriptor, &sfmedir__v1__empty__descriptor },
   { "ListImages", &sfmedir__v1__list_images_request__descriptor, &sfmedir__v1__list_images_reply__descriptor },
   { "ClusterStatus", &sfmedir__v1__empty__descriptor, &sfmedir__v1__cluster_status_reply__descriptor },
@@ -5374,30 +6049,33 @@ static const ProtobufCMethodDescriptor sfmedir__v1__master_cloud__method_descrip
   { "ListOwners", &sfmedir__v1__empty__descriptor, &sfmedir__v1__list_owners_reply__descriptor },
 };
 const unsigned sfmedir__v1__master_cloud__method_indices_by_name[] = {
-  19,        /* AcceptState */
-  16,        /* AddSlave */
-  12,        /* ClusterStatus */
-  20,        /* CopyState */
+  22,        /* AcceptState */
+  19,        /* AddSlave */
+  10,        /* CheckExcluded */
+  15,        /* ClusterStatus */
+  23,        /* CopyState */
+  12,        /* CountCodes */
   6,        /* DeleteImage */
-  13,        /* ExplainImage */
+  16,        /* ExplainImage */
   3,        /* FetchImage */
   5,        /* FetchRegions */
   1,        /* HasImages */
-  14,        /* ListEndangered */
-  11,        /* ListImages */
-  21,        /* ListMasters */
-  23,        /* ListOwners */
+  17,        /* ListEndangered */
+  14,        /* ListImages */
+  24,        /* ListMasters */
+  26,        /* ListOwners */
   8,        /* ListRecords */
   0,        /* PutImage */
-  17,        /* RemoveSlave */
+  20,        /* RemoveSlave */
   9,        /* ResealImage */
   7,        /* RestoreImage */
   2,        /* SearchImages */
-  18,        /* SetQuota */
-  15,        /* SetSlaveCondition */
-  10,        /* SetWithheld */
+  11,        /* SetCodes */
+  21,        /* SetQuota */
+  18,        /* SetSlaveCondition */
+  13,        /* SetWithheld */
   4,        /* StreamChanges */
-  22         /* UpgradeCluster */
+  25         /* UpgradeCluster */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__master_cloud__descriptor =
 {
@@ -5406,7 +6084,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__master_cloud__descriptor =
   "MasterCloud",
   "Sfmedir__V1__MasterCloud",
   "sfmedir.v1",
-  24,
+  27,
   sfmedir__v1__master_cloud__method_descriptors,
   sfmedir__v1__master_cloud__method_indices_by_name
 };
@@ -5490,13 +6168,37 @@ void sfmedir__v1__master_cloud__reseal_image(ProtobufCService *service,
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
   service->invoke(service, 9, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
+void sfmedir__v1__master_cloud__check_excluded(ProtobufCService *service,
+                                               const Sfmedir__V1__CheckExcludedRequest *input,
+                                               Sfmedir__V1__CheckExcludedReply_Closure closure,
+                                               void *closure_data)
+{
+  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
+  service->invoke(service, 10, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void sfmedir__v1__master_cloud__set_codes(ProtobufCService *service,
+                                          const Sfmedir__V1__SetCodesRequest *input,
+                                          Sfmedir__V1__SetCodesReply_Closure closure,
+                                          void *closure_data)
+{
+  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
+  service->invoke(service, 11, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void sfmedir__v1__master_cloud__count_codes(ProtobufCService *service,
+                                            const Sfmedir__V1__Empty *input,
+                                            Sfmedir__V1__CountCodesReply_Closure closure,
+                                            void *closure_data)
+{
+  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
+  service->invoke(service, 12, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
 void sfmedir__v1__master_cloud__set_withheld(ProtobufCService *service,
                                              const Sfmedir__V1__SetWithheldRequest *input,
                                              Sfmedir__V1__Empty_Closure closure,
                                              void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 10, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 13, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__list_images(ProtobufCService *service,
                                             const Sfmedir__V1__ListImagesRequest *input,
@@ -5504,7 +6206,7 @@ void sfmedir__v1__master_cloud__list_images(ProtobufCService *service,
                                             void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 11, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 14, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__cluster_status(ProtobufCService *service,
                                                const Sfmedir__V1__Empty *input,
@@ -5512,7 +6214,7 @@ void sfmedir__v1__master_cloud__cluster_status(ProtobufCService *service,
                                                void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 12, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 15, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__explain_image(ProtobufCService *service,
                                               const Sfmedir__V1__ExplainImageRequest *input,
@@ -5520,7 +6222,7 @@ void sfmedir__v1__master_cloud__explain_image(ProtobufCService *service,
                                               void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 13, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 16, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__list_endangered(ProtobufCService *service,
                                                 const Sfmedir__V1__ListEndangeredRequest *input,
@@ -5528,7 +6230,7 @@ void sfmedir__v1__master_cloud__list_endangered(ProtobufCService *service,
                                                 void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 14, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 17, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__set_slave_condition(ProtobufCService *service,
                                                     const Sfmedir__V1__SetSlaveConditionRequest *input,
@@ -5536,7 +6238,7 @@ void sfmedir__v1__master_cloud__set_slave_condition(ProtobufCService *service,
                                                     void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 15, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 18, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__add_slave(ProtobufCService *service,
                                           const Sfmedir__V1__SlaveEntry *input,
@@ -5544,7 +6246,7 @@ void sfmedir__v1__master_cloud__add_slave(ProtobufCService *service,
                                           void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 16, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 19, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__remove_slave(ProtobufCService *service,
                                              const Sfmedir__V1__RemoveSlaveRequest *input,
@@ -5552,7 +6254,7 @@ void sfmedir__v1__master_cloud__remove_slave(ProtobufCService *service,
                                              void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 17, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 20, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__set_quota(ProtobufCService *service,
                                           const Sfmedir__V1__SetQuotaRequest *input,
@@ -5560,7 +6262,7 @@ void sfmedir__v1__master_cloud__set_quota(ProtobufCService *service,
                                           void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 18, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 21, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__accept_state(ProtobufCService *service,
                                              const Sfmedir__V1__Empty *input,
@@ -5568,7 +6270,7 @@ void sfmedir__v1__master_cloud__accept_state(ProtobufCService *service,
                                              void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 19, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 22, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__copy_state(ProtobufCService *service,
                                            const Sfmedir__V1__Empty *input,
@@ -5576,7 +6278,7 @@ void sfmedir__v1__master_cloud__copy_state(ProtobufCService *service,
                                            void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 20, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 23, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__list_masters(ProtobufCService *service,
                                              const Sfmedir__V1__Empty *input,
@@ -5584,7 +6286,7 @@ void sfmedir__v1__master_cloud__list_masters(ProtobufCService *service,
                                              void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 21, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 24, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__upgrade_cluster(ProtobufCService *service,
                                                 const Sfmedir__V1__Empty *input,
@@ -5592,7 +6294,7 @@ void sfmedir__v1__master_cloud__upgrade_cluster(ProtobufCService *service,
                                                 void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 22, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 25, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__list_owners(ProtobufCService *service,
                                             const Sfmedir__V1__Empty *input,
@@ -5600,7 +6302,7 @@ void sfmedir__v1__master_cloud__list_owners(ProtobufCService *service,
                                             void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 23, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 26, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__init (Sfmedir__V1__MasterCloud_Service *service,
                                       Sfmedir__V1__MasterCloud_ServiceDestroy destroy)

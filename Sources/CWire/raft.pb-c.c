@@ -367,6 +367,51 @@ void   sfmedir__v1__reseal_image__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__reseal_image__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   sfmedir__v1__set_codes__init
+                     (Sfmedir__V1__SetCodes         *message)
+{
+  static const Sfmedir__V1__SetCodes init_value = SFMEDIR__V1__SET_CODES__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__set_codes__get_packed_size
+                     (const Sfmedir__V1__SetCodes *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__set_codes__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__set_codes__pack
+                     (const Sfmedir__V1__SetCodes *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__set_codes__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__set_codes__pack_to_buffer
+                     (const Sfmedir__V1__SetCodes *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__set_codes__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__SetCodes *
+       sfmedir__v1__set_codes__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__SetCodes *)
+     protobuf_c_message_unpack (&sfmedir__v1__set_codes__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__set_codes__free_unpacked
+                     (Sfmedir__V1__SetCodes *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__set_codes__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   sfmedir__v1__reseal_threshold__init
                      (Sfmedir__V1__ResealThreshold         *message)
 {
@@ -2532,6 +2577,57 @@ const ProtobufCMessageDescriptor sfmedir__v1__reseal_image__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__reseal_image__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
+static const ProtobufCFieldDescriptor sfmedir__v1__set_codes__field_descriptors[2] =
+{
+  {
+    "owner",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SetCodes, owner),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "images",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__SetCodes, n_images),
+    offsetof(Sfmedir__V1__SetCodes, images),
+    &sfmedir__v1__recoded_image__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__set_codes__field_indices_by_name[] = {
+  1,   /* field[1] = images */
+  0,   /* field[0] = owner */
+};
+static const ProtobufCIntRange sfmedir__v1__set_codes__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__set_codes__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.SetCodes",
+  "SetCodes",
+  "Sfmedir__V1__SetCodes",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__SetCodes),
+  2,
+  sfmedir__v1__set_codes__field_descriptors,
+  sfmedir__v1__set_codes__field_indices_by_name,
+  1,  sfmedir__v1__set_codes__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__set_codes__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
 static const ProtobufCFieldDescriptor sfmedir__v1__reseal_threshold__field_descriptors[3] =
 {
   {
@@ -3350,7 +3446,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__accept_state__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__accept_state__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptors[24] =
+static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptors[25] =
 {
   {
     "begin_upload",
@@ -3640,6 +3736,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptor
     0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "set_codes",
+    25,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__LogCommand, command_case),
+    offsetof(Sfmedir__V1__LogCommand, set_codes),
+    &sfmedir__v1__set_codes__descriptor,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__log_command__field_indices_by_name[] = {
   8,   /* field[8] = abort_move */
@@ -3662,6 +3770,7 @@ static const unsigned sfmedir__v1__log_command__field_indices_by_name[] = {
   21,   /* field[21] = reseal_threshold */
   18,   /* field[18] = restore_image */
   13,   /* field[13] = sequence */
+  24,   /* field[24] = set_codes */
   11,   /* field[11] = set_quota */
   9,   /* field[9] = set_slave_condition */
   22,   /* field[22] = set_withheld */
@@ -3670,7 +3779,7 @@ static const unsigned sfmedir__v1__log_command__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__log_command__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 24 }
+  { 0, 25 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__log_command__descriptor =
 {
@@ -3680,14 +3789,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__log_command__descriptor =
   "Sfmedir__V1__LogCommand",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__LogCommand),
-  24,
+  25,
   sfmedir__v1__log_command__field_descriptors,
   sfmedir__v1__log_command__field_indices_by_name,
   1,  sfmedir__v1__log_command__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__log_command__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__log_outcome__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__log_outcome__field_descriptors[6] =
 {
   {
     "status",
@@ -3749,18 +3858,31 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_outcome__field_descriptor
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "skipped",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__LogOutcome, skipped),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__log_outcome__field_indices_by_name[] = {
   4,   /* field[4] = epoch */
   3,   /* field[3] = existed */
   1,   /* field[1] = message */
   2,   /* field[2] = reason */
+  5,   /* field[5] = skipped */
   0,   /* field[0] = status */
 };
 static const ProtobufCIntRange sfmedir__v1__log_outcome__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__log_outcome__descriptor =
 {
@@ -3770,7 +3892,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__log_outcome__descriptor =
   "Sfmedir__V1__LogOutcome",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__LogOutcome),
-  5,
+  6,
   sfmedir__v1__log_outcome__field_descriptors,
   sfmedir__v1__log_outcome__field_indices_by_name,
   1,  sfmedir__v1__log_outcome__number_ranges,

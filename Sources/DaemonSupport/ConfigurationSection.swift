@@ -8,6 +8,9 @@ public protocol ConfigurationSection {
 }
 
 extension ConfigurationSection {
+  /// For tables whose keys the operator chooses.
+  public var keys: [String] { scope.values.keys.sorted() }
+
   public func has(_ key: String) -> Bool { scope.values[key] != nil }
 
   public func string(

@@ -108,6 +108,17 @@ public final class Node: Sendable {
     Dialer(tls: tls, group: group, logger: logger, limits: limits ?? settings.rpc.limits)
   }
 
+  /// Makes a channel for following the key control entity. The caller closes it.
+  public func keyControlChannel() -> Channel {
+    var limits = settings.rpc.limits
+    // A revocation must arrive soon after the key control entity is back.
+    limits.maximumReconnectMilliseconds = 2000
+    (limits.keepaliveMilliseconds, limits.keepaliveTimeoutMilliseconds) = (10_000, 10_000)
+    return dialer(limits: limits).channel(
+      to: Self.keyControl(of: settings),
+      expecting: PeerExpectation(cluster: settings.cluster, role: .keyControl))
+  }
+
   /// Fetches the keys of this node's role and refreshes them while the node runs.
   ///
   /// Retries until the key control entity can be reached, unless the keys are stored.

@@ -32,15 +32,10 @@ actor TrustWatch {
   /// Nil for the key control entity itself. Blocks on the disk.
   init?(_ node: Node, _ service: any NodeService) {
     let settings = node.settings
-    guard let address = settings.keyControl else { return nil }
+    guard settings.keyControl != nil else { return nil }
     self.node = node
     self.service = service
-    var limits = settings.rpc.limits
-    // A revocation must arrive soon after the key control entity is back.
-    limits.maximumReconnectMilliseconds = 2000
-    (limits.keepaliveMilliseconds, limits.keepaliveTimeoutMilliseconds) = (10_000, 10_000)
-    channel = node.dialer(limits: limits).channel(
-      to: address, expecting: PeerExpectation(cluster: settings.cluster, role: .keyControl))
+    channel = node.keyControlChannel()
     file = BulletinFile(stateDirectory: settings.stateDirectory)
     let stored = file.load()
     bulletin = stored

@@ -1,10 +1,10 @@
 internal import CZlib
 
 /// Raw deflate streams (RFC 1951).
-enum Deflate {
+package enum Deflate {
   static let maximumBytes = 128 << 20
 
-  static func compress(_ bytes: [UInt8]) -> [UInt8] {
+  package static func compress(_ bytes: [UInt8]) -> [UInt8] {
     let result = run(bytes[...], limit: .max, sfm_deflate_start, deflateEnd) {
       deflate($0, Z_FINISH)
     }
@@ -13,11 +13,11 @@ enum Deflate {
   }
 
   /// After a failure, the bytes are the part that could be expanded.
-  static func expand(_ bytes: ArraySlice<UInt8>, limit: Int) -> Result {
+  package static func expand(_ bytes: ArraySlice<UInt8>, limit: Int) -> Result {
     run(bytes, limit: limit, sfm_inflate_start, inflateEnd) { inflate($0, Z_NO_FLUSH) }
   }
 
-  typealias Result = (bytes: [UInt8], failure: DicomError?)
+  package typealias Result = (bytes: [UInt8], failure: DicomError?)
   private typealias Call = (UnsafeMutablePointer<z_stream>?) -> Int32
 
   private static func run(

@@ -46,6 +46,13 @@ public final class CertificateKeeper: Sendable {
 
   public var identity: NodeIdentity { state.withLock { $0.identity } }
 
+  /// The trusted authorities; before the first bulletin, that of the own credentials.
+  public var authorities: [Certificate] {
+    let listed = state.withLock { $0.bulletin }.authorityCertificates
+    guard listed.isEmpty else { return listed }
+    return Certificate(pem: identity.credentials.authorityPEM).map { [$0] } ?? []
+  }
+
   /// Makes a TLS context for servers. Renewals and reloads update it.
   public func serverContext(allowsAnonymousClients: Bool = false) throws(TLSError) -> TLSContext {
     try makeContext { (credentials) throws(TLSError) in

@@ -133,6 +133,7 @@ extension KeyKind {
     case .index: "index"
     case .identity: "identity"
     case .authority: "authority"
+    case .model: "model"
     default: "kind-\(rawValue)"
     }
   }

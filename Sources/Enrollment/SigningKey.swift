@@ -80,6 +80,9 @@ public struct PublicKey: Equatable, Sendable {
 
   init(owning pointer: OpaquePointer) { key = Key(owning: pointer) }
 
+  /// The uncompressed point, 65 bytes.
+  public var point: [UInt8] { openSSLBytes { sfm_key_point(key.pointer, $0) } }
+
   /// The SHA-256 of the key. The register and revocations name a key by it.
   public var digest: [UInt8] {
     var bytes = [UInt8](repeating: 0, count: 32)

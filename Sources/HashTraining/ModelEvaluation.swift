@@ -63,6 +63,8 @@ public struct ModelEvaluation: Sendable {
   public var nontargeted: Attacked?
   /// The scores after a random permutation of the queries' codes: the level of chance.
   public var shuffled: RetrievalScores
+  public var queryCodes: LabelledCodes
+  public var storedCodes: LabelledCodes
   /// Retrieval by pixels alone.
   public var pixels: NearestPixels?
   /// Context-aware codes of the classes, computed from the database: [class][l].
@@ -73,12 +75,22 @@ public struct ModelEvaluation: Sendable {
     _ model: ModelFile, set: TrainingSet, folder: PictureFolder, options: Options,
     progress: (String) -> Void = { _ in }
   ) throws {
-    let tests = folder.testImages
+    try self.init(
+      model, set: set, queries: folder.testImages, database: folder.trainingImages,
+      options: options, progress: progress)
+  }
+
+  /// Queries some pictures of the set among others.
+  init(
+    _ model: ModelFile, set: TrainingSet, queries tests: [Int], database stored: [Int],
+    options: Options, progress: (String) -> Void = { _ in }
+  ) throws {
     progress("codes")
-    let retrieval = try Retrieval(model, set: set, database: folder.trainingImages, options)
+    let retrieval = try Retrieval(model, set: set, database: stored, options)
     let codes = try retrieval.codes(of: tests)
-    (queries, database) = (tests.count, folder.trainingImages.count)
+    (queries, database) = (tests.count, stored.count)
     (attack, seed) = (options.attack, options.seed)
+    (queryCodes, storedCodes) = (codes, retrieval.stored)
     clean = retrieval.scores(of: codes)
     var random = SplitMix64(seed: options.seed)
     shuffled = retrieval.scores(
@@ -87,7 +99,7 @@ public struct ModelEvaluation: Sendable {
     if options.measuresPixels {
       progress("pixels alone")
       pixels = NearestPixels(
-        set: set, queries: tests, database: folder.trainingImages, ks: options.ks,
+        set: set, queries: tests, database: stored, ks: options.ks,
         isCancelled: options.isCancelled)
       if options.isCancelled() { throw CancellationError() }
     }
@@ -133,7 +145,7 @@ private struct Retrieval {
   let classCodes: [[Float]]
   private let network: TrainableNetwork
   private let set: TrainingSet
-  private let stored: LabelledCodes
+  let stored: LabelledCodes
   private let options: ModelEvaluation.Options
 
   /// - Parameter database: indices of pictures in the set.

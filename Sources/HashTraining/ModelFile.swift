@@ -57,6 +57,17 @@ public struct ModelFile: Sendable {
     ]
   }
 
+  /// Ancestors in the format of ``ModelField/ancestors``.
+  public static func text(of ancestors: [Ancestor]) throws -> String {
+    let encoder = JSONEncoder()
+    encoder.outputFormatting = [.sortedKeys]
+    return String(decoding: try encoder.encode(ancestors), as: UTF8.self)
+  }
+
+  /// The value of ``ModelField/preprocessing`` for new models.
+  public static let preprocessing =
+    "grey, fitted into a square with its aspect kept, black around it, 0 to 1"
+
   public var configuration: NetworkConfiguration
   public var parameters: [Float]
   public var metadata: [String: String]

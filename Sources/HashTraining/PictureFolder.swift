@@ -169,9 +169,9 @@ public struct PictureFolder: Sendable {
 
   // MARK: - Reading the folder
 
-  private typealias Found = (path: String, name: String, isForTraining: Bool, group: String)
+  typealias Found = (path: String, name: String, isForTraining: Bool, group: String)
 
-  private static func hasManifest(_ directory: String) -> Bool {
+  static func hasManifest(_ directory: String) -> Bool {
     FileManager.default.fileExists(atPath: directory + "/manifest.csv")
   }
 
@@ -217,19 +217,22 @@ public struct PictureFolder: Sendable {
       + ". It was not checked that no person is on both sides"
   }
 
+  /// - Parameter split: nil takes the split that the manifest has. Without one, all is training.
   /// - Returns: the pictures and the number of pictures without a group. The number is nil if there
   ///   is no column `group`.
-  private static func manifest(
-    _ directory: String, _ split: SplitProtocol
+  static func manifest(
+    _ directory: String, _ split: SplitProtocol?
   ) throws(PictureFolderError) -> ([Found], Int?) {
     let path = directory + "/manifest.csv"
     var rows = CSVReader(try text(of: path))
     let columns = rows.next()?.fields ?? []
-    let wanted = split == .group ? "split" : "random_split"
+    let isByGroup = split.map { $0 == .group } ?? columns.contains("split")
+    let wanted = isByGroup ? "split" : "random_split"
     guard let pathColumn = columns.firstIndex(of: "path"),
       let classColumn = columns.firstIndex(of: "class")
     else { throw .badManifest(line: 1, reason: "no columns path and class") }
-    guard let splitColumn = columns.firstIndex(of: wanted) else {
+    let splitColumn = columns.firstIndex(of: wanted)
+    guard splitColumn != nil || split == nil else {
       throw .badManifest(line: 1, reason: "no column \(wanted)")
     }
     let groupColumn = columns.firstIndex(of: "group")
@@ -256,10 +259,11 @@ public struct PictureFolder: Sendable {
       guard seen.insert(path).inserted else {
         throw bad("\(path) is listed twice")
       }
-      guard ["train", "test"].contains(fields[splitColumn]) else {
-        throw bad("\(wanted) is '\(fields[splitColumn])', not train or test")
+      let side = splitColumn.map { fields[$0] } ?? "train"
+      guard ["train", "test"].contains(side) else {
+        throw bad("\(wanted) is '\(side)', not train or test")
       }
-      let isForTraining = fields[splitColumn] == "train"
+      let isForTraining = side == "train"
       if split == .group, let groupColumn {
         let group = fields[groupColumn]
         if group.isEmpty { ungrouped += 1 }
@@ -416,9 +420,11 @@ public struct PictureFolder: Sendable {
 
   /// A picture in its original size.
   public func picture(_ number: Int) throws -> GrayImage {
-    let path = "\(directory)/\(pictures[number].path)"
-    return try ImageDecoder.decode(
-      RegularFile.contents(of: path, maximumBytes: Self.maximumFileBytes)
-    ).image
+    try ImageDecoder.decode(contents(number)).image
+  }
+
+  func contents(_ number: Int) throws -> [UInt8] {
+    try RegularFile.contents(
+      of: "\(directory)/\(pictures[number].path)", maximumBytes: Self.maximumFileBytes)
   }
 }

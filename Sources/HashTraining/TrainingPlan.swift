@@ -35,6 +35,8 @@ public struct TrainingPlan: Sendable {
   /// Concentration of the Dirichlet distribution that assigns pictures of each class to clients.
   /// Nil distributes them evenly.
   public var labelSkew: Double?
+  /// Momentum with which the mean updates are applied; see ``Campaigns/CommonModel``.
+  public var serverMomentum = 0.0
   public var layerScale: Float = 0.5
   public var seed: UInt64 = 1
   /// Number of threads.
@@ -67,7 +69,7 @@ public struct TrainingPlan: Sendable {
     return random.next()
   }
 
-  /// Distributes pictures to the clients.
+  /// Distributes pictures to the clients. Each part is sorted, as the pictures of a real member are.
   /// - Parameters:
   ///   - images: indices of the pictures.
   ///   - labels: labels of all pictures of the set.
@@ -77,7 +79,7 @@ public struct TrainingPlan: Sendable {
     guard let labelSkew else {
       let order = images.shuffled(using: &random)
       return (0..<clients).map { client in
-        Array(order[order.count * client / clients..<order.count * (client + 1) / clients])
+        order[order.count * client / clients..<order.count * (client + 1) / clients].sorted()
       }
     }
     var parts = [[Int]](repeating: [], count: clients)
@@ -98,7 +100,7 @@ public struct TrainingPlan: Sendable {
         end = max(end, next)
       }
     }
-    return parts
+    return parts.map { $0.sorted() }
   }
 
   /// The clients that take part in a round, in order.

@@ -30,8 +30,8 @@ extension TrainingRun {
       partial: partial, gatheredWeight: gatheredWeight, steps: states.map(\.steps))
     let text = String(decoding: try JSONEncoder().encode(header), as: UTF8.self)
     var vectors: [(name: String, values: [Float])] = [
-      ("global", global), ("current", network.parameters), ("gathered", gathered),
-      ("average", average),
+      ("global", parameters), ("current", network.parameters), ("gathered", gathered),
+      ("average", common.average), ("velocity", common.velocity),
     ]
     for (head, codes) in agreedCodes.enumerated() {
       vectors.append(("codes.\(head)", Array(codes.joined())))
@@ -48,7 +48,7 @@ extension TrainingRun {
     try folder.write(try writer.encoded(), to: "checkpoint.safetensors")
   }
 
-  private static func digest(_ header: String, _ vectors: [(name: String, values: [Float])])
+  static func digest(_ header: String, _ vectors: [(name: String, values: [Float])])
     -> String
   {
     var bytes = Array(header.utf8)
@@ -98,13 +98,13 @@ extension TrainingRun {
       guard values.allSatisfy(\.isFinite) else { throw damaged("\(name) is not finite") }
       return values
     }
-    let count = global.count
+    let count = parameters.count
     let position = header.position
     let stages = plan.stages.count
     guard (0...stages).contains(position.stage) else {
       throw damaged("stage \(position.stage) of \(stages)")
     }
-    global = try vector("global", count: count)
+    common.parameters = try vector("global", count: count)
     seconds = header.seconds
     self.position = position
     if position.stage == stages { return }
@@ -116,7 +116,7 @@ extension TrainingRun {
       header.steps.allSatisfy((0...Self.maximumSteps).contains)
     else { throw damaged("its position does not exist in this training") }
     let clients = plan.selection(stage: position.stage, round: position.round)
-    network.setParameters(global)
+    network.setParameters(parameters)
     // These codes are replaced below.
     var equidistant = stage.recipe
     equidistant.classCodes = .equidistant
@@ -127,8 +127,9 @@ extension TrainingRun {
     else { throw damaged("its position does not exist in this training") }
     gathered = try vector("gathered", count: count)
     gatheredWeight = header.gatheredWeight
-    average = try vector("average", count: nil)
-    guard average.isEmpty || average.count == count else { throw damaged("average") }
+    common.average = try vector("average", count: count)
+    common.velocity = try vector("velocity", count: count)
+    common.rounds = position.round
     agreedCodes = []
     if plan.clients > 1 {
       for (head, bits) in stage.recipe.heads.enumerated() {
@@ -149,7 +150,7 @@ extension TrainingRun {
     network.setParameters(try vector("current", count: count))
     // The distance penalty refers to the parameters at the start of the round.
     if position.epoch > 0 || position.batch > 0 {
-      trainers[clients[position.turn]].resumeRound(global)
+      trainers[clients[position.turn]].resumeRound(parameters)
     }
   }
 }

@@ -1,4 +1,5 @@
 import Base
+import Campaigns
 import DeepHash
 import Glibc
 
@@ -56,18 +57,17 @@ public final class TrainingRun {
   let description: String
   let set: TrainingSet
   let network: TrainableNetwork
-  let parts: [[Int]]
+  /// The pictures of each client, as indices in the set.
+  public let parts: [[Int]]
   let folder: RunFolder
 
   var position = Position()
   var trainers: [HashTrainer] = []
-  /// The parameters at the start of the round.
-  var global: [Float]
-  /// Weighted sum of the clients' parameters in this round, and the sum of the weights.
+  /// The model at the start of the round. A single client keeps its own moving average.
+  var common: CommonModel
+  /// Weighted sum of the clients' updates in this round, and the sum of the weights.
   var gathered: [Float] = []
   var gatheredWeight = 0.0
-  /// Moving average of a federation's parameters over rounds. A single client has its own average.
-  var average: [Float] = []
   /// M, as the clients of the round have agreed on it: [head][class][l].
   var agreedCodes: [[[Float]]] = []
   /// Digests of the pictures and of the initial parameters.
@@ -111,7 +111,7 @@ public final class TrainingRun {
     network = try TrainableNetwork(
       configuration: plan.configuration, parameters: parameters, height: plan.side,
       width: plan.side, lanes: plan.lanes)
-    global = parameters
+    common = CommonModel(parameters: parameters)
     origin = Origin(
       pictures: set.digest(of: images).hex,
       others: set.digest(of: Array(Set(0..<set.count).subtracting(images)).sorted()).hex,
@@ -138,14 +138,13 @@ public final class TrainingRun {
   public var isFinished: Bool { position.stage == plan.stages.count }
 
   /// The parameters that all clients share. After the last stage, the final parameters.
-  public var parameters: [Float] { global }
+  public var parameters: [Float] { common.parameters }
 
   private func beginStage() throws {
     let stage = plan.stages[position.stage]
-    network.setParameters(global)
+    network.setParameters(parameters)
     trainers = try makeTrainers(
       stage, codes: HashTrainer.initialCodes(network, set, Array(parts.joined()), stage.recipe))
-    average = plan.clients > 1 && stage.recipe.averageDecay > 0 ? global : []
     beginRound()
   }
 
@@ -170,7 +169,7 @@ public final class TrainingRun {
   }
 
   private func beginRound() {
-    gathered = [Float](repeating: 0, count: global.count)
+    gathered = [Float](repeating: 0, count: parameters.count)
     gatheredWeight = 0
     agreedCodes = plan.clients > 1 ? codesOfAll() : []
   }
@@ -209,7 +208,7 @@ public final class TrainingRun {
       let client = clients[position.turn]
       let trainer = trainers[client]
       if position.epoch == 0 && position.batch == 0 {
-        trainer.beginRound(global)
+        trainer.beginRound(parameters)
         if plan.clients > 1 { trainer.codes = agreedCodes }
       }
       let goesOn = try runEpoch(stage, trainer, client, observer: observer)
@@ -244,7 +243,7 @@ public final class TrainingRun {
     let (partialBefore, secondsBefore) = (partial.seconds, seconds)
     var goesOn = true
     position.batch = try trainer.run(
-      epoch: epoch, of: stage.epochs, from: position.batch, agreesOnCodes: plan.clients > 1
+      epoch: epoch, of: Double(stage.epochs), from: position.batch, agreesOnCodes: plan.clients > 1
     ) { batch, step in
       partial.batches += 1
       lastRate = step.rate
@@ -310,7 +309,9 @@ public final class TrainingRun {
     guard self.position.epoch == plan.localEpochs(stage, round: position.round) else { return }
     self.position.epoch = 0
     let weight = plan.weighted ? Double(trainer.images.count) : 1
-    for (at, value) in network.parameters.enumerated() { gathered[at] += Float(weight) * value }
+    for (at, value) in network.parameters.enumerated() {
+      gathered[at] += Float(weight) * (value - common.parameters[at])
+    }
     gatheredWeight += weight
     self.position.turn += 1
     guard self.position.turn == clients.count else { return }
@@ -321,33 +322,26 @@ public final class TrainingRun {
       beginRound()
       return
     }
-    let final = plan.clients > 1 ? (average.isEmpty ? global : average) : trainer.averagedParameters
+    let final = plan.clients > 1 ? common.average : trainer.averagedParameters
     network.setParameters(final)
     try trainer.checkGivesNumbers(epoch: stage.epochs - 1)
     try stageDone(stage, final)
-    global = final
+    common = CommonModel(parameters: final)
     self.position = Position(stage: position.stage + 1)
     if !isFinished { try beginStage() }
   }
 
-  /// FedAvg: the weighted mean of the clients' parameters.
+  /// Applies the weighted mean of the clients' updates.
   private func endRound(_ stage: TrainingPlan.Stage) {
     if plan.clients == 1 {
-      global = network.parameters
+      common.parameters = network.parameters
       return
     }
-    for at in global.indices { global[at] = gathered[at] / Float(gatheredWeight) }
-    guard !average.isEmpty else { return }
-    // Count the steps of all clients in the round. The average then decays as fast as when all
-    // pictures are trained in sequence.
     let clients = plan.selection(stage: position.stage, round: position.round)
-    let steps =
-      Double(clients.reduce(0) { $0 + trainers[$1].batchesPerEpoch })
-      * Double(plan.localEpochs(stage, round: position.round))
-    // A larger share in the first rounds, or the average would consist mostly of the initial
-    // parameters.
-    let share = Float(
-      max(1 - pow(stage.recipe.averageDecay, steps), 1 / Double(position.round + 2)))
-    for at in global.indices { average[at] += share * (global[at] - average[at]) }
+    let batches = clients.reduce(0) { $0 + trainers[$1].batchesPerEpoch }
+    common.apply(
+      mean: gathered.map { $0 / Float(gatheredWeight) },
+      steps: batches * plan.localEpochs(stage, round: position.round),
+      momentum: plan.serverMomentum, averageDecay: stage.recipe.averageDecay)
   }
 }

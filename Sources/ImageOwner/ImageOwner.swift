@@ -10,7 +10,8 @@ import Similarity
 /// the masters.
 public final class ImageOwner: Sendable {
   let identity: Identity
-  let model: HashModel
+  let models: ModelSource
+  let inputs: InputCache?
   let keys: KeySource
   let master: ServiceClient
   let limits: ImageOwnerLimits
@@ -19,6 +20,7 @@ public final class ImageOwner: Sendable {
   let entropy: any Entropy
   let audit: (any AuditTrail)?
   let logger: Logger
+  let uploads = UploadActivity()
   let gatewayRemovals = Locked(GatewayRemovals())
   /// Limits the uploads from the first byte of a file to the master's reply.
   let imagesInWork: AdmissionGate
@@ -29,7 +31,7 @@ public final class ImageOwner: Sendable {
   /// Identifies this process in requests to the masters, which detect repeated requests.
   private let requests: [UInt8]
   private let nextRequest = Locked<UInt64>(1)
-  private let rewrapping = Locked<Task<Void, Never>?>(nil)
+  private let background = Locked<[Task<Void, Never>]>([])
   private let status: NodeStatus
   private let listing: ImageListing
 
@@ -37,13 +39,14 @@ public final class ImageOwner: Sendable {
 
   public init(
     identity: Identity, certificateExpiresAtMilliseconds: @escaping @Sendable () -> UInt64,
-    model: HashModel, keys: KeySource, master: ServiceClient, anyMaster: ServiceClient? = nil,
+    models: ModelSource, keys: KeySource, master: ServiceClient, anyMaster: ServiceClient? = nil,
     limits: ImageOwnerLimits = ImageOwnerLimits(), rules: [CollectionRule] = [],
-    pseudonymises: Bool = true, audit: (any AuditTrail)? = nil,
+    pseudonymises: Bool = true, inputs: InputCache? = nil, audit: (any AuditTrail)? = nil,
     entropy: any Entropy = SystemEntropy(), logger: Logger
   ) {
     self.identity = identity
-    self.model = model
+    self.models = models
+    self.inputs = inputs
     self.keys = keys
     self.master = master
     self.limits = limits
@@ -62,7 +65,7 @@ public final class ImageOwner: Sendable {
       queueLimit: limits.imagesInWork)
     status = NodeStatus(
       identity: identity, certificateExpiresAtMilliseconds: certificateExpiresAtMilliseconds,
-      model: model, keys: keys, master: master)
+      models: models, keys: keys, master: master)
     listing = ImageListing(masters: MasterReads(leader: master, any: anyMaster), keys: keys)
   }
 
@@ -72,13 +75,16 @@ public final class ImageOwner: Sendable {
   /// The server must use them.
   public var interceptors: [any ServerInterceptor] { [SiteGate(identity)] }
 
-  /// Rewraps records under closed keys in the background until ``stop()``.
+  /// Rewraps records under closed keys and re-codes images in the background until ``stop()``.
   public func start() {
-    let task = Task(priority: .utility) { await rewrapWhenNeeded() }
-    rewrapping.withLock { $0 = task }
+    let tasks = [
+      Task(priority: .utility) { await rewrapWhenNeeded() },
+      Task(priority: .utility) { await recodeWhenNeeded() },
+    ]
+    background.withLock { $0 = tasks }
   }
 
-  public func stop() { rewrapping.withLock { $0 }?.cancel() }
+  public func stop() { for task in background.withLock({ $0 }) { task.cancel() } }
 
   public func register(in router: inout Router) {
     router.streaming(ImageOwnerMethods.storeImage) { [self] in try await storeImage($0) }
@@ -168,6 +174,7 @@ public final class ImageOwner: Sendable {
       imageID: imageID.bytes, client: requests, sequence: sequence, forUpload: replaced != nil,
       replaces: replaced ?? [])
     let answer = try await ask(method, command, context)
+    if method.name == MasterCloudMethods.deleteImage.name { await inputs?.remove(id) }
     if !answer.existed { context.audit(detail: "no such image") }
     return RemoveImageReply(existed: answer.existed, undoDays: answer.undoDays)
   }

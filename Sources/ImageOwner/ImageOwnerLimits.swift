@@ -10,6 +10,8 @@ public struct ImageOwnerLimits: Sendable {
   public var queueLimit = 256
   /// Number of images that all gateways together may remove or replace in a day.
   public var gatewayRemovalsPerDay = 2000
+  /// Number of images that re-coding may fetch from the masters in a second.
+  public var recodePerSecond = 50
 
   public init() {}
 

@@ -92,13 +92,7 @@ extension ImageOwner {
 
   /// Reseals all records under closed keys, and returns their number.
   func rewrap() async throws -> Int {
-    func context() -> CallContext {
-      CallContext(
-        method: MasterCloudMethods.resealImage.name, caller: nil,
-        deadlineNanoseconds: SystemClock().monotonicNanoseconds()
-          + Duration.seconds(120).wholeNanoseconds)
-    }
-    return try await updateAll(.outdated(Empty()), within: context()) { [self] in
+    try await updateAll(.outdated(Empty()), within: .background()) { [self] in
       try await resealed($0, into: $0.collection)
     }
   }
@@ -155,7 +149,7 @@ extension ImageOwner {
       do {
         _ = try await ask(
           MasterCloudMethods.resealImage,
-          ResealImageRequest(record: new, previousDigest: sha256(stored.wrappedDataKey)), context)
+          ResealImageRequest(record: new, previousDigest: stored.revision), context)
         return
       } catch let refusal as RPCError {
         switch refusal.reason {

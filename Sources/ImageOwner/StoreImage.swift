@@ -16,6 +16,8 @@ extension ImageOwner {
       throw PipelineError.imageTooLarge(
         sizeBytes: header.fileBytes, maximumBytes: limits.maximumImageBytes)
     }
+    uploads.begin()
+    defer { uploads.end() }
     let (bytes, pass) = try await call.receiveBulk(
       count: header.fileBytes, maximum: limits.maximumImageBytes, entering: imagesInWork,
       workBytes: ImageOwnerLimits.memoryBytes(ofFile: Int(header.fileBytes)))
@@ -55,7 +57,12 @@ extension ImageOwner {
     if outcome != nil || collection != image.record.collection {
       image.record = try await resealed(image.record, into: collection, outcome: outcome)
     }
+    inputs?.expect(image.record.imageID)
+    defer { inputs?.stopExpecting(image.record.imageID) }
     var reply = try await commit(image, followsRules: requested.isEmpty, context)
+    // Without new shadows the image has its earlier data key, which does not open these inputs.
+    if reply.shadowBytes > 0 { await inputs?.write(image.inputs, of: reply.imageID) }
+    for id in reply.removedIDs { await inputs?.remove(id) }
     // Other uploads and imports may have committed meanwhile.
     removed += try await removeInstances(rejectedBy: image, context)
     if outcomePasses.withLock({ $0 }) != passes,
@@ -70,8 +77,8 @@ extension ImageOwner {
 
   private func sealed(_ file: PlainImage, into collection: String) async throws -> SealedImage {
     let sealer = ImageSealer(
-      owner: identity.node, model: model, keys: try await ring(with: collection),
-      pseudonymises: pseudonymises, entropy: entropy)
+      owner: identity.node, models: models.set, keys: try await ring(with: collection),
+      pseudonymises: pseudonymises, keepsInputs: inputs?.isOn ?? false, entropy: entropy)
     let pass = try await computing.enter()
     defer { pass.leave() }
     return try await offload { try sealer.seal(file, into: collection) }

@@ -37,14 +37,17 @@ public struct SealedImage: Sendable {
   /// Warnings about the picture, for the person who uploads it.
   public let remarks: [PictureRemark]
   public let effects: StudyEffects
+  /// The sealed ``NetworkInputs``, which stay at the owner. Empty if none are kept.
+  public let inputs: [UInt8]
 }
 
 /// Encrypts files, and creates the records that masters and slaves may see.
 public struct ImageSealer: Sendable {
   private let owner: String
-  private let model: HashModel
+  private let models: ModelSet
   private let keys: KeyRing
   private let pseudonymises: Bool
+  private let keepsInputs: Bool
   private let entropy: any Entropy
 
   /// Larger images are encrypted on all cores. Smaller ones use one core each, in parallel with
@@ -53,13 +56,15 @@ public struct ImageSealer: Sendable {
 
   /// - Parameter owner: the owner's node name.
   public init(
-    owner: String, model: HashModel, keys: KeyRing, pseudonymises: Bool = true,
+    owner: String, models: ModelSet, keys: KeyRing, pseudonymises: Bool = true,
+    keepsInputs: Bool = false,
     entropy: any Entropy = SystemEntropy()
   ) {
     self.owner = owner
     self.keys = keys
     self.entropy = entropy
-    self.model = model
+    self.models = models
+    self.keepsInputs = keepsInputs
     self.pseudonymises = pseudonymises
   }
 
@@ -86,11 +91,16 @@ public struct ImageSealer: Sendable {
       imageKeyFingerprint: KeyRing.fingerprint(of: current.key), collection: collection,
       patientToken: tokens.withholding, aliasToken: tokens.alias, tokens: prepared.tokens)
     var (remarks, bits): ([PictureRemark], Int) = ([], 0)
+    var inputs = NetworkInputs()
     for frame in pictures.indexed {
       guard let image = try pictures.image(frame: frame) else { continue }
-      let description = model.description(of: image)
+      let description = models.current.description(of: image)
+      let picture = PlainPicture(
+        frame: UInt32(frame), coded: try coded(image, description, tokens),
+        regions: PictureRegions(canvas: description.canvas).bytes)
       record.pictures.append(
-        try searchable(frame, description, tokens, imageID: imageID, under: current))
+        picture.sealed(in: imageID, owner: owner, under: current, entropy: entropy))
+      if keepsInputs { inputs.add(description.canvas, frame: picture.frame) }
       prepared.setSize(of: image)
       bits = image.bitsPerSample
       // The middle frame speaks for the file.
@@ -107,28 +117,23 @@ public struct ImageSealer: Sendable {
       into: &record, imageID, dataKey: dataKey, keys: keys, entropy: entropy)
     return SealedImage(
       record: record, bytes: sealed, tags: prepared.contents.tags, remarks: remarks,
-      effects: prepared.effects)
+      effects: prepared.effects,
+      inputs: inputs.canvases.isEmpty
+        ? [] : inputs.sealed(of: imageID, dataKey: dataKey, entropy: entropy))
   }
 
-  /// The part of the record by which masters and users find the picture.
-  private func searchable(
-    _ frame: Int, _ description: PictureDescription, _ tokens: SubjectTokens,
-    imageID: ImageID, under current: (version: UInt32, key: SecretBytes)
-  ) throws(PipelineError) -> SearchablePicture {
-    var searchable = SearchablePicture(
-      frame: UInt32(frame),
-      codes: [try CodeMasker(codeSpace: model.codeSpace, keys: keys).current(description.code)])
-    let place = SealedDescriptor.Place(
-      imageID: imageID, frame: searchable.frame, codeSpace: model.codeSpace)
-    func sealed(_ text: [UInt8], _ part: SealedDescriptor.Part) -> [UInt8] {
-      SealedDescriptor.seal(
-        text, part, of: place, owner: owner, under: current.key, keyVersion: current.version,
-        entropy: entropy)
+  /// - Parameter first: the description by the current model.
+  private func coded(_ image: GrayImage, _ first: PictureDescription, _ tokens: SubjectTokens)
+    throws(PipelineError) -> [CodedPicture]
+  {
+    var coded: [CodedPicture] = []
+    for model in models.stored {
+      let description =
+        coded.isEmpty ? first : model.description(of: model.readsCanvas ? first.canvas : image)
+      coded.append(
+        try CodedPicture(description, by: model, tokens: tokens.patient + tokens.study, keys: keys))
     }
-    searchable.sealedDescriptor = sealed(
-      description.descriptor.bytes + tokens.patient + tokens.study, .whole)
-    searchable.sealedRegions = sealed(PictureRegions(canvas: description.canvas).bytes, .regions)
-    return searchable
+    return coded
   }
 }
 

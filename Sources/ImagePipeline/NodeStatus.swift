@@ -8,7 +8,7 @@ import Similarity
 public struct NodeStatus: Sendable {
   private let identity: Identity
   private let certificateExpiresAtMilliseconds: @Sendable () -> UInt64
-  private let model: HashModel
+  private let models: ModelSource
   private let keys: KeySource
   private let master: ServiceClient
 
@@ -19,18 +19,18 @@ public struct NodeStatus: Sendable {
   ///   it.
   public init(
     identity: Identity, certificateExpiresAtMilliseconds: @escaping @Sendable () -> UInt64,
-    model: HashModel, keys: KeySource, master: ServiceClient
+    models: ModelSource, keys: KeySource, master: ServiceClient
   ) {
     self.identity = identity
     self.certificateExpiresAtMilliseconds = certificateExpiresAtMilliseconds
-    self.model = model
+    self.models = models
     self.keys = keys
     self.master = master
   }
 
   /// Metadata for the log message at the start of the daemon.
   public var facts: Logger.Metadata {
-    let ring = keys.ring
+    let (ring, model) = (keys.ring, models.set.current)
     return [
       "masters": "\(master.addresses)", "model": "\(model.version.prefix(12))",
       "code_bits": "\(model.codeBits)", "code_space": "\(model.codeSpace)",
@@ -41,7 +41,7 @@ public struct NodeStatus: Sendable {
 
   /// Never fails. If no master answers, the status reports that as a problem.
   public func reply(_ context: CallContext) async -> NodeStatusReply {
-    let ring = keys.ring
+    let (ring, model) = (keys.ring, models.set.current)
     var reply = NodeStatusReply(
       node: identity.node, role: identity.role.rawValue, modelVersion: model.version,
       imageKeyVersion: ring.highestVersion(.image),

@@ -59,32 +59,14 @@ public struct RecordResealer: Sendable {
     try contents.seal(into: &new, id, dataKey: dataKey, keys: keys, entropy: entropy)
     let descriptors = DescriptorOpener(keys)
     for (number, picture) in record.pictures.enumerated() {
-      let place = picture.place(in: id)
-      func renewed(_ sealed: [UInt8], _ part: SealedDescriptor.Part) throws(PipelineError)
-        -> [UInt8]
-      {
-        if sealed.isEmpty { return [] }
-        let text = try ImageOpener.opening("a descriptor") { () throws(SealedRecordError) in
-          try descriptors.open(
-            sealed, part, of: place, owner: record.owner, collection: record.collection)
-        }
-        return SealedDescriptor.seal(
-          text, part, of: place, owner: record.owner, under: key, keyVersion: version,
-          entropy: entropy)
+      var plain = try PlainPicture(picture, in: id, of: record.collectionName, opener: descriptors)
+      for (index, code) in plain.coded.map(\.code).enumerated() {
+        plain.coded[index].code = try CodeMasker(codeSpace: code.codeSpace, keys: keys).renewed(
+          code)
       }
-      new.pictures[number].sealedDescriptor = try renewed(picture.sealedDescriptor, .whole)
-      new.pictures[number].sealedRegions = try renewed(picture.sealedRegions, .regions)
-      for (index, code) in picture.codes.enumerated() {
-        new.pictures[number].codes[index] = try CodeMasker(codeSpace: code.codeSpace, keys: keys)
-          .renewed(code)
-      }
+      new.pictures[number] = plain.sealed(
+        in: id, owner: record.owner, under: (version, key), entropy: entropy)
     }
     return new
-  }
-}
-
-extension SearchablePicture {
-  func place(in image: ImageID) -> SealedDescriptor.Place {
-    .init(imageID: image, frame: frame, codeSpace: codes.first?.codeSpace ?? "")
   }
 }

@@ -11,7 +11,7 @@ import Similarity
 /// Decrypted images are never written to disk.
 public final class ImageUser: Sendable {
   let identity: Identity
-  let model: HashModel
+  let models: ModelSource
   let keys: KeySource
   let master: ServiceClient
   let reads: MasterReads
@@ -37,12 +37,12 @@ public final class ImageUser: Sendable {
   ///   memory.
   public init(
     identity: Identity, certificateExpiresAtMilliseconds: @escaping @Sendable () -> UInt64,
-    model: HashModel, keys: KeySource, master: ServiceClient, anyMaster: ServiceClient? = nil,
+    models: ModelSource, keys: KeySource, master: ServiceClient, anyMaster: ServiceClient? = nil,
     limits: ImageUserLimits = ImageUserLimits(), indexPath: String? = nil,
     audit: (any AuditTrail)? = nil, logger: Logger
   ) {
     self.identity = identity
-    self.model = model
+    self.models = models
     self.keys = keys
     self.master = master
     reads = MasterReads(leader: master, any: anyMaster)
@@ -55,15 +55,15 @@ public final class ImageUser: Sendable {
       name: "images in memory", places: limits.queueLimit, bytes: limits.memoryBytes,
       queueLimit: limits.queueLimit)
     checks = RecordChecks(
-      model: model, computing: computing, path: indexPath.map { $0.parentFolder + "/suspects" },
+      models: models, computing: computing, path: indexPath.map { $0.parentFolder + "/suspects" },
       audit: audit, logger: logger)
     interceptors = [SiteGate(identity)]
     status = NodeStatus(
       identity: identity, certificateExpiresAtMilliseconds: certificateExpiresAtMilliseconds,
-      model: model, keys: keys, master: master)
+      models: models, keys: keys, master: master)
     listing = ImageListing(masters: reads, keys: keys)
     index = PictureIndex(
-      codeSpace: model.codeSpace, keys: keys, path: indexPath,
+      models: models, keys: keys, path: indexPath,
       sources: Self.sources(leader: master, any: anyMaster), logger: logger)
   }
 

@@ -12,7 +12,7 @@ import Similarity
 actor PictureIndex {
   /// The state of the index for one search.
   struct Snapshot: Sendable {
-    var pictures: DescriptorSet
+    var pictures: SpaceTables.Pictures
     var images: Int
     /// False during the initial fill.
     var isComplete: Bool
@@ -29,15 +29,15 @@ actor PictureIndex {
       StreamChangesRequest, Duration, _ take: @Sendable (ImageChanges) async throws -> Void
     ) async throws -> Void
 
-  private let codeSpace: String
+  private let models: ModelSource
   private let keys: KeySource
   private let sources: [Source]
   private let file: ChangeFile?
   private let logger: Logger
 
-  private var table = DescriptorTable()
+  private var table: SpaceTables
   /// The previous index. Searches use it while a complete listing is fetched again.
-  private var previous: DescriptorTable?
+  private var previous: SpaceTables?
   private var position = ChangePosition()
   private var storedImages: UInt64 = 0
   /// For each image, the number of pictures whose descriptors cannot be decrypted. 0 for an image
@@ -66,9 +66,10 @@ actor PictureIndex {
   ///   - path: file for the cache. Nil keeps everything in memory.
   ///   - sources: the first one is the leader. The others are used if it does not answer.
   init(
-    codeSpace: String, keys: KeySource, path: String?, sources: [Source], logger: Logger
+    models: ModelSource, keys: KeySource, path: String?, sources: [Source], logger: Logger
   ) {
-    (self.codeSpace, self.keys, self.sources, self.logger) = (codeSpace, keys, sources, logger)
+    (self.models, self.keys, self.sources, self.logger) = (models, keys, sources, logger)
+    table = SpaceTables(codeSpaces: models.set.searchedSpaces)
     do {
       file = try path.map { try ChangeFile(path: $0) }
     } catch {
@@ -191,6 +192,7 @@ actor PictureIndex {
     if missingKeys.contains(where: { keys.ring.key($0.name, version: $0.version) != nil }) {
       mustListAgain = true
     }
+    if table.codeSpaces != models.set.searchedSpaces { mustListAgain = true }
     // If the leader was unreachable, first read from the other masters. They have most of the
     // changes.
     let wasAway = !problem.isEmpty && problem != Self.catchingUp
@@ -302,7 +304,8 @@ actor PictureIndex {
   private func take(_ message: ImageChanges) async {
     if message.startsAgain {
       if isComplete { previous = table }
-      (table, unreadable, missingKeys) = (DescriptorTable(), [:], [])
+      table = SpaceTables(codeSpaces: models.set.searchedSpaces)
+      (unreadable, missingKeys) = ([:], [])
       (isComplete, completedAtMilliseconds) = (false, 0)
     }
     let opener = DescriptorOpener(await keysOpening(message))
@@ -312,11 +315,7 @@ actor PictureIndex {
       unreadable[id] = nil
       for picture in change.pictures.prefix(RecordLimits.pictures) {
         do throws(SealedRecordError) {
-          guard table.pictures.count < DescriptorTable.maximumCount else {
-            throw .wrongLength(bytes: 0)
-          }
-          table.insert(
-            try opener.entry(picture, of: id, in: change.collectionName, comparingWith: codeSpace))
+          try table.insert(picture, of: id, in: change.collectionName, opener: opener)
         } catch {
           noteUnreadable(id, pictures: 1)
         }
@@ -363,27 +362,4 @@ enum RecordLimits {
 
 extension ImageChange {
   fileprivate var collectionName: CollectionName { CollectionName(owner: owner, name: collection) }
-}
-
-extension DescriptorOpener {
-  /// Decrypts a picture for the index. Content from another code space cannot be compared and is
-  /// replaced by zeros.
-  func entry(
-    _ picture: DescribedPicture, of image: ImageID, in collection: CollectionName,
-    comparingWith codeSpace: String
-  ) throws(SealedRecordError) -> DescriptorTable.Entry {
-    let text = try open(
-      picture.sealedDescriptor, .whole,
-      of: .init(imageID: image, frame: picture.frame, codeSpace: picture.codeSpace),
-      owner: collection.owner, collection: collection.name)
-    guard let descriptor = Descriptor(bytes: text),
-      let patient = UInt64(bigEndian: text, at: Descriptor.byteCount)
-    else { throw .sealBroken }
-    // The hash has a secret seed, so no owner can hide another one's pictures under its tokens.
-    let scope = UInt64(truncatingIfNeeded: collection.owner.hashValue)
-    return DescriptorTable.Entry(
-      image: image, frame: picture.frame,
-      descriptor: picture.codeSpace == codeSpace ? descriptor : descriptor.withoutContent,
-      patient: patient ^ scope)
-  }
 }

@@ -11,11 +11,20 @@ extension ImageUser {
   /// Everything that a search needs to know about the query picture. The picture itself is not
   /// kept.
   struct AnalysedQuery: Sendable {
-    var codes: [MaskedCode]
-    var descriptor: DescriptorQuery
+    var codes: [MaskedCode] = []
+    var translations: [Translation] = []
+    /// By the model of each searched space, in the order of preference.
+    var descriptors: [(codeSpace: String, descriptor: Descriptor)] = []
+    var views: DescriptorQuery
     var region: RegionQuery?
     var remarks: [PictureRemark]
     var kind: KnownKind?
+
+    /// The index may still have a space that the daemon has left. Only appearance counts there.
+    func descriptor(in codeSpace: String) -> DescriptorQuery {
+      let own = descriptors.first { $0.codeSpace == codeSpace }?.descriptor
+      return views.withContent(of: own ?? views.descriptor.withoutContent)
+    }
   }
 
   func queryImages(_ call: QueryCall) async throws {
@@ -59,11 +68,23 @@ extension ImageUser {
   }
 
   func analyse(_ picture: GrayImage, region: PictureRegion?) throws -> AnalysedQuery {
-    let (description, descriptor) = model.query(for: picture)
-    return AnalysedQuery(
-      codes: try CodeMasker(codeSpace: model.codeSpace, keys: keys.ring).all(description.code),
-      descriptor: descriptor, region: try region.map { try RegionQuery($0, of: picture) },
-      remarks: description.remarks, kind: description.kind)
+    let set = models.set
+    let (first, views) = set.current.query(for: picture)
+    var query = AnalysedQuery(
+      views: views, region: try region.map { try RegionQuery($0, of: picture) },
+      remarks: first.remarks, kind: first.kind)
+    for model in set.searched {
+      let space = model.codeSpace
+      let description = query.codes.isEmpty ? first : model.description(of: picture)
+      query.codes += try CodeMasker(codeSpace: space, keys: keys.ring).all(description.code)
+      query.descriptors.append((space, description.descriptor))
+      guard let numbers = set.translations[space] else { continue }
+      let values = numbers.reduce(into: [UInt8]()) { $0.append(bigEndian: $1) }
+      query.translations.append(Translation(codeSpace: space, values: values))
+    }
+    // A measured translation cannot be compared with the masters' default.
+    if query.translations.count < 2 { query.translations = [] }
+    return query
   }
 }
 

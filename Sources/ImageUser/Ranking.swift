@@ -1,4 +1,5 @@
 import Base
+import Enrollment
 import ImageCipher
 import ImagePipeline
 import Messages
@@ -60,16 +61,16 @@ extension ImageUser {
     }
     let count = Int(header.count) + Self.spares
     let everyPicture = header.everyPicture
-    let (searched, descriptor) = (pictures, query.descriptor)
+    let searched = pictures
     let matches: [DescriptorSet.Match]
     if let region = query.region {
-      let nearby = try await offload { searched.nearestPictures(to: descriptor, Self.preselected) }
+      let nearby = try await offload {
+        searched.nearest(to: query, Self.preselected, everyPicture: true)
+      }
       matches = try await nearest(to: region, among: nearby, count, header, context)
     } else {
       matches = try await offload {
-        everyPicture
-          ? searched.nearestPictures(to: descriptor, count)
-          : searched.nearest(to: descriptor, patients: count)
+        searched.nearest(to: query, count, everyPicture: everyPicture)
       }
     }
     ranking.candidates = matches.map {
@@ -84,7 +85,7 @@ extension ImageUser {
   ) async throws -> [SearchResult] {
     let request = SearchImagesRequest(
       codes: query.codes, count: UInt32(count),
-      maximumAgeMilliseconds: header.maximumAgeMilliseconds)
+      maximumAgeMilliseconds: header.maximumAgeMilliseconds, translations: query.translations)
     return try await reads.ask(
       maximumAgeMilliseconds: request.maximumAgeMilliseconds, within: context
     ) { master in
@@ -106,21 +107,15 @@ extension ImageUser {
   /// fill.
   private func candidatesByCode(
     _ query: AnalysedQuery, _ header: QueryImagesHeader, _ context: CallContext
-  ) async throws -> DescriptorTable {
+  ) async throws -> SpaceTables {
     let results = try await nearestByCode(query, Self.preselected, header, context)
     let opener = DescriptorOpener(keys.ring)
-    var table = DescriptorTable()
+    var table = SpaceTables(codeSpaces: query.descriptors.map(\.codeSpace))
     for record in results.compactMap(\.record) {
       guard let id = ImageID(record.imageID), !table.contains(id) else { continue }
       for picture in record.pictures.prefix(RecordLimits.pictures) {
-        let described = DescribedPicture(
-          frame: picture.frame, codeSpace: picture.codes.first?.codeSpace ?? "",
-          sealedDescriptor: picture.sealedDescriptor)
-        if let entry = try? opener.entry(
-          described, of: id, in: record.collectionName, comparingWith: model.codeSpace)
-        {
-          table.insert(entry)
-        }
+        try? table.insert(
+          DescribedPicture(picture), of: id, in: record.collectionName, opener: opener)
       }
     }
     return table
@@ -183,9 +178,12 @@ extension SearchResult {
       owner: record.owner,
       pictures: record.pictures.prefix(RecordLimits.pictures).map { picture in
         var descriptor = SearchablePicture(
-          frame: picture.frame, codes: Array(picture.codes.prefix(1)))
+          frame: picture.frame, codes: Array(picture.codes.prefix(2)))
         if picture.sealedDescriptor.count == SealedDescriptor.Part.whole.sealedBytes {
           descriptor.sealedDescriptor = picture.sealedDescriptor
+        }
+        if picture.secondDescriptor.count == SealedDescriptor.Part.whole.sealedBytes {
+          descriptor.secondDescriptor = picture.secondDescriptor
         }
         return descriptor
       }, collection: record.collection)

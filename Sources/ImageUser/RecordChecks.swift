@@ -8,17 +8,19 @@ import Similarity
 
 /// Compares each fetched image with its record once, and reports the owner of a false record.
 final class RecordChecks: Sendable {
-  /// Both are keyed by the digest of a record's pictures, so a changed record is checked again.
+  /// Both are keyed by a digest of pictures and models, so a change of either repeats the check.
   private struct Results {
     var matching: Set<[UInt8]> = []
     var mismatching: [[UInt8]: RecordMatch] = [:]
     /// Searches check every result of these owners.
     var suspects: Set<String> = []
+    /// Owners with an unconfirmed code. Searches by code check their results of unknown models.
+    var doubted: Set<String> = []
   }
 
   private static let maximumResults = 200_000
 
-  private let model: HashModel
+  private let models: ModelSource
   private let computing: AdmissionGate
   private let audit: (any AuditTrail)?
   private let path: String?
@@ -27,10 +29,10 @@ final class RecordChecks: Sendable {
 
   /// - Parameter path: the file that keeps the suspects over restarts, one in each line.
   init(
-    model: HashModel, computing: AdmissionGate, path: String?, audit: (any AuditTrail)?,
+    models: ModelSource, computing: AdmissionGate, path: String?, audit: (any AuditTrail)?,
     logger: Logger
   ) {
-    (self.model, self.computing, self.audit, self.logger) = (model, computing, audit, logger)
+    (self.models, self.computing, self.audit, self.logger) = (models, computing, audit, logger)
     self.path = path
     let bytes =
       path.flatMap { try? PrivateFile.read($0, maximumBytes: 1 << 20, secret: false) } ?? []
@@ -40,19 +42,24 @@ final class RecordChecks: Sendable {
     }
   }
 
-  private static func digest(of record: ImageRecord) -> [UInt8] {
+  private static func digest(of record: ImageRecord, _ models: ModelSet) -> [UInt8] {
     sha256(
       ImageRecord(imageID: record.imageID, pictures: record.pictures, sealedTag: record.sealedTag)
-        .encoded())
+        .encoded() + models.judgingMark)
   }
 
-  var hasSuspects: Bool { results.withLock { !$0.suspects.isEmpty } }
+  var hasSuspects: Bool { results.withLock { !$0.suspects.isEmpty || !$0.doubted.isEmpty } }
 
-  func isSuspect(_ owner: String) -> Bool { results.withLock { $0.suspects.contains(owner) } }
+  /// Whether a result must be checked even if the reader has not asked for its original.
+  func isSuspect(_ record: ImageRecord, byCode: Bool) -> Bool {
+    if results.withLock({ $0.suspects.contains(record.owner) }) { return true }
+    return byCode && results.withLock { $0.doubted.contains(record.owner) }
+      && models.set.lacksModel(of: record)
+  }
 
   /// Nil if the record has not been checked.
   func result(for record: ImageRecord) -> RecordMatch? {
-    let digest = Self.digest(of: record)
+    let digest = Self.digest(of: record, models.set)
     return results.withLock { $0.matching.contains(digest) ? .matches : $0.mismatching[digest] }
   }
 
@@ -62,23 +69,25 @@ final class RecordChecks: Sendable {
       KeyNeed.key(.index, version: $0.indexKeyVersion)
     }
     let ring = try await keys.ring(meeting: Set(needs))
+    let set = models.set
     let match = try await computing.run(for: nil) {
-      try await offload { [model] in try RecordMatch(record, file: file, model: model, keys: ring) }
+      try await offload { try RecordMatch(record, file: file, models: set, keys: ring) }
     }
     if match != .matches { try await report(record, match) }
-    let digest = Self.digest(of: record)
+    let digest = Self.digest(of: record, set)
     results.withLock { results in
       if results.matching.count + results.mismatching.count >= Self.maximumResults {
-        results = Results(suspects: results.suspects)
+        results = Results(suspects: results.suspects, doubted: results.doubted)
       }
       if match == .matches {
         results.matching.insert(digest)
       } else {
         results.mismatching[digest] = match
-        results.suspects.insert(record.owner)
       }
+      if match.isFalse { results.suspects.insert(record.owner) }
+      if match == .unconfirmedCode { results.doubted.insert(record.owner) }
     }
-    if match != .matches, let path {
+    if match.isFalse, let path {
       let text = results.withLock { $0.suspects.sorted().joined(separator: "\n") }
       // Without the file, a restart only checks less.
       try? await offload { try PrivateFile.write(Array(text.utf8), to: path) }
@@ -87,6 +96,13 @@ final class RecordChecks: Sendable {
   }
 
   private func report(_ record: ImageRecord, _ match: RecordMatch) async throws {
+    guard match.isFalse else {
+      try await audit?.record(
+        AuditEvent(
+          action: "unconfirmed code", images: [record.imageID],
+          detail: "\(record.owner) stored a code of a model that this daemon does not have"))
+      return
+    }
     let part = match == .otherCode ? "code" : "descriptor"
     logger.error(
       "a record does not match its image",

@@ -90,8 +90,8 @@ struct ResultRelay: Sendable {
     }
   }
 
-  /// Nil if the image was removed, or ranked by a false record. If it cannot be fetched or
-  /// decrypted, the result contains the problem.
+  /// Nil if the image was removed, or ranked by a false or unconfirmed record. If it cannot be
+  /// fetched or decrypted, the result contains the problem.
   private func fetch(
     _ candidate: Ranking.Candidate, _ turn: Turn
   ) async throws -> Fetched? {
@@ -112,13 +112,13 @@ struct ResultRelay: Sendable {
         (fetched.result.owner, fetched.result.tags) = (record.owner, record.tags)
       }
       var match = opened.match
-      if match == nil, user.checks.isSuspect(opened.record.owner) {
+      if match == nil, user.checks.isSuspect(opened.sealed, byCode: header.byCode) {
         let whole = try await user.fetch(
           candidate.image, header.maximumAgeMilliseconds, withFile: true, context)
         whole.memory?.leave()
         match = whole.match
       }
-      if match == .otherPicture || (match == .otherCode && header.byCode) {
+      if let match, match == .otherPicture || (match != .matches && header.byCode) {
         opened.memory?.leave()
         return nil
       }

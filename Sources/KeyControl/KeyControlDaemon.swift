@@ -35,9 +35,14 @@ public enum KeyControlDaemon {
         configuration, store: store, certificates: certificates, audit: node.audit, clock: clock,
         logger: node.logger)
       service.register(on: &router)
+      let coordinator = Coordinator(
+        path: "\(common.stateDirectory)/campaigns", disk: SystemDisk(), clock: clock,
+        logger: node.logger, register: { store.contents.state.members })
+      FederationService(coordinator, clock: clock).register(on: &router)
       return LockedStore(
         configuration: configuration, store: store, lock: lock,
-        maintenance: Task { await service.maintain() })
+        maintenance: Task { await service.maintain() }, coordinator: coordinator,
+        campaigns: Task { await coordinator.run() })
     }
   }
 
@@ -57,6 +62,8 @@ private struct LockedStore: NodeService {
   let store: KeyStore
   let lock: any DiskLock
   let maintenance: Task<Void, Never>
+  let coordinator: Coordinator
+  let campaigns: Task<Void, Never>
 
   var facts: Logger.Metadata {
     let contents = store.contents
@@ -67,13 +74,19 @@ private struct LockedStore: NodeService {
     ]
   }
 
+  /// Ends the calls of members that follow a campaign, which would delay the drain.
+  func handOver() async { campaigns.cancel() }
+
   func stop() async {
+    campaigns.cancel()
+    await campaigns.value
     maintenance.cancel()
     await maintenance.value
     lock.release()
   }
 
   func collect(into page: inout MetricsPage) async {
+    coordinator.collect(into: &page)
     page.time(
       "sfmedir_key_store_changed_timestamp_seconds",
       "When a key, a grant or a revocation was last added.",

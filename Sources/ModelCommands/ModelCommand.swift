@@ -5,21 +5,14 @@ import Glibc
 import HashTraining
 import Terminal
 
-package struct ModelCommand: AsyncParsableCommand {
-  package static let configuration = CommandConfiguration(
-    commandName: "model",
-    abstract: "Train and evaluate the network that makes hash codes.",
-    discussion: """
-      EXAMPLE
-        sfmedir model train --data tmri/ --split group --bits 16 --out run/
-        sfmedir model eval run/adversarial-16.safetensors --data tmri/
-      """,
-    subcommands: [
+/// The subcommands of `sfmedir model` that need no cluster.
+package enum LocalModelCommands {
+  package static var all: [any ParsableCommand.Type] {
+    [
       ModelTrainCommand.self, ModelEvalCommand.self, ModelInfoCommand.self,
       ModelAttackCommand.self, ModelCompactCommand.self, ModelFitMapCommand.self,
-    ])
-
-  package init() {}
+    ]
+  }
 }
 
 enum NetworkThreads {
@@ -32,7 +25,7 @@ enum NetworkThreads {
 
 extension ToolCommand {
   /// Runs a computation on a thread of its own, and converts its errors.
-  func compute<Value: Sendable>(
+  package func compute<Value: Sendable>(
     _ body: @escaping @Sendable () throws -> Value
   ) async throws -> Value {
     do { return try await ComputeThread.run(body) } catch { throw CommandFailure(model: error) }

@@ -28,7 +28,7 @@ struct ModelTrainCommand: ToolCommand {
       OUT gets log.jsonl, checkpoint.safetensors (every two minutes, and at Ctrl-C), and a model \
       for each stage and code length. It must not contain a log or models, unless --resume \
       continues that training. The same options, seed and threads give the same models, also after \
-      --resume.
+      --resume. With --clients, clients.jsonl has the seed and the pictures of each client.
 
       EXAMPLE
         sfmedir model train --data tmri/ --split group --bits 16 --epochs 30 --adversarial-epochs \
@@ -164,7 +164,7 @@ struct ModelTrainCommand: ToolCommand {
     learning.apply(to: &recipe)
     lossOptions.apply(to: &recipe)
     views.apply(to: &recipe)
-    recipe.proximity = federation.proximity
+    recipe.proximity = federation.proximity.mu
     recipe.codewords = folder.codewords
     var stages: [TrainingPlan.Stage] = []
     if epochs > 0 { stages.append(.init(name: "clean", epochs: epochs, recipe: recipe)) }
@@ -234,8 +234,10 @@ struct ModelTrainCommand: ToolCommand {
       ?? HashNetwork.initialParameters(
         plan.configuration, layerScale: plan.layerScale, seed: seed)
     let run = try TrainingRun(
-      plan: plan, description: description(plan), set: set, images: folder.trainingImages,
+      plan: plan, description: description(plan), set: set,
+      images: try folder.trainingImages(holdingOut: federation.holdOut),
       parameters: parameters, folder: runFolder, resumes: resume)
+    if plan.clients > 1 { try runFolder.write(clients(of: run, folder), to: "clients.jsonl") }
     if run.isFinished {
       try finishAgain(run, plan, initial, folder, set, runFolder, output)
     } else if run.hasBegun {
@@ -265,6 +267,17 @@ struct ModelTrainCommand: ToolCommand {
       return .interrupted
     }
     return .success
+  }
+
+  /// The seed and the pictures of each client, with which real owners can repeat the training.
+  private func clients(of run: TrainingRun, _ folder: PictureFolder) -> [UInt8] {
+    run.parts.enumerated().flatMap { client, part in
+      let line: JSONObject = [
+        "seed": .string("\(run.plan.seed(ofClient: client, run.plan.stages[0]))"),
+        "pictures": .array(part.map { .string(folder.pictures[$0].path) }),
+      ]
+      return (line.line + "\n").utf8
+    }
   }
 
   private var dataset: String { Files.lastComponent(of: Files.absolute(data)) }
@@ -308,8 +321,7 @@ struct ModelTrainCommand: ToolCommand {
       ModelFile.Field.splitDigest: folder.splitDigest,
       ModelFile.Field.stage: stage.name,
       ModelFile.Field.training: description(plan),
-      ModelFile.Field.preprocessing:
-        "grey, fitted into a square with its aspect kept, black around it, 0 to 1",
+      ModelFile.Field.preprocessing: ModelFile.preprocessing,
     ]
     metadata[ModelFile.Field.ancestors] = try initial?.descent
     metadata[ModelFile.Field.codeSpace] = folder.codeSpace?.name
@@ -378,10 +390,6 @@ private struct InitialModel {
 
   /// In the format of model files.
   var descent: String {
-    get throws {
-      let encoder = JSONEncoder()
-      encoder.outputFormatting = [.sortedKeys]
-      return String(decoding: try encoder.encode(ancestors), as: UTF8.self)
-    }
+    get throws { try ModelFile.text(of: ancestors) }
   }
 }

@@ -148,6 +148,18 @@ struct ViewOptions: ParsableArguments, Sendable {
   }
 }
 
+struct ProximityOption: ParsableArguments, Sendable {
+  @Option(
+    name: .customLong("proximity"),
+    help: ArgumentHelp(
+      "FedProx: penalty for moving away from the round's initial model.", valueName: "mu"))
+  var mu = 0.0
+
+  func validate() throws {
+    guard (0...1e6).contains(mu) else { throw ValidationError("--proximity must be 0 or more") }
+  }
+}
+
 struct FederationOptions: ParsableArguments, Sendable {
   @Option(help: "Number of clients; 1 disables federation.") var clients = 1
   @Option(help: ArgumentHelp("Share of the clients in each round.", valueName: "share"))
@@ -160,10 +172,13 @@ struct FederationOptions: ParsableArguments, Sendable {
       "Distribute classes unevenly (Dirichlet); smaller values are more uneven.", valueName: "alpha"
     ))
   var labelSkew: Double?
+  @OptionGroup var proximity: ProximityOption
+  @Option(help: ArgumentHelp("Momentum of the clients' mean updates.", valueName: "share"))
+  var serverMomentum = 0.0
   @Option(
     help: ArgumentHelp(
-      "FedProx: penalty for moving away from the round's initial model.", valueName: "mu"))
-  var proximity = 0.0
+      "Do not train on this share of the patients; real members hold out 0.1.", valueName: "share"))
+  var holdOut = 0.0
 
   func validate() throws {
     guard (1...1000).contains(clients), fraction > 0, fraction <= 1,
@@ -172,15 +187,19 @@ struct FederationOptions: ParsableArguments, Sendable {
       throw ValidationError(
         "--clients and --local-epochs must be 1 to 1000, --fraction above 0 and at most 1")
     }
-    guard (1e-6...1e6).contains(labelSkew ?? 1), (0...1e6).contains(proximity) else {
-      throw ValidationError("--label-skew must be above 0, --proximity 0 or more")
+    guard (1e-6...1e6).contains(labelSkew ?? 1) else {
+      throw ValidationError("--label-skew must be above 0")
+    }
+    guard (0..<1).contains(serverMomentum), (0..<1).contains(holdOut) else {
+      throw ValidationError("--server-momentum and --hold-out must be 0 or more, and below 1")
     }
     let isPlain =
-      fraction == 1 && localEpochs == 1 && !unweighted && labelSkew == nil && proximity == 0
+      fraction == 1 && localEpochs == 1 && !unweighted && labelSkew == nil && proximity.mu == 0
+      && serverMomentum == 0
     guard clients > 1 || isPlain else {
       throw ValidationError(
-        "--fraction, --local-epochs, --unweighted, --label-skew and --proximity require "
-          + "--clients above 1"
+        "--fraction, --local-epochs, --unweighted, --label-skew, --proximity and "
+          + "--server-momentum require --clients above 1"
       )
     }
   }
@@ -191,11 +210,12 @@ struct FederationOptions: ParsableArguments, Sendable {
     plan.localEpochs = localEpochs
     plan.weighted = !unweighted
     plan.labelSkew = labelSkew
+    plan.serverMomentum = serverMomentum
   }
 
   var description: String {
     "--clients \(clients) --fraction \(fraction) --local-epochs \(localEpochs)"
       + (unweighted ? " --unweighted" : "") + (labelSkew.map { " --label-skew \($0)" } ?? "")
-      + " --proximity \(proximity)"
+      + " --proximity \(proximity.mu) --server-momentum \(serverMomentum) --hold-out \(holdOut)"
   }
 }

@@ -66,7 +66,7 @@ extension JournalRecord {
   }
 
   static func decode(_ bytes: [UInt8]) throws(JournalDamage) -> [JournalRecord] {
-    var reader = ByteReader(bytes)
+    var reader = ByteReader<JournalDamage>(bytes)
     var records: [JournalRecord] = []
     while reader.remaining > 0 {
       let length = Int(try reader.integer(UInt32.self))
@@ -111,7 +111,7 @@ extension JournalRecord {
   }
 
   init(decoding bytes: [UInt8]) throws(JournalDamage) {
-    var reader = ByteReader(bytes)
+    var reader = ByteReader<JournalDamage>(bytes)
     let version = try reader.byte()
     guard version == Self.version else {
       throw JournalDamage(
@@ -179,7 +179,7 @@ public enum EntryCodec {
     }
   }
 
-  static func read(_ reader: inout ByteReader) throws(JournalDamage) -> Entry {
+  static func read(_ reader: inout ByteReader<JournalDamage>) throws(JournalDamage) -> Entry {
     let term = try reader.index()
     let kind = try reader.byte()
     let content = try reader.bytes(Int(try reader.integer(UInt32.self)))
@@ -187,7 +187,7 @@ public enum EntryCodec {
     case 0 where content.isEmpty: return Entry(term: term, payload: .nothing)
     case 1: return Entry(term: term, payload: .command(content))
     case 2:
-      var inner = ByteReader(content)
+      var inner = ByteReader<JournalDamage>(content)
       let membership = try MembershipCodec.read(&inner)
       guard inner.remaining == 0 else { throw JournalDamage("a membership with extra bytes") }
       return Entry(term: term, payload: .membership(membership))
@@ -202,7 +202,7 @@ public enum EntryCodec {
   }
 
   public static func decode(_ bytes: [UInt8]) throws(JournalDamage) -> [Entry] {
-    var reader = ByteReader(bytes)
+    var reader = ByteReader<JournalDamage>(bytes)
     var entries: [Entry] = []
     while reader.remaining > 0 { entries.append(try read(&reader)) }
     return entries
@@ -221,7 +221,7 @@ public enum MembershipCodec {
   }
 
   public static func decode(_ bytes: [UInt8]) throws(JournalDamage) -> Membership {
-    var reader = ByteReader(bytes)
+    var reader = ByteReader<JournalDamage>(bytes)
     let membership = try read(&reader)
     guard reader.remaining == 0 else { throw JournalDamage("a membership with extra bytes") }
     return membership
@@ -241,7 +241,7 @@ public enum MembershipCodec {
     bytes.append(bigEndian: membership.logIdentity)
   }
 
-  static func read(_ reader: inout ByteReader) throws(JournalDamage) -> Membership {
+  static func read(_ reader: inout ByteReader<JournalDamage>) throws(JournalDamage) -> Membership {
     var sets: [[Member]] = []
     for _ in 0..<2 {
       var set: [Member] = []
@@ -266,57 +266,15 @@ public enum MembershipCodec {
   }
 }
 
-/// Reads big-endian numbers and strings. Throws instead of reading beyond the end.
-struct ByteReader {
-  private let source: [UInt8]
-  private var position = 0
+extension JournalDamage: MalformedBytesError {
+  public init(malformed text: String) { self.init(text) }
+}
 
-  init(_ source: [UInt8]) { self.source = source }
-
-  var remaining: Int { source.count - position }
-
-  mutating func bytes(_ count: Int) throws(JournalDamage) -> [UInt8] {
-    guard count <= remaining else {
-      throw JournalDamage("\(count) bytes expected, \(remaining) left")
-    }
-    defer { position += count }
-    return Array(source[position..<position + count])
-  }
-
-  mutating func byte() throws(JournalDamage) -> UInt8 { try integer(UInt8.self) }
-
-  mutating func integer<Integer: FixedWidthInteger>(
-    _: Integer.Type
-  ) throws(JournalDamage) -> Integer {
-    guard let value = Integer(bigEndian: source, at: position) else {
-      throw JournalDamage("\(Integer.bitWidth / 8) bytes expected, \(remaining) left")
-    }
-    position += Integer.bitWidth / 8
-    return value
-  }
-
+extension ByteReader<JournalDamage> {
   /// Reads a term or an index. The limit prevents overflows of sums.
   mutating func index() throws(JournalDamage) -> Index {
     let index = try integer(UInt64.self)
     guard index < 1 << 62 else { throw JournalDamage("term or index \(index)") }
     return index
-  }
-
-  /// Reads a string: its length in one byte, then UTF-8.
-  mutating func short() throws(JournalDamage) -> String {
-    let content = try bytes(Int(try byte()))
-    guard let text = String(validating: content, as: UTF8.self) else {
-      throw JournalDamage("a name that is not UTF-8")
-    }
-    return text
-  }
-}
-
-extension [UInt8] {
-  mutating func append(short text: String) {
-    let content = Array(text.utf8)
-    precondition(content.count <= 255, "a name of \(content.count) bytes")
-    append(UInt8(content.count))
-    self += content
   }
 }

@@ -49,6 +49,24 @@ public struct HashModel: Sendable {
   /// Length of the codes: 8, 16, 32 or 64.
   public var codeBits: Int { network.configuration.bits }
 
+  /// Whether a picture's canvas gets the same code and descriptor as the picture itself.
+  public var readsCanvas: Bool { ModelInput.canvasSide % side == 0 }
+
+  /// The numbers of its classes in the code space. Empty if the file does not have them.
+  public var codewords: [Int] { known?.codewords ?? [] }
+
+  /// The network's answer to a fixed synthetic picture. A program that gets another answer than the
+  /// model's publisher would make codes that others cannot find. Runs the network.
+  public var probe: [Int8] {
+    let side = ModelInput.canvasSide
+    let rings = (0..<side * side).map { at in
+      let (x, y) = (at % side - 50, at / side - 70)
+      return UInt16((x * x + 2 * y * y) / 16 % 256)
+    }
+    let picture = GrayImage(width: side, height: side, bitsPerSample: 8, samples: rings)
+    return description(of: picture).descriptor.values
+  }
+
   /// Reads a safetensors file. Blocks the calling thread.
   public init(path: String) throws(HashModelError) {
     try self.init(safetensors: try Self.read(path), name: path)
@@ -123,7 +141,7 @@ public struct HashModel: Sendable {
   /// The outputs of the network before sign: [l].
   private func outputs(of image: GrayImage, canvas: GrayImage) -> [Float] {
     // The default canvas is already fitted. A side that does not divide it needs its own canvas.
-    let source = ModelInput.canvasSide % side == 0 ? canvas : image
+    let source = readsCanvas ? canvas : image
     do throws(NetworkError) {
       return try network.forward(
         batch: ModelInput.pixels(source, side: side), count: 1, height: side, width: side)

@@ -24,7 +24,7 @@ public struct KnownPictures: Sendable, Codable {
   /// The kind of each class.
   private var kinds: [KnownKind]
   /// The number of each class's codeword in the code space.
-  private var codewords: [Int]
+  public private(set) var codewords: [Int]
   /// [class][24], whitened.
   private var means: [[Float]]
   /// [24][24]. Whitened statistics have the identity as covariance within a class.

@@ -2,6 +2,10 @@ import ArgumentParser
 import Base
 import DaemonSupport
 import ImageOwner
+import ImagePipeline
+import Logging
+import ModelRollout
+import Monitoring
 import RPC
 import Similarity
 
@@ -42,6 +46,10 @@ struct ImageOwnerCommand: AsyncParsableCommand {
       let limits = try ImageOwnerLimits(file)
       let rules = try file.tables("rules").map { try CollectionRule($0) }
       let pseudonymises = try file.boolean("pseudonymise", default: true)
+      let inputs = InputCache(
+        folder: settings.stateDirectory + "/inputs",
+        isOn: try file.boolean("keep_inputs", default: true))
+      let trainingSettings = try TrainingSettings(file, stateDirectory: settings.stateDirectory)
       try file.finish()
       return NodeDaemon(
         .imageOwner, settings,
@@ -51,22 +59,57 @@ struct ImageOwnerCommand: AsyncParsableCommand {
         }
       ) { node, router, model in
         let (leader, anyMaster) = node.clients(of: masters)
+        let models = ModelSource(model)
+        let follower = try await ModelFollower(node, models: models, configuredPath: modelPath)
         let owner = ImageOwner(
           identity: node.identity,
           certificateExpiresAtMilliseconds: {
             node.certificates.identity.expiresAtMilliseconds
-          }, model: model, keys: try await node.keys(), master: leader,
+          }, models: models, keys: try await node.keys(), master: leader,
           anyMaster: anyMaster, limits: limits, rules: rules, pseudonymises: pseudonymises,
+          inputs: inputs,
           audit: node.audit, logger: node.logger)
         owner.register(in: &router)
-        return owner
+        let training = try trainingSettings.map {
+          try SiteTraining(
+            $0, owner: owner, identity: node.certificates.identity,
+            coordinator: node.keyControlChannel())
+        }
+        SiteTraining.register(training, in: &router)
+        follower.register(in: &router) { try await training?.evaluate(modelPath: $0) }
+        return OwnerServices(owner: owner, training: training, follower: follower)
       }
     }
     throw ExitCode(status.rawValue)
   }
 }
 
-extension ImageOwner: NodeService {}
+private struct OwnerServices: NodeService {
+  let owner: ImageOwner
+  let training: SiteTraining?
+  let follower: ModelFollower
+
+  var interceptors: [any ServerInterceptor] { owner.interceptors }
+  var facts: Logger.Metadata { owner.facts }
+
+  func start() async {
+    owner.start()
+    follower.start()
+    await training?.start()
+  }
+
+  func stop() async {
+    await training?.stop()
+    await follower.stop()
+    owner.stop()
+  }
+
+  func collect(into page: inout MetricsPage) async { await training?.collect(into: &page) }
+
+  func purge(through logIndex: UInt64) async throws -> [String] {
+    try await owner.purge(through: logIndex)
+  }
+}
 
 extension ImageOwnerLimits {
   fileprivate init(_ file: ConfigurationFile) throws(ConfigurationError) {
@@ -74,6 +117,8 @@ extension ImageOwnerLimits {
     maximumImageBytes = try file.integer(
       "maximum_image_bytes", default: maximumImageBytes, in: 1...(448 << 20))
     workers = try file.integer("workers", default: workers, in: 1...1024)
+    recodePerSecond = try file.integer(
+      "recode_per_second", default: recodePerSecond, in: 1...10_000)
     gatewayRemovalsPerDay = try file.integer(
       "gateway_removals_per_day", default: gatewayRemovalsPerDay, in: 0...1_000_000)
   }

@@ -1,7 +1,9 @@
 import ArgumentParser
 import Base
 import DaemonSupport
+import ImagePipeline
 import ImageUser
+import ModelRollout
 import RPC
 import Similarity
 
@@ -50,11 +52,13 @@ struct ImageUserCommand: AsyncParsableCommand {
         }
       ) { node, router, model in
         let (leader, anyMaster) = node.clients(of: masters)
+        let models = ModelSource(model)
+        let follower = try await ModelFollower(node, models: models, configuredPath: modelPath)
         let user = ImageUser(
           identity: node.identity,
           certificateExpiresAtMilliseconds: {
             node.certificates.identity.expiresAtMilliseconds
-          }, model: model, keys: try await node.keys(), master: leader,
+          }, models: models, keys: try await node.keys(), master: leader,
           anyMaster: anyMaster, limits: limits,
           indexPath: settings.stateDirectory + "/pictures.index", audit: node.audit,
           logger: node.logger)
@@ -67,7 +71,8 @@ struct ImageUserCommand: AsyncParsableCommand {
           }
         }
         user.register(in: &router, page: page)
-        return UserService(user: user, page: page)
+        follower.register(in: &router)
+        return UserService(user: user, page: page, follower: follower)
       }
     }
     throw ExitCode(status.rawValue)

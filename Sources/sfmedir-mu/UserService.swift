@@ -3,12 +3,14 @@ import DaemonSupport
 import ImageUser
 import Logging
 import Messages
+import ModelRollout
 import RPC
 
 /// The image user and its page.
 struct UserService: NodeService {
   let user: ImageUser
   let page: WebPage?
+  let follower: ModelFollower
 
   var interceptors: [any ServerInterceptor] { user.interceptors }
 
@@ -20,12 +22,16 @@ struct UserService: NodeService {
 
   func start() {
     user.start()
+    follower.start()
     page?.start()
   }
 
   func reload() async { try? await offload { if let page { page.reload() } } }
   func handOver() { page?.stop() }
-  func stop() { user.stop() }
+  func stop() async {
+    await follower.stop()
+    user.stop()
+  }
   func follow(_ bulletin: Bulletin) { page?.follow(bulletin) }
 
   func purge(through logIndex: UInt64) async throws -> [String] {

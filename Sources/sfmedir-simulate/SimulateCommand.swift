@@ -5,8 +5,8 @@ import Simulator
 struct Root: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "sfmedir-simulate",
-    abstract: "Simulate the masters' consensus, or check the history of a real cluster.",
-    subcommands: [SimulateCommand.self, CheckCommand.self],
+    abstract: "Simulate the masters' consensus or a federation, or check a cluster's history.",
+    subcommands: [SimulateCommand.self, CheckCommand.self, SumCommand.self, SumCostCommand.self],
     defaultSubcommand: SimulateCommand.self)
 }
 
@@ -40,48 +40,27 @@ struct SimulateCommand: AsyncParsableCommand {
       Exit status: 0 no violation (with --mutants: every bug found), 1 otherwise, 64 usage.
       """)
 
-  @Option(name: .long, help: "Number of seeds.")
-  var seeds: UInt64 = 200
-  @Option(name: .long, help: "First seed.")
-  var from: UInt64 = 1
+  @OptionGroup var options: SeedOptions
   @Option(name: .long, help: "Number of threads; 0 for one on each processor.")
   var threads = 0
   @Option(name: .long, help: "Inject this bug.")
   var mutant: SimulationMutant?
-  @Flag(
-    name: .long,
-    help: "Inject each known bug in turn, or only --mutant, and check that it is found.")
-  var mutants = false
-  @Flag(name: .long, help: "Print every event.")
-  var verbose = false
-  @Flag(name: .long, help: "Print one JSON object in each line.")
-  var json = false
 
   func validate() throws {
-    guard seeds >= 1 else { throw ValidationError("--seeds must be at least 1") }
-    guard !from.addingReportingOverflow(seeds - 1).overflow else {
-      throw ValidationError("--from and --seeds: the last seed is at most \(UInt64.max)")
-    }
-    guard !(verbose && json) else {
-      throw ValidationError("--verbose and --json exclude each other")
-    }
     guard (0...1024).contains(threads) else { throw ValidationError("--threads: 0 to 1024") }
   }
 
-  /// Computed without overflow, even if it ends with the maximum seed.
-  private var range: ClosedRange<UInt64> { from...(from + (seeds - 1)) }
-
   func run() async throws {
     var configuration = Simulation.Configuration()
-    configuration.isVerbose = verbose
-    if mutants {
+    configuration.isVerbose = options.verbose
+    if options.mutants {
       try await huntMutants(configuration)
       return
     }
     configuration.mutant = mutant
     let campaign = await Campaign.run(
-      seeds: range, threads: threads, configuration: configuration)
-    if json {
+      seeds: options.range, threads: threads, configuration: configuration)
+    if options.json {
       print(campaign.json(mutant: mutant))
     } else {
       print(campaign.text)
@@ -99,16 +78,16 @@ struct SimulateCommand: AsyncParsableCommand {
       var configuration = configuration
       configuration.mutant = mutant
       let campaign = await Campaign.run(
-        seeds: range, threads: threads, configuration: configuration)
+        seeds: options.range, threads: threads, configuration: configuration)
       isAllFound = isAllFound && campaign.hasSeen(mutant)
-      if json {
+      if options.json {
         print(campaign.json(of: mutant))
       } else {
         let gap = String(repeating: " ", count: max(0, 30 - mutant.rawValue.count))
         let kinds = campaign.kinds.map { "\($0.kind.rawValue) \($0.seeds)" }
         print(
-          "\(mutant.rawValue)\(gap) found in \(campaign.violations.count) of \(seeds) seeds: "
-            + kinds.joined(separator: ", "))
+          "\(mutant.rawValue)\(gap) found in \(campaign.violations.count) of \(options.seeds) "
+            + "seeds: " + kinds.joined(separator: ", "))
       }
     }
     if !isAllFound { throw ExitCode(1) }

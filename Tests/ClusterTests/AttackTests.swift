@@ -86,7 +86,7 @@ import Testing
     try await TestCluster.run(slaves: 3) { cluster in
       let thief = try Thief(of: cluster.state("mo-1"), in: cluster)
       let sealer = ImageSealer(
-        owner: "mo-1", model: try HashModel(path: TestCluster.modelPath),
+        owner: "mo-1", models: ModelSet(try HashModel(path: TestCluster.modelPath)),
         keys: try await thief.keys())
       let paths = try cluster.files(in: await cluster.phantoms(8))
       let images = try paths.map {
@@ -127,7 +127,7 @@ import Testing
       for var record in try await stolen.records() {
         // Twice, so that the second change could displace the copy of the good record.
         for _ in 0..<2 {
-          let digest = sha256(record.wrappedDataKey)
+          let digest = record.revision
           record.wrappedDataKey = record.wrappedDataKey.prefix(5) + SystemEntropy().bytes(60)
           _ = try await stolen.atLeader {
             try await stolen.call(
@@ -239,7 +239,11 @@ import Testing
         try needles.count(where: Haystack(folder: cluster.directory.path("dev")).contains)
       }
 
+      let cached = "\(cluster.state("mo-1"))/inputs/\(id.prefix(1))/\(id)"
+      let inputs = try contents(of: cached)
       try await admin.lines("rm", id)
+      // This fails if the entry is still there. The erasure must delete it again.
+      try PrivateFile.write(inputs, to: cached, replacing: false)
       #expect(try await !admin.ids("query", path).contains(id))
       #expect(try await admin.ids("ls", "--removed") == [id])
       try await admin.lines("rm", "--undo", id)
@@ -253,9 +257,11 @@ import Testing
           + "\(needles.count) pieces are left in all files"
       )
       #expect(try found() == 0)
+      #expect(!PrivateFile.exists(cached))
       let text = try cluster.directory.text("receipt")
       print(text)
-      #expect([id, "witness-1", "mu-1", "scs-3", "backups"].allSatisfy { text.contains($0) })
+      #expect(
+        [id, "witness-1", "mo-1", "mu-1", "scs-3", "backups"].allSatisfy { text.contains($0) })
       try await runOpenSSL([
         "pkeyutl", "-verify", "-rawin", "-digest", "sha256", "-certin", "-inkey", receipt + ".pem",
         "-sigfile", receipt + ".sig", "-in", receipt,

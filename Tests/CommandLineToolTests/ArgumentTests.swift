@@ -117,7 +117,7 @@ import Testing
     train.federation.apply(to: &plan)
     #expect(plan.clients == 3 && plan.fraction == 0.5 && plan.localEpochs == 2)
     #expect(!plan.weighted && plan.labelSkew == 0.5)
-    #expect(train.federation.proximity == 0.1)
+    #expect(train.federation.proximity.mu == 0.1)
   }
 
   @Test func rpcOptions() throws {
@@ -204,7 +204,7 @@ import Testing
 
   @Test func allCommandsHaveJSONAndAnExample() {
     let all = commands(below: SFMedIR.self)
-    #expect(all.count == 91)
+    #expect(all.count == 108)
     for command in all {
       let help = command.helpMessage(columns: 100)
       #expect(help.contains("--json"), "\(command)")

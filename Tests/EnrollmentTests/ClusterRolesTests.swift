@@ -31,23 +31,31 @@ import Testing
     mo mcs witness scs mu gateway reader uploader operator officer auditor: Report
     mo: PutImage HasImages DeleteImage MasterCloud/RestoreImage ListRecords ResealImage SetWithheld
     mo mcs mu: FetchKeys ReturnKeys
-    mo mu: MasterCloud/ListImages
+    mo: SetCodes CountCodes
+    mo mu: MasterCloud/ListImages FetchImage
     mo mu operator: ListMasters
     mo mu operator auditor: ClusterStatus
     mcs: CheckJoin InstallSnapshot PutShadow GetShadow DeleteShadows ListShadows KeepMark
     mcs witness: Exchange
     mcs witness operator auditor: ConsensusStatus
     mcs operator: ListStateMarks ListBadShadows StartScrub SlaveStatus
-    mu: SearchImages FetchImage StreamChanges FetchRegions
+    mu: SearchImages StreamChanges FetchRegions
     reader: QueryImages OpenPage GetImage ImageUser/ListImages
     reader operator: UserStatus
     gateway: Similar
+    mo mu: FollowModels
+    mo mu officer: GetModelRecord GetModelFile
+    officer: PublishModel ActivateModel RollBackModel RetireSpace
+    operator officer auditor: ModelStatus
+    operator officer: OfferModel CopyModel MeasureModel AcceptModel
     gateway uploader: StoreImage CheckInstances
     uploader: DiscardRefused SyncDay SendInstance
     uploader: CheckImages RemoveImage ImageOwner/RestoreImage MoveImage ListOwnImages
     uploader operator: OwnerStatus GatewayStatus RetryRefused
     uploader: ImportOutcome
     uploader officer: WithholdPatient
+    mo: CheckExcluded
+    operator officer: ShowCampaigns AcceptCampaign LeaveCampaign MemberStatus CheckPictures
     uploader officer auditor: ListGrants
     operator: ListMethods DescribeTypes MethodMetrics Version CopyKeyStore MasterStatus
     operator: ExplainImage ListEndangered SetSlaveCondition AddSlave RemoveSlave SetQuota
@@ -56,6 +64,9 @@ import Testing
     officer: RotateKeys RewrapKeys RetireKeys AddCollection AddGrant WithdrawGrant CreateToken
     officer: RevokeMember RenameMember SignDecision TakeEmergencyAccess OrderErasure
     officer auditor: Progress ListMembers ListDecisions ListErasures
+    mo: Consent Leave Follow GetCommonModel Judge Decline Answer Upload
+    mo operator officer auditor: ListCampaigns DescribeCampaign
+    officer: StartCampaign PauseCampaign ResumeCampaign StopCampaign ExportCampaign
     auditor: SearchAudit CopyAudit
     """
 

@@ -1,3 +1,4 @@
+import Campaigns
 import DeepHash
 import Foundation
 import HashTraining
@@ -32,6 +33,7 @@ import Testing
       plan.localEpochs = 2
       plan.stages[0].epochs = 4
       plan.fraction = 0.6
+      plan.serverMomentum = 0.5
     }
     if let cleanEpochs {
       plan.stages.removeLast()
@@ -126,6 +128,22 @@ import Testing
     #expect(try models(rounds: 3, decay: decay) == average)
   }
 
+  @Test func serverMomentumAddsEarlierMeans() throws {
+    var model = CommonModel(parameters: [1])
+    model.apply(mean: [4], steps: 1, momentum: 0.5, averageDecay: 0)
+    #expect(model.parameters == [5], "a stage starts without momentum")
+    model.rounds = 10
+    model.apply(mean: [2], steps: 1, momentum: 0.5, averageDecay: 0)
+    #expect(model.parameters == [9] && model.average == [9])
+
+    let models = try [0, 0.5].map { momentum in
+      var plan = Self.plan(clients: 3, cleanEpochs: 3)
+      plan.serverMomentum = momentum
+      return try Self.run(plan, Pictures.synthetic(12), in: Scratch()).models
+    }
+    #expect(models[0] != models[1])
+  }
+
   @Test func oneClientTrainsWithoutAFederation() throws {
     let set = Pictures.synthetic(12)
     let traces = try [1, 2].map { localEpochs in
@@ -141,6 +159,7 @@ import Testing
     var plan = Self.plan(clients: 2, cleanEpochs: 1)
     (plan.fraction, plan.localEpochs, plan.labelSkew, plan.weighted) = (1, 1, 0.5, weighted)
     plan.stages[0].recipe.averageDecay = 0
+    plan.serverMomentum = 0
     let model = try #require(try Self.run(plan, set, in: Scratch()).models["clean"])
 
     // Train each client separately, from the same parameters and with the shared class codes.

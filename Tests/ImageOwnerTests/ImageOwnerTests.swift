@@ -21,6 +21,7 @@ final class OwnerFixture: Sendable {
   /// - Parameter network: nil for a fake master.
   init(
     network: TestNetwork? = nil, keys: KeyRing = TestImages.keys(), rules: [CollectionRule] = [],
+    inputs: InputCache? = nil,
     change: (inout ImageOwnerLimits) -> Void = { _ in }
   ) throws {
     let network = try network ?? TestNetwork()
@@ -30,12 +31,13 @@ final class OwnerFixture: Sendable {
     change(&limits)
     let owner = ImageOwner(
       identity: try network.identity(.imageOwner, "mo-1"),
-      certificateExpiresAtMilliseconds: { 42 }, model: try TestImages.model(),
+      certificateExpiresAtMilliseconds: { 42 }, models: ModelSource(try TestImages.model()),
       keys: network.keySource(keys),
       master: ServiceClient(
         over: [try network.masterChannel(as: .imageOwner, "mo-1")],
         configuration: ServiceClient.mastersConfiguration(ConnectionLimits())),
-      limits: limits, rules: rules, audit: network.audit, logger: network.log.logger)
+      limits: limits, rules: rules, inputs: inputs, audit: network.audit, logger: network.log.logger
+    )
     self.owner = owner
     (server, client) = try network.serve(.imageOwner, "mo-1", interceptors: owner.interceptors) {
       owner.register(in: &$0)

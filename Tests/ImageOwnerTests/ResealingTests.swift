@@ -127,9 +127,11 @@ import Testing
       let (found, file) = (try await record(id), TestImages.png(index))
       let image = try ImageDecoder.decode(file).image
       #expect(try await original(id, keys: keys) == file)
-      #expect(try RecordMatch(found, file: file, model: model, keys: keys) == .matches)
+      #expect(try RecordMatch(found, file: file, models: ModelSet(model), keys: keys) == .matches)
       let masker = CodeMasker(codeSpace: model.codeSpace, keys: keys)
-      #expect(try found.pictures[0].codes == masker.all(model.description(of: image).code))
+      #expect(
+        try found.pictures[0].codes[0].code
+          == masker.current(model.description(of: image).code).code)
       let place = SealedDescriptor.Place(
         imageID: try #require(ImageID(id)), frame: 0, codeSpace: model.codeSpace)
       let regions = try DescriptorOpener(keys).open(

@@ -129,7 +129,7 @@ import Testing
     bad.sealedRemainder = []
     _ = try await fixture.network.masterChannel(as: .imageOwner, "mo-1").unary(
       MasterCloudMethods.resealImage,
-      .init(record: bad, previousDigest: sha256(good.wrappedDataKey)), options)
+      .init(record: bad, previousDigest: good.revision), options)
     try await undo(id)
     #expect(try await fetch(id).file == slice().file())
     _ = try await fixture.ask(ImageOwnerMethods.removeImage, .init(imageID: id))
@@ -268,7 +268,8 @@ import Testing
 
   @Test func burntInTextIsNotedWithoutPseudonymisation() async throws {
     let sealer = ImageSealer(
-      owner: "mo-1", model: fixture.owner.model, keys: TestImages.keys(), pseudonymises: false)
+      owner: "mo-1", models: fixture.owner.models.set, keys: TestImages.keys(), pseudonymises: false
+    )
     let file = try PlainImage(bytes: slice(1, [.modality: "US"]).file(), path: "a.dcm", tags: [])
     #expect(try sealer.seal(file, into: "default").tags.burntInText)
     await fixture.stop()
@@ -345,10 +346,11 @@ import Testing
     var (record, _, file) = try await fetch(store(slice(frames: 70)).imageID)
     #expect(record.pictures.count == 64 && record.pictures.last?.frame == 69)
     record.pictures = [record.pictures[0], record.pictures[63]]
-    let (model, keys) = (fixture.owner.model, TestImages.keys())
-    #expect(try RecordMatch(record, file: file, model: model, keys: keys) == .matches)
+    let (model, keys) = (fixture.owner.models.set.current, TestImages.keys())
+    #expect(try RecordMatch(record, file: file, models: ModelSet(model), keys: keys) == .matches)
     file[(file.count - 256)...].reverse()
-    #expect(try RecordMatch(record, file: file, model: model, keys: keys) == .otherPicture)
+    #expect(
+      try RecordMatch(record, file: file, models: ModelSet(model), keys: keys) == .otherPicture)
     await fixture.stop()
   }
 }

@@ -15,7 +15,7 @@ import Testing
     _ bytes: [UInt8], path: String = "a.png", tags: [TagEntry] = [], owner: String = "mo-1",
     keys: KeyRing = TestImages.keys()
   ) throws -> SealedImage {
-    try ImageSealer(owner: owner, model: model, keys: keys)
+    try ImageSealer(owner: owner, models: ModelSet(model), keys: keys)
       .seal(try PlainImage(bytes: bytes, path: path, tags: tags))
   }
 

@@ -40,8 +40,10 @@ import Testing
     let file = try PlainImage(
       bytes: TestImages.png(), path: String(repeating: "n", count: 255),
       tags: Array(repeating: full, count: 60))
-    let sealed = try ImageSealer(owner: "mo-1", model: TestImages.model(), keys: TestImages.keys())
-      .seal(file)
+    let sealed = try ImageSealer(
+      owner: "mo-1", models: ModelSet(TestImages.model()), keys: TestImages.keys()
+    )
+    .seal(file)
     #expect(sealed.record.sealedTags.count <= 64 << 10)
     #expect(sealed.record.sealedTags.count > 60 << 10)
   }

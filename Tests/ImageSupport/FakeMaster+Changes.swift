@@ -1,4 +1,5 @@
 import Base
+import Enrollment
 import Messages
 import RPC
 
@@ -131,10 +132,7 @@ extension ImageChange {
     }
     (owner, collection) = (record.owner, record.collection)
     for picture in record.pictures where !picture.sealedDescriptor.isEmpty {
-      let described = DescribedPicture(
-        frame: picture.frame, codeSpace: picture.codes.first?.codeSpace ?? "",
-        sealedDescriptor: picture.sealedDescriptor)
-      pictures.append(described)
+      pictures.append(DescribedPicture(picture))
     }
   }
 }

@@ -49,12 +49,13 @@ public enum TestImages {
   public static let modelFile: [UInt8] = modelFile(bits: 16)
 
   public static func modelFile(
-    bits: Int, channels: Int = 1, metadata: [String: String] = ["code_space": "radiology-1"]
+    bits: Int, channels: Int = 1, metadata: [String: String] = ["code_space": "radiology-1"],
+    seed: UInt64 = 7
   ) -> [UInt8] {
     do {
       let configuration = try NetworkConfiguration(
         channels: channels, depths: [1, 1, 1, 1], dims: [8, 8, 16, 16], bits: bits)
-      let entropy = SeededEntropy(seed: 7)
+      let entropy = SeededEntropy(seed: seed)
       let count = ParameterLayout(configuration).parameterCount
       let parameters = (0..<count).map { _ in
         Float(Int64(entropy.next() % 2001)) / 2000 - 0.5
@@ -68,6 +69,15 @@ public enum TestImages {
 
   public static func model() throws -> HashModel {
     try HashModel(safetensors: modelFile, name: "test model")
+  }
+
+  /// Each seed gives other codes.
+  public static func model(seed: UInt64, codeSpace: String = "radiology-1", side: Int = 32) throws
+    -> HashModel
+  {
+    let metadata = [ModelField.codeSpace: codeSpace, ModelField.side: "\(side)"]
+    return try HashModel(
+      safetensors: modelFile(bits: 16, metadata: metadata, seed: seed), name: "test model")
   }
 
   public static func key(_ seed: UInt64) -> SecretBytes {
@@ -103,7 +113,7 @@ public enum TestImages {
       }
     }
     return KeyRing(
-      keys: keys, known: known, grants: grants,
+      keys: keys, codeSpaces: ["radiology-1", "new"], known: known, grants: grants,
       inventory: SignedInventory(inventory: KeyInventory(keys: known).encoded()))
   }
 }

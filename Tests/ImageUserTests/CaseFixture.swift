@@ -48,7 +48,7 @@ extension UserFixture {
     let old = try await network.fetch(image).record
     var record = try RecordResealer(keys: TestImages.keys()).resealed(old, into: "default")
     record.withheld = true
-    let request = ResealImageRequest(record: record, previousDigest: sha256(old.wrappedDataKey))
+    let request = ResealImageRequest(record: record, previousDigest: old.revision)
     _ = try await masterChannel.unary(MasterCloudMethods.resealImage, request, options)
   }
 }

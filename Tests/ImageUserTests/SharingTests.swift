@@ -32,7 +32,7 @@ import Testing
     let old = try await network.fetch(id).record
     let request = ResealImageRequest(
       record: try RecordResealer(keys: TestImages.keys()).resealed(old, into: collection),
-      previousDigest: sha256(old.wrappedDataKey))
+      previousDigest: old.revision)
     _ = try await fixture.masterChannel.unary(
       MasterCloudMethods.resealImage, request, fixture.options)
   }

@@ -33,7 +33,7 @@ final class UserFixture: Sendable {
     masterChannel = try self.network.masterChannel(as: .imageOwner, "mo-1")
     let user = ImageUser(
       identity: try self.network.identity(.imageUser, node),
-      certificateExpiresAtMilliseconds: { 42 }, model: try TestImages.model(),
+      certificateExpiresAtMilliseconds: { 42 }, models: ModelSource(try TestImages.model()),
       keys: self.network.keySource(keys),
       master: ServiceClient(
         over: [try self.network.masterChannel(as: .imageUser, node)],
@@ -70,9 +70,10 @@ final class UserFixture: Sendable {
   func store(
     _ bytes: [UInt8], name: String = "a.png", patient: String? = nil,
     keys: KeyRing = TestImages.keys(), owner: String = "mo-1", into collection: String = "default",
-    forge: (inout ImageRecord) throws -> Void = { _ in }
+    models: ModelSet? = nil, forge: (inout ImageRecord) throws -> Void = { _ in }
   ) async throws -> ImageID {
-    let sealer = ImageSealer(owner: owner, model: try TestImages.model(), keys: keys)
+    let sealer = ImageSealer(
+      owner: owner, models: try models ?? ModelSet(TestImages.model()), keys: keys)
     let tag = TagEntry(key: "patient", value: patient ?? "")
     var sealed = try sealer.seal(
       PlainImage(bytes: bytes, path: name, tags: patient == nil ? [] : [tag]), into: collection)

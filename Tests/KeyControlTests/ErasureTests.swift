@@ -37,8 +37,8 @@ import Testing
       try rules.contents.finishErasures(reports, at: rules.now).first?.receipt
     }
     let done = NodeReport(purge: PurgeResult(round: round.number, remarks: ["a\nforged line"]))
-    for node in ["mcs", "scs", "mu"] { reports.take(done, from: node) }
-    for node in ["mcs", "scs", "mu"] {
+    for node in ["mcs", "scs", "mu", "mo-1"] { reports.take(done, from: node) }
+    for node in ["mcs", "scs", "mu", "mo-1"] {
       reports.take(NodeReport(purge: PurgeResult(round: round.number - 1)), from: node)
       #expect(try finish() == nil, "\(node)")
       reports.take(done, from: node)

@@ -34,6 +34,8 @@ import Testing
     await owner.storm(MasterCloudMethods.listRecords, like: ListRecordsRequest(), limit: Self.limit)
     await owner.storm(MasterCloudMethods.setWithheld, like: SetWithheldRequest(), limit: Self.limit)
     await owner.storm(MasterCloudMethods.resealImage, like: other.resealing(), limit: Self.limit)
+    let codes = SetCodesRequest(images: [other.recoding(MaskedCode(test: 1))])
+    await owner.storm(MasterCloudMethods.setCodes, like: codes, limit: Self.limit)
     let search = SearchImagesRequest(codes: [MaskedCode(test: 3)], count: 5)
     await user.storm(MasterCloudMethods.searchImages, like: search, limit: Self.limit)
     let fetched = FetchImageRequest(imageID: image.record.imageID)

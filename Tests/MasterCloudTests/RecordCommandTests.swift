@@ -48,6 +48,25 @@ import Testing
         placements: placements))
   }
 
+  @Test func withheldPatientsAndErasedImagesAreExcludedFromTraining() async throws {
+    var record = Self.record(1)
+    record.tokens = StudyTokens(instance: [9])
+    try await apply(begin(record))
+    let names = [[7], [9], record.imageID, [8]]
+    func ask(as owner: String = "mo-1") async throws -> CheckExcludedReply {
+      try await state.read { try $0.exclusions(among: names, of: owner) }
+    }
+    let first = try await ask()
+    #expect(!first.excluded.contains(true))
+    try await apply(.setWithheld(Self.withholding))
+    let second = try await ask()
+    #expect(second.excluded == [true, false, false, false] && second.version != first.version)
+    #expect(try await ask(as: "mo-2") == first)
+    try await apply(.eraseImage(EraseImage(imageID: record.imageID, erasure: 1)))
+    let third = try await ask()
+    #expect(third.excluded == [true, true, true, false] && third.version != second.version)
+  }
+
   /// One command of each kind for the image of this record.
   private func commands(_ record: ImageRecord, thresholdKey: UInt8 = 2) async throws -> [LogCommand
     .Command]
@@ -55,9 +74,12 @@ import Testing
     let (id, owner) = (record.imageID, record.owner)
     let stored = try await state.image(id)
     var new = record
-    new.wrappedDataKey = sha256(stored?.record.wrappedDataKey ?? [])
+    new.wrappedDataKey = stored?.record.revision ?? []
+    let recoded = RecodedImage(
+      imageID: id, previousDigest: new.wrappedDataKey, pictures: record.pictures)
     return [
       .resealImage(ResealImage(record: new, previousDigest: new.wrappedDataKey)),
+      .setCodes(SetCodes(owner: owner, images: [recoded])),
       .resealThreshold(
         ResealThreshold(
           imageID: id, epoch: stored?.epoch ?? 0, encryptedThreshold: [0, 0, 0, thresholdKey])),
@@ -82,6 +104,10 @@ import Testing
       collections
         == Dictionary(grouping: visible, by: \.collectionName).mapValues { UInt64($0.count) })
     #expect(try await state.counts().removedImages == UInt64(rows.count - visible.count))
+    let own = visible.filter { $0.owner == "mo-1" }.map(\.coding).filter { $0 != Coding() }
+    let codings = try await state.read { try $0.codings(of: "mo-1") }
+    #expect(codings.count == Set(own.map { $0.encoded() }).count)
+    for entry in codings { #expect(Int(entry.images) == own.count { $0 == entry.coding }) }
     let codes = [MaskedCode(test: 0), MaskedCode(test: 0, keyVersion: 2)]
     #expect(
       try await state.search(codes, count: 100).map(\.record.imageID) == visible.map(\.imageID))
@@ -95,6 +121,28 @@ import Testing
     try await apply(cause < 3 ? Self.closing(Self.keys[cause]) : .setWithheld(Self.withholding))
     #expect(try await apply(commit).reason == (cause < 3 ? "KeyClosed" : "PatientWithheld"))
     #expect(try await state.counts() == StateCounts(pendingDeletions: 1))
+  }
+
+  @Test func aPageOfChangesNeverEndsInsideAnEntry() async throws {
+    var images: [RecodedImage] = []
+    for seed: UInt64 in 0..<60 {
+      var record = Self.record(seed)
+      record.pictures = (0..<64).map {
+        SearchablePicture(frame: $0, sealedDescriptor: record.pictures[0].sealedDescriptor)
+      }
+      try await apply(begin(record))
+      record.pictures[0].sealedDescriptor[9] ^= 1
+      images.append(
+        .init(imageID: record.imageID, previousDigest: record.revision, pictures: record.pictures))
+    }
+    let mark = try await state.read { try $0.lastChange() }
+    for start in [0, 20, 40] {
+      try await apply(.setCodes(SetCodes(owner: "mo-1", images: Array(images[start..<start + 20]))))
+    }
+    let first = try await state.changes(at: .changes(since: mark, through: mark.index + 3))
+    let second = try await state.changes(at: first.next)
+    #expect(first.items.count == 40 && !first.isLast)
+    #expect(second.items.count == 20 && second.isLast)
   }
 
   @Test func anExpiryThatCommitsAfterARestorationErasesNothing() async throws {
@@ -118,11 +166,12 @@ import Testing
       if oneOrTwo() == 2 { record.collection = "research" }
       record.imageKeyVersion = UInt32(oneOrTwo())
       record.pictures[0].codes[0].indexKeyVersion = UInt32(oneOrTwo())
+      record.pictures[0].codes[0].model = UInt64(oneOrTwo())
       let choices =
         try await commands(record, thresholdKey: oneOrTwo()) + [
           begin(record, thresholdKey: oneOrTwo())
         ]
-      try await apply(choices[Int(entropy.uniform(below: 6))])
+      try await apply(choices[Int(entropy.uniform(below: 7))])
       let usage = try await checkCounts()
       #expect(zip(usage, before).allSatisfy { $0 <= $1 })
       before = usage

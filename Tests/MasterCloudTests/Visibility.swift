@@ -28,7 +28,7 @@ extension TestImage {
     var new = record
     change(&new)
     new.wrappedDataKey = sha256(new.encoded())
-    return ResealImageRequest(record: new, previousDigest: sha256(record.wrappedDataKey))
+    return ResealImageRequest(record: new, previousDigest: record.revision)
   }
 }
 

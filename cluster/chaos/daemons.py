@@ -36,11 +36,12 @@ class Ending:
 
 
 class Daemon:
-    def __init__(self, node, program, log, environment=None):
+    def __init__(self, node, program, log, environment=None, has_namespace=True):
         self.node = node
         self.program = program
         path, words = program
-        self.command = Network.inside(node) + [str(path), *map(str, words)]
+        prefix = Network.inside(node) if has_namespace else []
+        self.command = prefix + [str(path), *map(str, words)]
         self.log = log
         self.environment = {**os.environ, **(environment or {})}
         self.endings = []
@@ -54,6 +55,11 @@ class Daemon:
     def is_up(self):
         with self._lock:
             return self._wanted
+
+    @property
+    def pid(self):
+        with self._lock:
+            return self._process.pid
 
     def start(self):
         with self._lock:

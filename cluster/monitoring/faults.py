@@ -216,6 +216,14 @@ def block_audit_export(cluster):
         file.write_text(file.read_text() + table)
 
 
+@fault("damage the state of a campaign", "SfmedirCampaignHalted kce-1")
+def damage_campaign(cluster):
+    folder = cluster.disks["kce-1"].folder / "campaigns" / "trial"
+    with cluster.stopped("kce-1"):
+        folder.mkdir(parents=True)
+        (folder / "state").write_bytes(bytes(4096))
+
+
 # Each scenario has a new cluster. Its faults add up: none is repaired.
 SCENARIOS = {
     "master": [kill_master, fill_witness_log, kill_second_voter],
@@ -225,5 +233,5 @@ SCENARIOS = {
     "state": [change_state, raise_term],
     "restore": [restore_voters, age_backup, kill_daemons],
     "keys": [rotate_key, restore_key_store, block_renewal],
-    "audit": [fill_audit_disk, block_audit_export],
+    "audit": [fill_audit_disk, block_audit_export, damage_campaign],
 }

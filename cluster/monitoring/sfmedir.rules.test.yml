@@ -234,6 +234,19 @@ tests:
             exp_annotations:
               summary: "The certificate of scs-1 expires in 1d 0h 0m 0s and was not renewed."
 
+  - name: one of two campaigns has halted
+    interval: 1m
+    input_series:
+      - { series: 'sfmedir_campaign_halted{campaign="a"}', values: "1x9" }
+      - { series: 'sfmedir_campaign_halted{campaign="b"}', values: "0x9" }
+    alert_rule_test:
+      - { eval_time: 4m, alertname: SfmedirCampaignHalted }
+      - eval_time: 6m
+        alertname: SfmedirCampaignHalted
+        exp_alerts:
+          - exp_labels: { campaign: a, severity: warning, runbook: campaign-halted }
+            exp_annotations: { summary: "The campaign a cannot continue." }
+
   - name: backups have stopped, and a user's daemon is down
     interval: 5m
     input_series:

@@ -145,6 +145,12 @@ groups:
         labels: { severity: warning, runbook: backup }
         annotations:
           summary: "The last backup is more than two days old."
+      - alert: SfmedirCampaignHalted
+        expr: sfmedir_campaign_halted == 1
+        for: 5m
+        labels: { severity: warning, runbook: campaign-halted }
+        annotations:
+          summary: "The campaign {{ $labels.campaign }} cannot continue."
       - alert: SfmedirDaemonDown
         # Voters and slaves have alerts of their own.
         expr: up{job="sfmedir", role=~"kce|mo|mu|gateway"} == 0

@@ -32,7 +32,8 @@ cp -r "$packaging/debian" "$out/work/"
 cd "$out/work"
 
 programs=$out/work/programs
-"$packaging/link.py" "$build/$kind.yaml" "$commit" "$programs" sfmedir "${daemons[@]/#/sfmedir-}"
+"$packaging/link.py" "$build/$kind.yaml" "$commit" "$programs" sfmedir sfmedir-trainer \
+  "${daemons[@]/#/sfmedir-}"
 
 write_changelog() {
   local version
@@ -105,6 +106,10 @@ install_files() {
     install_program "sfmedir-$role" 8
     install_unit "sfmedir-$role" "$role"
   done
+  # The owner's daemon looks for the trainer beside itself.
+  install -m 755 "$programs/sfmedir-trainer" debian/sfmedir-mo/usr/bin
+  "$packaging/manual.py" "$programs/sfmedir-trainer" 8 "$(date -u -d "@$SOURCE_DATE_EPOCH" +%F)" \
+    >debian/sfmedir-mo/usr/share/man/man8/sfmedir-trainer.8
   install_unit sfmedir-mcs witness
   install -m 644 "$repository"/docs/{pacs,intended-use}.md \
     debian/sfmedir-pacs/usr/share/doc/sfmedir-pacs

@@ -22,9 +22,9 @@ class Failure(Exception):
     pass
 
 
-def run(*command, check=True):
+def run(*command, check=True, limit=180):
     words = [str(word) for word in command]
-    done = subprocess.run(words, capture_output=True, errors="replace", timeout=180, check=False)
+    done = subprocess.run(words, capture_output=True, errors="replace", timeout=limit, check=False)
     if check and done.returncode:
         raise Failure(f"{' '.join(words[:8])}: {done.stdout[-1000:]}{done.stderr[-1000:]}")
     return done

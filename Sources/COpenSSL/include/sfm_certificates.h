@@ -31,6 +31,8 @@ uint8_t *_Nullable sfm_key_encrypted_pem(sfm_key *_Nonnull key, const uint8_t *_
                                          size_t passphrase_count, size_t *_Nonnull count);
 /// Writes the SHA-256 of the public key, an uncompressed point. Returns 0 on failure.
 int sfm_key_digest(sfm_key *_Nonnull key, uint8_t *_Nonnull digest32);
+/// Returns the uncompressed public point. Free it with sfm_bytes_free.
+uint8_t *_Nullable sfm_key_point(sfm_key *_Nonnull key, size_t *_Nonnull count);
 /// Returns 1 if the public keys are equal.
 int sfm_key_equal(sfm_key *_Nonnull left, sfm_key *_Nonnull right);
 /// Signs with ECDSA and SHA-256. Returns the size of the DER signature, at most 72 bytes; 0 on

@@ -17,7 +17,10 @@ PROTOBUF_C__BEGIN_DECLS
 
 typedef struct Sfmedir__V1__Empty Sfmedir__V1__Empty;
 typedef struct Sfmedir__V1__MaskedCode Sfmedir__V1__MaskedCode;
+typedef struct Sfmedir__V1__CodeOrigin Sfmedir__V1__CodeOrigin;
+typedef struct Sfmedir__V1__Coding Sfmedir__V1__Coding;
 typedef struct Sfmedir__V1__SearchablePicture Sfmedir__V1__SearchablePicture;
+typedef struct Sfmedir__V1__RecodedImage Sfmedir__V1__RecodedImage;
 typedef struct Sfmedir__V1__StudyTokens Sfmedir__V1__StudyTokens;
 typedef struct Sfmedir__V1__ImageRecord Sfmedir__V1__ImageRecord;
 typedef struct Sfmedir__V1__SlaveEntry Sfmedir__V1__SlaveEntry;
@@ -95,10 +98,43 @@ struct  Sfmedir__V1__MaskedCode
    * The code, in the low `bits` bits.
    */
   uint64_t code;
+  /*
+   * Which generation of the code space made a stored code: the first 8 bytes of the SHA-256 of the
+   * model file.
+   */
+  uint64_t model;
 };
 #define SFMEDIR__V1__MASKED_CODE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__masked_code__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0, 0 }
+    , (char *)protobuf_c_empty_string, 0, 0, 0, 0 }
+
+
+/*
+ * The fields of a MaskedCode that name its model.
+ */
+struct  Sfmedir__V1__CodeOrigin
+{
+  ProtobufCMessage base;
+  char *code_space;
+  uint64_t model;
+};
+#define SFMEDIR__V1__CODE_ORIGIN__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__code_origin__descriptor) \
+    , (char *)protobuf_c_empty_string, 0 }
+
+
+/*
+ * The models that made the codes of an image, in the order of their spaces' names.
+ */
+struct  Sfmedir__V1__Coding
+{
+  ProtobufCMessage base;
+  size_t n_origins;
+  Sfmedir__V1__CodeOrigin **origins;
+};
+#define SFMEDIR__V1__CODING__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__coding__descriptor) \
+    , 0,NULL }
 
 
 /*
@@ -125,10 +161,33 @@ struct  Sfmedir__V1__SearchablePicture
    * 609 bytes or none: the descriptors of nine regions. Masters return them only by FetchRegions.
    */
   ProtobufCBinaryData sealed_regions;
+  /*
+   * 113 bytes or none: like sealed_descriptor, for the space of the second code.
+   */
+  ProtobufCBinaryData second_descriptor;
 };
 #define SFMEDIR__V1__SEARCHABLE_PICTURE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__searchable_picture__descriptor) \
-    , 0, 0,NULL, {0,NULL}, {0,NULL} }
+    , 0, 0,NULL, {0,NULL}, {0,NULL}, {0,NULL} }
+
+
+/*
+ * New codes and descriptors for the pictures of a stored image.
+ */
+struct  Sfmedir__V1__RecodedImage
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData image_id;
+  /*
+   * The revision of the record that they were made for (docs/formats/replicated-log.md).
+   */
+  ProtobufCBinaryData previous_digest;
+  size_t n_pictures;
+  Sfmedir__V1__SearchablePicture **pictures;
+};
+#define SFMEDIR__V1__RECODED_IMAGE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__recoded_image__descriptor) \
+    , {0,NULL}, {0,NULL}, 0,NULL }
 
 
 /*
@@ -294,6 +353,44 @@ Sfmedir__V1__MaskedCode *
 void   sfmedir__v1__masked_code__free_unpacked
                      (Sfmedir__V1__MaskedCode *message,
                       ProtobufCAllocator *allocator);
+/* Sfmedir__V1__CodeOrigin methods */
+void   sfmedir__v1__code_origin__init
+                     (Sfmedir__V1__CodeOrigin         *message);
+size_t sfmedir__v1__code_origin__get_packed_size
+                     (const Sfmedir__V1__CodeOrigin   *message);
+size_t sfmedir__v1__code_origin__pack
+                     (const Sfmedir__V1__CodeOrigin   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__code_origin__pack_to_buffer
+                     (const Sfmedir__V1__CodeOrigin   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__CodeOrigin *
+       sfmedir__v1__code_origin__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__code_origin__free_unpacked
+                     (Sfmedir__V1__CodeOrigin *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__Coding methods */
+void   sfmedir__v1__coding__init
+                     (Sfmedir__V1__Coding         *message);
+size_t sfmedir__v1__coding__get_packed_size
+                     (const Sfmedir__V1__Coding   *message);
+size_t sfmedir__v1__coding__pack
+                     (const Sfmedir__V1__Coding   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__coding__pack_to_buffer
+                     (const Sfmedir__V1__Coding   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__Coding *
+       sfmedir__v1__coding__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__coding__free_unpacked
+                     (Sfmedir__V1__Coding *message,
+                      ProtobufCAllocator *allocator);
 /* Sfmedir__V1__SearchablePicture methods */
 void   sfmedir__v1__searchable_picture__init
                      (Sfmedir__V1__SearchablePicture         *message);
@@ -312,6 +409,25 @@ Sfmedir__V1__SearchablePicture *
                       const uint8_t       *data);
 void   sfmedir__v1__searchable_picture__free_unpacked
                      (Sfmedir__V1__SearchablePicture *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__RecodedImage methods */
+void   sfmedir__v1__recoded_image__init
+                     (Sfmedir__V1__RecodedImage         *message);
+size_t sfmedir__v1__recoded_image__get_packed_size
+                     (const Sfmedir__V1__RecodedImage   *message);
+size_t sfmedir__v1__recoded_image__pack
+                     (const Sfmedir__V1__RecodedImage   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__recoded_image__pack_to_buffer
+                     (const Sfmedir__V1__RecodedImage   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__RecodedImage *
+       sfmedir__v1__recoded_image__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__recoded_image__free_unpacked
+                     (Sfmedir__V1__RecodedImage *message,
                       ProtobufCAllocator *allocator);
 /* Sfmedir__V1__StudyTokens methods */
 void   sfmedir__v1__study_tokens__init
@@ -378,8 +494,17 @@ typedef void (*Sfmedir__V1__Empty_Closure)
 typedef void (*Sfmedir__V1__MaskedCode_Closure)
                  (const Sfmedir__V1__MaskedCode *message,
                   void *closure_data);
+typedef void (*Sfmedir__V1__CodeOrigin_Closure)
+                 (const Sfmedir__V1__CodeOrigin *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__Coding_Closure)
+                 (const Sfmedir__V1__Coding *message,
+                  void *closure_data);
 typedef void (*Sfmedir__V1__SearchablePicture_Closure)
                  (const Sfmedir__V1__SearchablePicture *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__RecodedImage_Closure)
+                 (const Sfmedir__V1__RecodedImage *message,
                   void *closure_data);
 typedef void (*Sfmedir__V1__StudyTokens_Closure)
                  (const Sfmedir__V1__StudyTokens *message,
@@ -400,7 +525,10 @@ extern const ProtobufCEnumDescriptor    sfmedir__v1__picture_remark__descriptor;
 extern const ProtobufCEnumDescriptor    sfmedir__v1__slave_condition__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__empty__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__masked_code__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__code_origin__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__coding__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__searchable_picture__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__recoded_image__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__study_tokens__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__image_record__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__slave_entry__descriptor;

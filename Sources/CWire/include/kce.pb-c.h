@@ -16,6 +16,7 @@ PROTOBUF_C__BEGIN_DECLS
 
 #include "common.pb-c.h"
 #include "keys.pb-c.h"
+#include "models.pb-c.h"
 #include "trust.pb-c.h"
 
 typedef struct Sfmedir__V1__JoinRequest Sfmedir__V1__JoinRequest;
@@ -305,10 +306,16 @@ struct  Sfmedir__V1__KeyStoreState
   size_t n_erasures;
   Sfmedir__V1__Erasure **erasures;
   Sfmedir__V1__PurgeRound *purge;
+  Sfmedir__V1__ModelCatalog *catalog;
+  /*
+   * In the order of the catalog's models.
+   */
+  size_t n_model_records;
+  Sfmedir__V1__SignedModelRecord **model_records;
 };
 #define SFMEDIR__V1__KEY_STORE_STATE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__key_store_state__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL }
+    , (char *)protobuf_c_empty_string, 0, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, NULL, 0,NULL }
 
 
 /* Sfmedir__V1__JoinRequest methods */

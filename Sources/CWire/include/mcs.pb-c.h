@@ -20,6 +20,9 @@ typedef struct Sfmedir__V1__PutImageHeader Sfmedir__V1__PutImageHeader;
 typedef struct Sfmedir__V1__PutImageReply Sfmedir__V1__PutImageReply;
 typedef struct Sfmedir__V1__HasImagesRequest Sfmedir__V1__HasImagesRequest;
 typedef struct Sfmedir__V1__HasImagesReply Sfmedir__V1__HasImagesReply;
+typedef struct Sfmedir__V1__CheckExcludedRequest Sfmedir__V1__CheckExcludedRequest;
+typedef struct Sfmedir__V1__CheckExcludedReply Sfmedir__V1__CheckExcludedReply;
+typedef struct Sfmedir__V1__Translation Sfmedir__V1__Translation;
 typedef struct Sfmedir__V1__SearchImagesRequest Sfmedir__V1__SearchImagesRequest;
 typedef struct Sfmedir__V1__SearchResult Sfmedir__V1__SearchResult;
 typedef struct Sfmedir__V1__FetchImageRequest Sfmedir__V1__FetchImageRequest;
@@ -36,6 +39,10 @@ typedef struct Sfmedir__V1__DeleteImageRequest Sfmedir__V1__DeleteImageRequest;
 typedef struct Sfmedir__V1__DeleteImageReply Sfmedir__V1__DeleteImageReply;
 typedef struct Sfmedir__V1__ListRecordsRequest Sfmedir__V1__ListRecordsRequest;
 typedef struct Sfmedir__V1__ResealImageRequest Sfmedir__V1__ResealImageRequest;
+typedef struct Sfmedir__V1__SetCodesRequest Sfmedir__V1__SetCodesRequest;
+typedef struct Sfmedir__V1__SetCodesReply Sfmedir__V1__SetCodesReply;
+typedef struct Sfmedir__V1__CodingCount Sfmedir__V1__CodingCount;
+typedef struct Sfmedir__V1__CountCodesReply Sfmedir__V1__CountCodesReply;
 typedef struct Sfmedir__V1__SetWithheldRequest Sfmedir__V1__SetWithheldRequest;
 typedef struct Sfmedir__V1__ListImagesRequest Sfmedir__V1__ListImagesRequest;
 typedef struct Sfmedir__V1__ListImagesReply Sfmedir__V1__ListImagesReply;
@@ -148,11 +155,61 @@ struct  Sfmedir__V1__HasImagesReply
     , 0,NULL }
 
 
+struct  Sfmedir__V1__CheckExcludedRequest
+{
+  ProtobufCMessage base;
+  /*
+   * Patient tokens, instance tokens and image ids; at most 10000.
+   */
+  size_t n_names;
+  ProtobufCBinaryData *names;
+};
+#define SFMEDIR__V1__CHECK_EXCLUDED_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__check_excluded_request__descriptor) \
+    , 0,NULL }
+
+
+struct  Sfmedir__V1__CheckExcludedReply
+{
+  ProtobufCMessage base;
+  /*
+   * For each name: whether the patient is withheld, or officers have erased the image.
+   */
+  size_t n_excluded;
+  protobuf_c_boolean *excluded;
+  /*
+   * Earlier answers to this owner hold as long as this value is the same.
+   */
+  ProtobufCBinaryData version;
+};
+#define SFMEDIR__V1__CHECK_EXCLUDED_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__check_excluded_reply__descriptor) \
+    , 0,NULL, {0,NULL} }
+
+
+/*
+ * Makes the distances of two code spaces comparable.
+ */
+struct  Sfmedir__V1__Translation
+{
+  ProtobufCMessage base;
+  char *code_space;
+  /*
+   * For each distance from 0 to the code's length, 2 bytes in network order. The numbers do not fall.
+   */
+  ProtobufCBinaryData values;
+};
+#define SFMEDIR__V1__TRANSLATION__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__translation__descriptor) \
+    , (char *)protobuf_c_empty_string, {0,NULL} }
+
+
 struct  Sfmedir__V1__SearchImagesRequest
 {
   ProtobufCMessage base;
   /*
-   * One code for each pair of code space and key version that the user can compute.
+   * One code for each pair of code space and key version that the user can compute. A picture is
+   * compared in the first of these spaces in which it has a code.
    */
   size_t n_codes;
   Sfmedir__V1__MaskedCode **codes;
@@ -161,10 +218,15 @@ struct  Sfmedir__V1__SearchImagesRequest
    * Not 0: any master may answer, if its state is at most this old.
    */
   uint64_t maximum_age_milliseconds;
+  /*
+   * A space without one has 65535 * distance / length.
+   */
+  size_t n_translations;
+  Sfmedir__V1__Translation **translations;
 };
 #define SFMEDIR__V1__SEARCH_IMAGES_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__search_images_request__descriptor) \
-    , 0,NULL, 0, 0 }
+    , 0,NULL, 0, 0, 0,NULL }
 
 
 struct  Sfmedir__V1__SearchResult
@@ -282,10 +344,15 @@ struct  Sfmedir__V1__DescribedPicture
    */
   char *code_space;
   ProtobufCBinaryData sealed_descriptor;
+  /*
+   * Empty unless the picture has a descriptor in a second code space.
+   */
+  char *second_space;
+  ProtobufCBinaryData second_descriptor;
 };
 #define SFMEDIR__V1__DESCRIBED_PICTURE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__described_picture__descriptor) \
-    , 0, (char *)protobuf_c_empty_string, {0,NULL} }
+    , 0, (char *)protobuf_c_empty_string, {0,NULL}, (char *)protobuf_c_empty_string, {0,NULL} }
 
 
 struct  Sfmedir__V1__ImageChanges
@@ -400,7 +467,8 @@ typedef enum {
   SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION_IMAGE_ID = 2,
   SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION_TOKEN = 3,
   SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION_OUTDATED = 4,
-  SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION_SUPERSEDED_ID = 5
+  SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION_SUPERSEDED_ID = 5,
+  SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION_CODING = 8
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__LIST_RECORDS_REQUEST__SELECTION__CASE)
 } Sfmedir__V1__ListRecordsRequest__SelectionCase;
 
@@ -437,6 +505,10 @@ struct  Sfmedir__V1__ListRecordsRequest
      * The record that this image had before it was resealed, if that can still be undone.
      */
     ProtobufCBinaryData superseded_id;
+    /*
+     * Records with codes of exactly these models, except removed ones.
+     */
+    Sfmedir__V1__Coding *coding;
   };
 };
 #define SFMEDIR__V1__LIST_RECORDS_REQUEST__INIT \
@@ -449,13 +521,65 @@ struct  Sfmedir__V1__ResealImageRequest
   ProtobufCMessage base;
   Sfmedir__V1__ImageRecord *record;
   /*
-   * The SHA-256 of the wrapped key that it replaces.
+   * The revision of the record that it replaces (docs/formats/replicated-log.md).
    */
   ProtobufCBinaryData previous_digest;
 };
 #define SFMEDIR__V1__RESEAL_IMAGE_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__reseal_image_request__descriptor) \
     , NULL, {0,NULL} }
+
+
+struct  Sfmedir__V1__SetCodesRequest
+{
+  ProtobufCMessage base;
+  /*
+   * At most 1000, and 256 KiB.
+   */
+  size_t n_images;
+  Sfmedir__V1__RecodedImage **images;
+};
+#define SFMEDIR__V1__SET_CODES_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__set_codes_request__descriptor) \
+    , 0,NULL }
+
+
+struct  Sfmedir__V1__SetCodesReply
+{
+  ProtobufCMessage base;
+  /*
+   * Images that are removed or erased, have another revision, or need a closed key.
+   */
+  uint32_t skipped;
+};
+#define SFMEDIR__V1__SET_CODES_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__set_codes_reply__descriptor) \
+    , 0 }
+
+
+struct  Sfmedir__V1__CodingCount
+{
+  ProtobufCMessage base;
+  Sfmedir__V1__Coding *coding;
+  uint64_t images;
+};
+#define SFMEDIR__V1__CODING_COUNT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__coding_count__descriptor) \
+    , NULL, 0 }
+
+
+struct  Sfmedir__V1__CountCodesReply
+{
+  ProtobufCMessage base;
+  /*
+   * At most 1000.
+   */
+  size_t n_counts;
+  Sfmedir__V1__CodingCount **counts;
+};
+#define SFMEDIR__V1__COUNT_CODES_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__count_codes_reply__descriptor) \
+    , 0,NULL }
 
 
 struct  Sfmedir__V1__SetWithheldRequest
@@ -1037,6 +1161,63 @@ Sfmedir__V1__HasImagesReply *
 void   sfmedir__v1__has_images_reply__free_unpacked
                      (Sfmedir__V1__HasImagesReply *message,
                       ProtobufCAllocator *allocator);
+/* Sfmedir__V1__CheckExcludedRequest methods */
+void   sfmedir__v1__check_excluded_request__init
+                     (Sfmedir__V1__CheckExcludedRequest         *message);
+size_t sfmedir__v1__check_excluded_request__get_packed_size
+                     (const Sfmedir__V1__CheckExcludedRequest   *message);
+size_t sfmedir__v1__check_excluded_request__pack
+                     (const Sfmedir__V1__CheckExcludedRequest   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__check_excluded_request__pack_to_buffer
+                     (const Sfmedir__V1__CheckExcludedRequest   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__CheckExcludedRequest *
+       sfmedir__v1__check_excluded_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__check_excluded_request__free_unpacked
+                     (Sfmedir__V1__CheckExcludedRequest *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__CheckExcludedReply methods */
+void   sfmedir__v1__check_excluded_reply__init
+                     (Sfmedir__V1__CheckExcludedReply         *message);
+size_t sfmedir__v1__check_excluded_reply__get_packed_size
+                     (const Sfmedir__V1__CheckExcludedReply   *message);
+size_t sfmedir__v1__check_excluded_reply__pack
+                     (const Sfmedir__V1__CheckExcludedReply   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__check_excluded_reply__pack_to_buffer
+                     (const Sfmedir__V1__CheckExcludedReply   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__CheckExcludedReply *
+       sfmedir__v1__check_excluded_reply__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__check_excluded_reply__free_unpacked
+                     (Sfmedir__V1__CheckExcludedReply *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__Translation methods */
+void   sfmedir__v1__translation__init
+                     (Sfmedir__V1__Translation         *message);
+size_t sfmedir__v1__translation__get_packed_size
+                     (const Sfmedir__V1__Translation   *message);
+size_t sfmedir__v1__translation__pack
+                     (const Sfmedir__V1__Translation   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__translation__pack_to_buffer
+                     (const Sfmedir__V1__Translation   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__Translation *
+       sfmedir__v1__translation__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__translation__free_unpacked
+                     (Sfmedir__V1__Translation *message,
+                      ProtobufCAllocator *allocator);
 /* Sfmedir__V1__SearchImagesRequest methods */
 void   sfmedir__v1__search_images_request__init
                      (Sfmedir__V1__SearchImagesRequest         *message);
@@ -1340,6 +1521,82 @@ Sfmedir__V1__ResealImageRequest *
                       const uint8_t       *data);
 void   sfmedir__v1__reseal_image_request__free_unpacked
                      (Sfmedir__V1__ResealImageRequest *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__SetCodesRequest methods */
+void   sfmedir__v1__set_codes_request__init
+                     (Sfmedir__V1__SetCodesRequest         *message);
+size_t sfmedir__v1__set_codes_request__get_packed_size
+                     (const Sfmedir__V1__SetCodesRequest   *message);
+size_t sfmedir__v1__set_codes_request__pack
+                     (const Sfmedir__V1__SetCodesRequest   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__set_codes_request__pack_to_buffer
+                     (const Sfmedir__V1__SetCodesRequest   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__SetCodesRequest *
+       sfmedir__v1__set_codes_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__set_codes_request__free_unpacked
+                     (Sfmedir__V1__SetCodesRequest *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__SetCodesReply methods */
+void   sfmedir__v1__set_codes_reply__init
+                     (Sfmedir__V1__SetCodesReply         *message);
+size_t sfmedir__v1__set_codes_reply__get_packed_size
+                     (const Sfmedir__V1__SetCodesReply   *message);
+size_t sfmedir__v1__set_codes_reply__pack
+                     (const Sfmedir__V1__SetCodesReply   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__set_codes_reply__pack_to_buffer
+                     (const Sfmedir__V1__SetCodesReply   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__SetCodesReply *
+       sfmedir__v1__set_codes_reply__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__set_codes_reply__free_unpacked
+                     (Sfmedir__V1__SetCodesReply *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__CodingCount methods */
+void   sfmedir__v1__coding_count__init
+                     (Sfmedir__V1__CodingCount         *message);
+size_t sfmedir__v1__coding_count__get_packed_size
+                     (const Sfmedir__V1__CodingCount   *message);
+size_t sfmedir__v1__coding_count__pack
+                     (const Sfmedir__V1__CodingCount   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__coding_count__pack_to_buffer
+                     (const Sfmedir__V1__CodingCount   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__CodingCount *
+       sfmedir__v1__coding_count__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__coding_count__free_unpacked
+                     (Sfmedir__V1__CodingCount *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__CountCodesReply methods */
+void   sfmedir__v1__count_codes_reply__init
+                     (Sfmedir__V1__CountCodesReply         *message);
+size_t sfmedir__v1__count_codes_reply__get_packed_size
+                     (const Sfmedir__V1__CountCodesReply   *message);
+size_t sfmedir__v1__count_codes_reply__pack
+                     (const Sfmedir__V1__CountCodesReply   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__count_codes_reply__pack_to_buffer
+                     (const Sfmedir__V1__CountCodesReply   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__CountCodesReply *
+       sfmedir__v1__count_codes_reply__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__count_codes_reply__free_unpacked
+                     (Sfmedir__V1__CountCodesReply *message,
                       ProtobufCAllocator *allocator);
 /* Sfmedir__V1__SetWithheldRequest methods */
 void   sfmedir__v1__set_withheld_request__init
@@ -1754,6 +2011,15 @@ typedef void (*Sfmedir__V1__HasImagesRequest_Closure)
 typedef void (*Sfmedir__V1__HasImagesReply_Closure)
                  (const Sfmedir__V1__HasImagesReply *message,
                   void *closure_data);
+typedef void (*Sfmedir__V1__CheckExcludedRequest_Closure)
+                 (const Sfmedir__V1__CheckExcludedRequest *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__CheckExcludedReply_Closure)
+                 (const Sfmedir__V1__CheckExcludedReply *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__Translation_Closure)
+                 (const Sfmedir__V1__Translation *message,
+                  void *closure_data);
 typedef void (*Sfmedir__V1__SearchImagesRequest_Closure)
                  (const Sfmedir__V1__SearchImagesRequest *message,
                   void *closure_data);
@@ -1801,6 +2067,18 @@ typedef void (*Sfmedir__V1__ListRecordsRequest_Closure)
                   void *closure_data);
 typedef void (*Sfmedir__V1__ResealImageRequest_Closure)
                  (const Sfmedir__V1__ResealImageRequest *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__SetCodesRequest_Closure)
+                 (const Sfmedir__V1__SetCodesRequest *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__SetCodesReply_Closure)
+                 (const Sfmedir__V1__SetCodesReply *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__CodingCount_Closure)
+                 (const Sfmedir__V1__CodingCount *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__CountCodesReply_Closure)
+                 (const Sfmedir__V1__CountCodesReply *message,
                   void *closure_data);
 typedef void (*Sfmedir__V1__SetWithheldRequest_Closure)
                  (const Sfmedir__V1__SetWithheldRequest *message,
@@ -1912,6 +2190,18 @@ struct Sfmedir__V1__MasterCloud_Service
                        const Sfmedir__V1__ResealImageRequest *input,
                        Sfmedir__V1__Empty_Closure closure,
                        void *closure_data);
+  void (*check_excluded)(Sfmedir__V1__MasterCloud_Service *service,
+                         const Sfmedir__V1__CheckExcludedRequest *input,
+                         Sfmedir__V1__CheckExcludedReply_Closure closure,
+                         void *closure_data);
+  void (*set_codes)(Sfmedir__V1__MasterCloud_Service *service,
+                    const Sfmedir__V1__SetCodesRequest *input,
+                    Sfmedir__V1__SetCodesReply_Closure closure,
+                    void *closure_data);
+  void (*count_codes)(Sfmedir__V1__MasterCloud_Service *service,
+                      const Sfmedir__V1__Empty *input,
+                      Sfmedir__V1__CountCodesReply_Closure closure,
+                      void *closure_data);
   void (*set_withheld)(Sfmedir__V1__MasterCloud_Service *service,
                        const Sfmedir__V1__SetWithheldRequest *input,
                        Sfmedir__V1__Empty_Closure closure,
@@ -1986,6 +2276,9 @@ void sfmedir__v1__master_cloud__init (Sfmedir__V1__MasterCloud_Service *service,
       function_prefix__ ## restore_image,\
       function_prefix__ ## list_records,\
       function_prefix__ ## reseal_image,\
+      function_prefix__ ## check_excluded,\
+      function_prefix__ ## set_codes,\
+      function_prefix__ ## count_codes,\
       function_prefix__ ## set_withheld,\
       function_prefix__ ## list_images,\
       function_prefix__ ## cluster_status,\
@@ -2040,6 +2333,18 @@ void sfmedir__v1__master_cloud__reseal_image(ProtobufCService *service,
                                              const Sfmedir__V1__ResealImageRequest *input,
                                              Sfmedir__V1__Empty_Closure closure,
                                              void *closure_data);
+void sfmedir__v1__master_cloud__check_excluded(ProtobufCService *service,
+                                               const Sfmedir__V1__CheckExcludedRequest *input,
+                                               Sfmedir__V1__CheckExcludedReply_Closure closure,
+                                               void *closure_data);
+void sfmedir__v1__master_cloud__set_codes(ProtobufCService *service,
+                                          const Sfmedir__V1__SetCodesRequest *input,
+                                          Sfmedir__V1__SetCodesReply_Closure closure,
+                                          void *closure_data);
+void sfmedir__v1__master_cloud__count_codes(ProtobufCService *service,
+                                            const Sfmedir__V1__Empty *input,
+                                            Sfmedir__V1__CountCodesReply_Closure closure,
+                                            void *closure_data);
 void sfmedir__v1__master_cloud__set_withheld(ProtobufCService *service,
                                              const Sfmedir__V1__SetWithheldRequest *input,
                                              Sfmedir__V1__Empty_Closure closure,
@@ -2104,6 +2409,9 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__put_image_header__descripto
 extern const ProtobufCMessageDescriptor sfmedir__v1__put_image_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__has_images_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__has_images_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__check_excluded_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__check_excluded_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__translation__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__search_images_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__search_result__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__fetch_image_request__descriptor;
@@ -2120,6 +2428,10 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__delete_image_request__descr
 extern const ProtobufCMessageDescriptor sfmedir__v1__delete_image_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_records_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__reseal_image_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__set_codes_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__set_codes_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__coding_count__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__count_codes_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__set_withheld_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_images_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_images_reply__descriptor;

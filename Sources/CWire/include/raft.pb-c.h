@@ -25,6 +25,7 @@ typedef struct Sfmedir__V1__DeleteImage Sfmedir__V1__DeleteImage;
 typedef struct Sfmedir__V1__RestoreImage Sfmedir__V1__RestoreImage;
 typedef struct Sfmedir__V1__EraseImage Sfmedir__V1__EraseImage;
 typedef struct Sfmedir__V1__ResealImage Sfmedir__V1__ResealImage;
+typedef struct Sfmedir__V1__SetCodes Sfmedir__V1__SetCodes;
 typedef struct Sfmedir__V1__ResealThreshold Sfmedir__V1__ResealThreshold;
 typedef struct Sfmedir__V1__ForgetSuperseded Sfmedir__V1__ForgetSuperseded;
 typedef struct Sfmedir__V1__SetWithheld Sfmedir__V1__SetWithheld;
@@ -225,13 +226,28 @@ struct  Sfmedir__V1__ResealImage
   ProtobufCMessage base;
   Sfmedir__V1__ImageRecord *record;
   /*
-   * The SHA-256 of the wrapped key that it replaces. If the record has another one, it stays.
+   * The revision of the record that it replaces. If the record has another one, it stays.
    */
   ProtobufCBinaryData previous_digest;
 };
 #define SFMEDIR__V1__RESEAL_IMAGE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__reseal_image__descriptor) \
     , NULL, {0,NULL} }
+
+
+/*
+ * Replaces the pictures of records. One image of another owner refuses the whole command.
+ */
+struct  Sfmedir__V1__SetCodes
+{
+  ProtobufCMessage base;
+  char *owner;
+  size_t n_images;
+  Sfmedir__V1__RecodedImage **images;
+};
+#define SFMEDIR__V1__SET_CODES__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__set_codes__descriptor) \
+    , (char *)protobuf_c_empty_string, 0,NULL }
 
 
 /*
@@ -484,7 +500,8 @@ typedef enum {
   SFMEDIR__V1__LOG_COMMAND__COMMAND_RESEAL_IMAGE = 21,
   SFMEDIR__V1__LOG_COMMAND__COMMAND_RESEAL_THRESHOLD = 22,
   SFMEDIR__V1__LOG_COMMAND__COMMAND_SET_WITHHELD = 23,
-  SFMEDIR__V1__LOG_COMMAND__COMMAND_FORGET_SUPERSEDED = 24
+  SFMEDIR__V1__LOG_COMMAND__COMMAND_FORGET_SUPERSEDED = 24,
+  SFMEDIR__V1__LOG_COMMAND__COMMAND_SET_CODES = 25
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__LOG_COMMAND__COMMAND__CASE)
 } Sfmedir__V1__LogCommand__CommandCase;
 
@@ -524,6 +541,7 @@ struct  Sfmedir__V1__LogCommand
     Sfmedir__V1__ResealThreshold *reseal_threshold;
     Sfmedir__V1__SetWithheld *set_withheld;
     Sfmedir__V1__ForgetSuperseded *forget_superseded;
+    Sfmedir__V1__SetCodes *set_codes;
   };
 };
 #define SFMEDIR__V1__LOG_COMMAND__INIT \
@@ -545,10 +563,14 @@ struct  Sfmedir__V1__LogOutcome
   char *reason;
   protobuf_c_boolean existed;
   uint32_t epoch;
+  /*
+   * As in SetCodesReply.
+   */
+  uint32_t skipped;
 };
 #define SFMEDIR__V1__LOG_OUTCOME__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__log_outcome__descriptor) \
-    , 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0 }
+    , 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0 }
 
 
 struct  Sfmedir__V1__RaftRequestVote
@@ -1079,6 +1101,25 @@ Sfmedir__V1__ResealImage *
                       const uint8_t       *data);
 void   sfmedir__v1__reseal_image__free_unpacked
                      (Sfmedir__V1__ResealImage *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__SetCodes methods */
+void   sfmedir__v1__set_codes__init
+                     (Sfmedir__V1__SetCodes         *message);
+size_t sfmedir__v1__set_codes__get_packed_size
+                     (const Sfmedir__V1__SetCodes   *message);
+size_t sfmedir__v1__set_codes__pack
+                     (const Sfmedir__V1__SetCodes   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__set_codes__pack_to_buffer
+                     (const Sfmedir__V1__SetCodes   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__SetCodes *
+       sfmedir__v1__set_codes__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__set_codes__free_unpacked
+                     (Sfmedir__V1__SetCodes *message,
                       ProtobufCAllocator *allocator);
 /* Sfmedir__V1__ResealThreshold methods */
 void   sfmedir__v1__reseal_threshold__init
@@ -1771,6 +1812,9 @@ typedef void (*Sfmedir__V1__EraseImage_Closure)
 typedef void (*Sfmedir__V1__ResealImage_Closure)
                  (const Sfmedir__V1__ResealImage *message,
                   void *closure_data);
+typedef void (*Sfmedir__V1__SetCodes_Closure)
+                 (const Sfmedir__V1__SetCodes *message,
+                  void *closure_data);
 typedef void (*Sfmedir__V1__ResealThreshold_Closure)
                  (const Sfmedir__V1__ResealThreshold *message,
                   void *closure_data);
@@ -1965,6 +2009,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__delete_image__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__restore_image__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__erase_image__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__reseal_image__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__set_codes__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__reseal_threshold__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__forget_superseded__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__set_withheld__descriptor;

@@ -45,7 +45,10 @@ public struct SFMedIR: AsyncParsableCommand {
         ]),
       CommandGroup(
         name: "Development",
-        subcommands: [DevCommand.self, ModelCommand.self, BenchCommand.self, PhantomCommand.self]),
+        subcommands: [
+          DevCommand.self, ModelCommand.self, CampaignCommand.self, FederationCommand.self,
+          BenchCommand.self, PhantomCommand.self,
+        ]),
     ])
 
   public init() {}

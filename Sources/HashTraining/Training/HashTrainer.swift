@@ -213,7 +213,7 @@ public final class HashTrainer {
   ///   - observer: receives the number and the result of each step. Returns whether to continue.
   /// - Returns: the number of the next batch, or ``batchesPerEpoch`` at the end.
   public func run(
-    epoch: Int, of epochs: Int, from first: Int = 0, agreesOnCodes: Bool = false,
+    epoch: Int, of epochs: Double, from first: Int = 0, agreesOnCodes: Bool = false,
     observer: (Int, Step) -> Bool
   ) throws(TrainingError) -> Int {
     var random = TrainingRandom.numbers(recipe.seed, .order, [recipe.stage, epoch])
@@ -221,7 +221,7 @@ public final class HashTrainer {
     let batches = batchesPerEpoch
     for batch in first..<batches {
       let position = Double(epoch) + Double(batch) / Double(batches)
-      let rate = recipe.schedule.rate(at: position + 1e-3, of: Double(epochs))
+      let rate = recipe.schedule.rate(at: position + 1e-3, of: epochs)
       for at in 0..<recipe.batchSize {
         let position = order[batch * recipe.batchSize + at]
         self.batch.positions[at] = position

@@ -100,7 +100,7 @@ extension ImageUser {
     defer { opened.memory?.leave() }
     var found = CaseSearch.Case(
       candidate: candidate, site: Identity.site(of: opened.record.owner), tags: opened.record.tags)
-    if isQuery || opened.sealed.withheld || opened.match != .matches { return found }
+    if isQuery || opened.sealed.withheld || opened.match?.isFalse != false { return found }
     found.thumbnail = try await picture(of: opened, candidate.frame, side: CaseSheet.pictureSide)
     return found
   }

@@ -68,7 +68,7 @@ extension ImageUser {
   /// Fetches an image for the page. Consent may have changed since the search.
   func fetchShown(_ image: ImageID, withFile: Bool, _ context: CallContext) async throws -> Opened {
     let opened = try await fetch(image, 0, withFile: withFile, context)
-    guard !opened.sealed.withheld, (opened.match ?? .matches) == .matches else {
+    guard !opened.sealed.withheld, opened.match?.isFalse != true else {
       throw RPCError(.notFound, "This case is no longer available.")
     }
     context.audit(images: [image.bytes])

@@ -121,7 +121,7 @@ extension KeyStoreContents {
     }
     add("Nodes that confirmed the purge of their files:", purged)
     let disks = state.members.filter {
-      !$0.roleSet.isDisjoint(with: [.master, .witness, .slave, .imageUser, .gateway])
+      !$0.roleSet.isDisjoint(with: [.master, .witness, .slave, .imageOwner, .imageUser, .gateway])
         && (!$0.isActive || !purged.contains($0.name))
     }
     add(

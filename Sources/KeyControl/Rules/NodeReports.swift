@@ -72,12 +72,13 @@ struct NodeReports: Sendable {
 
   func remarks(of node: String) -> [String] { entries[node]?.purge.remarks ?? [] }
 
-  /// The members whose files have parts of images: voters, slaves in use, users and gateways.
+  /// The members that store parts of images: voters, slaves in use, owners, users and gateways.
   func purgingNodes(_ contents: KeyStoreContents) -> [String] {
     let inUse = Set(contents.state.voters + (leader?.voters ?? []) + (leader?.slaves ?? []))
     return contents.state.members.filter {
       $0.isActive
-        && (inUse.contains($0.name) || !$0.roleSet.isDisjoint(with: [.imageUser, .gateway]))
+        && (inUse.contains($0.name)
+          || !$0.roleSet.isDisjoint(with: [.imageOwner, .imageUser, .gateway]))
     }.map(\.name).sorted()
   }
 

@@ -17,6 +17,7 @@ final class KeyControlService: Sendable {
     var bulletin = Bulletin()
     var keys: [KnownKey] = []
     var grants: [Grant] = []
+    var codeSpaces: [String] = []
   }
 
   let configuration: KeyControlConfiguration
@@ -57,6 +58,7 @@ final class KeyControlService: Sendable {
     registerMemberMethods(on: &router)
     registerKeyMethods(on: &router)
     registerReportMethods(on: &router)
+    RegistryService(self).register(on: &router)
   }
 
   var now: UInt64 { clock.wallMilliseconds() }
@@ -116,13 +118,17 @@ final class KeyControlService: Sendable {
         authorities: contents.trustedAuthorities,
         revocations: state.revocations.suffix(Self.publishedRevocations), alarms: state.alarms,
         voters: state.voters, purge: state.purge)
-      if state.keys != published.keys || state.grants != published.grants {
+      let spaces = contents.codeSpaces(beside: configuration.codeSpaces)
+      if state.keys != published.keys || state.grants != published.grants
+        || spaces != published.codeSpaces
+      {
         new.keysSequence = max(now, old.keysSequence + 1)
       }
       guard new != old else { return }
       new.sequence = max(now, old.sequence + 1)
       try certificates.follow(new)
-      published = Published(bulletin: new, keys: state.keys, grants: state.grants)
+      published = Published(
+        bulletin: new, keys: state.keys, grants: state.grants, codeSpaces: spaces)
     }
   }
 

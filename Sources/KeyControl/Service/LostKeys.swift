@@ -54,7 +54,7 @@ extension KeyControlService {
         throw RPCError(.invalidArgument, "the recipient key is not an X-Wing public key")
       }
       return FetchKeysReply(
-        keys: sealed, codeSpaces: configuration.codeSpaces,
+        keys: sealed, codeSpaces: contents.codeSpaces(beside: configuration.codeSpaces),
         inventory: try contents.signedInventory(at: now),
         grants: identity.role == .master ? contents.state.grants : [])
     }

@@ -89,10 +89,7 @@ extension ImageChange {
     let record = try ImageRecord(decoding: bytes)
     (owner, collection) = (record.owner, record.collection)
     for picture in record.pictures where !picture.sealedDescriptor.isEmpty {
-      let described = DescribedPicture(
-        frame: picture.frame, codeSpace: picture.codeSpace,
-        sealedDescriptor: picture.sealedDescriptor)
-      pictures.append(described)
+      pictures.append(DescribedPicture(picture))
     }
   }
 }

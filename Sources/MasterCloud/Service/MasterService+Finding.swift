@@ -10,6 +10,12 @@ extension MasterService {
     CollectionAccess(of: user, grants: keys.ring.grants)
   }
 
+  /// An owner fetches for re-coding. Its site's grants and other owners do not count for it.
+  private func mayFetch(_ record: ImageRecord, _ caller: Identity) -> Bool {
+    caller.role == .imageOwner
+      ? record.owner == caller.node : access(of: caller).opens(record.collectionName)
+  }
+
   func fetchImage(_ call: ServerCall<FetchImageRequest, FetchImageHeader>) async throws {
     let request = try await call.receiveMessage()
     let id = try RecordRules.imageID(request.imageID)
@@ -19,7 +25,7 @@ extension MasterService {
     let missing = RPCError(
       .notFound, "image \(id) is not stored, or not granted to this site", reason: "NoSuchImage")
     guard let image = try await state.image(id.bytes), !image.record.isRemoved,
-      access(of: call.context.identity).opens(image.record.collectionName)
+      mayFetch(image.record, call.context.identity)
     else { throw missing }
     var record = image.record.visible(to: call.context.identity)
     if request.withoutImage { return try await call.send(FetchImageHeader(record: record)) }
@@ -55,7 +61,7 @@ extension MasterService {
     guard (1...256).contains(request.codes.count) else {
       throw RPCError(.invalidArgument, "a search needs 1 to 256 codes, not \(request.codes.count)")
     }
-    for code in request.codes { try RecordRules.check(code) }
+    let codes = try CodeQuery.all(in: request)
     guard
       Set(request.codes.map { [$0.codeSpace, "\($0.indexKeyVersion)"] }).count
         == request.codes.count
@@ -73,7 +79,7 @@ extension MasterService {
     }
     let access = access(of: call.context.identity)
     let hits = try await queries.run(for: call.context.caller) {
-      try await state.search(request.codes, count: Int(request.count)) { access.opens($0) }
+      try await state.search(codes, count: Int(request.count)) { access.opens($0) }
     }
     call.context.audit(images: hits.map(\.record.imageID))
     for (rank, hit) in hits.enumerated() {

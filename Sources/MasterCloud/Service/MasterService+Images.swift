@@ -6,7 +6,7 @@ import RPC
 /// Storing and listing images.
 extension MasterService {
   static let maximumListed = 500
-  private static let maximumQueriedIDs = 10_000
+  static let maximumQueriedIDs = 10_000
 
   static func pageLimit(_ requested: UInt32) -> Int {
     requested == 0 ? maximumListed : min(Int(requested), maximumListed)

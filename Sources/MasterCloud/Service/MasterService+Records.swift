@@ -3,7 +3,7 @@ import Enrollment
 import Messages
 import RPC
 
-/// What an owner does with its stored records: remove, restore, reseal, withhold.
+/// What an owner does with its stored records: remove, restore, reseal, re-code, withhold.
 extension MasterService {
   func registerRecordMethods(on router: inout Router) {
     router.unary(MasterCloudMethods.deleteImage) { [self] request, context in
@@ -27,6 +27,15 @@ extension MasterService {
       return reply
     }
     router.unary(MasterCloudMethods.resealImage) { try await self.resealImage($0, $1) }
+    router.unary(MasterCloudMethods.setCodes) { try await self.setCodes($0, $1) }
+    router.unary(MasterCloudMethods.countCodes) { [self] _, context in
+      try await log.readBarrier()
+      let owner = context.identity.node
+      return try await queries.run(for: context.caller) {
+        CountCodesReply(counts: try await state.read { try $0.codings(of: owner) })
+      }
+    }
+    router.unary(MasterCloudMethods.checkExcluded) { try await self.checkExcluded($0, $1) }
     router.unary(MasterCloudMethods.setWithheld) { [self] request, context in
       guard request.patientToken.count == RecordRules.patientTokenBytes else {
         throw RPCError(
@@ -69,6 +78,7 @@ extension MasterService {
         let record = try await state.read { try $0.superseded(id) }
         return ListImagesReply(records: [record].compactMap { $0?.owner == owner ? $0 : nil })
       case .token(let token): selection.token = token
+      case .coding(let coding): selection.includes = { !$0.isRemoved && $0.coding == coding }
       case .outdated:
         let keys = try await state.read { try $0.outdatedKeys(of: owner) }.filter {
           $0.name != .threshold
@@ -81,6 +91,23 @@ extension MasterService {
         after: request.after, limit: Self.pageLimit(request.limit), selection)
       return ListImagesReply(records: records, more: more)
     }
+  }
+
+  private func setCodes(_ request: SetCodesRequest, _ context: CallContext) async throws
+    -> SetCodesReply
+  {
+    let set = SetCodes(owner: context.identity.node, images: request.images)
+    try RecordRules.check(set)
+    context.audit(images: set.images.map(\.imageID))
+    let needs = set.images.flatMap(\.pictures).flatMap(\.codes).flatMap { code -> [KeyNeed] in
+      [.codeSpace(code.codeSpace), .version(.index, code.indexKeyVersion)]
+    }
+    try await RecordRules.check(needs, against: keys)
+    let outcome = try await recodings.run(for: context.caller) {
+      try await log.propose(.setCodes(set))
+    }
+    try outcome.check()
+    return SetCodesReply(skipped: outcome.skipped)
   }
 
   private func resealImage(_ request: ResealImageRequest, _ context: CallContext) async throws

@@ -36,6 +36,8 @@ public final class MasterService: Sendable {
   /// Bounds concurrent queries of the state, because log entries are applied between their steps.
   let queries = AdmissionGate(
     name: "queries of the state", places: 16, bytes: 1, queueLimit: 4096)
+  /// One `SetCodes` is as much work as many uploads, so only a few are in the log at a time.
+  let recodings = AdmissionGate(name: "new codes", places: 2, bytes: 1, queueLimit: 256)
   /// Whether the state is being copied for a backup.
   let isCopying = Locked(false)
   /// Whether the voters or the level are being changed.

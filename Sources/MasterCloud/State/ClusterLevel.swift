@@ -16,7 +16,7 @@ extension LogCommand {
     case nil, .beginUpload, .commitUpload, .abortUpload, .deleteImage, .shadowsCollected,
       .beginMove, .commitMove, .abortMove, .setSlaveCondition, .addSlave, .removeSlave, .setQuota,
       .keepInventory, .acceptState, .raiseLevel, .restoreImage, .eraseImage, .resealImage,
-      .resealThreshold, .setWithheld, .forgetSuperseded:
+      .resealThreshold, .setWithheld, .forgetSuperseded, .setCodes:
       1
     }
   }

@@ -144,13 +144,14 @@ actor ClusterState: ReplicatedStateMachine {
   private func apply(_ steps: [StateMachine.Step], first: UInt64) throws -> [LogOutcome?] {
     try machine.apply(steps, first: first).map { applied in
       if let id = ImageID(applied.replaced) { index.remove(id) }
-      switch applied.change {
-      case .stored(let record)?: index.insert(record)
-      case .resealed(let record)?:
-        if let id = ImageID(record.imageID) { index.remove(id) }
-        index.insert(record)
-      case .deleted(let id)?: if let id = ImageID(id) { index.remove(id) }
-      case nil: break
+      for change in applied.changes {
+        switch change {
+        case .stored(let record): index.insert(record)
+        case .resealed(let record):
+          if let id = ImageID(record.imageID) { index.remove(id) }
+          index.insert(record)
+        case .deleted(let id): if let id = ImageID(id) { index.remove(id) }
+        }
       }
       return applied.outcome
     }
@@ -344,9 +345,9 @@ actor ClusterState: ReplicatedStateMachine {
     Task(executorPreference: thread) { [weak self] in _ = await self?.fillIndex() }
   }
 
-  /// Returns the nearest images over all given codes, ordered by distance, then by id. After a
+  /// Returns the nearest images over all given codes, ordered by rank, then by id. After a
   /// start it waits until the index is filled.
-  func search(_ codes: [MaskedCode], count: Int, in isOpen: @Sendable (CollectionName) -> Bool)
+  func search(_ codes: [CodeQuery], count: Int, in isOpen: @Sendable (CollectionName) -> Bool)
     async throws -> [Hit]
   {
     while !index.isWhole {
@@ -358,7 +359,7 @@ actor ClusterState: ReplicatedStateMachine {
       }
       try Task.checkCancellation()
     }
-    var best: [ImageID: Int] = [:]
+    var best: [ImageID: CodeQuery.Rank] = [:]
     for code in codes {
       // Another state may have been installed meanwhile.
       guard index.isWhole else { return try await search(codes, count: count, in: isOpen) }
@@ -366,15 +367,16 @@ actor ClusterState: ReplicatedStateMachine {
       // Log entries are applied on this thread too. They wait for one code at most.
       await Task.yield()
     }
-    let nearest = best.sorted { ($0.value, $0.key) < ($1.value, $1.key) }.prefix(count)
+    let nearest = best.sorted { $0.value == $1.value ? $0.key < $1.key : $0.value < $1.value }
+      .prefix(count)
     var hits: [Hit] = []
-    for (number, (id, distance)) in nearest.enumerated() {
+    for (number, (id, rank)) in nearest.enumerated() {
       if number % Self.readAtOnce == Self.readAtOnce - 1 { await Task.yield() }
       // The image may have been removed or moved meanwhile.
       guard let image = try machine.image(id.bytes), !image.record.isRemoved,
         isOpen(image.record.collectionName)
       else { continue }
-      hits.append(Hit(record: image.record, distance: distance))
+      hits.append(Hit(record: image.record, distance: rank.distance))
     }
     return hits
   }

@@ -1,3 +1,4 @@
+import Base
 import Messages
 
 /// A record as the state stores it, in three tables. A fourth has its remainder.
@@ -32,4 +33,9 @@ struct RecordParts {
 extension SearchablePicture {
   /// The code space of the descriptor and the regions: that of the first code.
   var codeSpace: String { codes.first?.codeSpace ?? "" }
+
+  /// The versions of the collection's key that its sealed parts name after their format version.
+  var keyVersions: [UInt32] {
+    [sealedDescriptor, secondDescriptor, sealedRegions].compactMap { UInt32(bigEndian: $0, at: 1) }
+  }
 }

@@ -6,7 +6,7 @@ import RPC
 /// Limits for the records of image owners, because the log, the index and every list carry a record
 /// for years.
 ///
-/// A valid record has less than 450 KB, so that its command fits the log.
+/// A valid record has less than 460 KB, so that its command fits the log.
 enum RecordRules {
   static let maximumTagsBytes = 64 << 10
   static let maximumWrappedKeyBytes = 256
@@ -18,6 +18,8 @@ enum RecordRules {
   static let patientTokenBytes = 16
   static let maximumIdentityBytes = 64 << 10
   static let maximumRejected = 10_000
+  static let maximumRecoded = 1000
+  static let maximumRecodedBytes = 256 << 10
 
   static func imageID(_ bytes: [UInt8]) throws(RPCError) -> ImageID {
     guard let id = ImageID(bytes) else {
@@ -30,15 +32,7 @@ enum RecordRules {
     _ record: ImageRecord, _ configuration: MasterConfiguration
   ) throws(RPCError) -> ImageID {
     let id = try imageID(record.imageID)
-    guard record.pictures.count <= maximumPictures else {
-      throw RPCError(
-        .invalidArgument,
-        "a record may have \(maximumPictures) pictures, not \(record.pictures.count)")
-    }
-    guard Set(record.pictures.map(\.frame)).count == record.pictures.count else {
-      throw RPCError(.invalidArgument, "two pictures have the same frame")
-    }
-    for picture in record.pictures { try check(picture) }
+    try check(record.pictures)
     try checkSharing(record)
     try checkStudy(record)
     guard (1...maximumWrappedKeyBytes).contains(record.wrappedDataKey.count) else {
@@ -71,6 +65,33 @@ enum RecordRules {
         reason: "ImageTooLarge")
     }
     return id
+  }
+
+  static func check(_ set: SetCodes) throws(RPCError) {
+    guard set.images.count <= maximumRecoded, set.encoded().count <= maximumRecodedBytes else {
+      throw RPCError(
+        .invalidArgument,
+        "a call may re-code \(maximumRecoded) images, with \(maximumRecodedBytes) bytes")
+    }
+    guard Set(set.images.map(\.imageID)).count == set.images.count else {
+      throw RPCError(.invalidArgument, "an image is named twice")
+    }
+    for image in set.images {
+      _ = try imageID(image.imageID)
+      try check(image.pictures)
+    }
+  }
+
+  private static func check(_ pictures: [SearchablePicture]) throws(RPCError) {
+    guard pictures.count <= maximumPictures else {
+      throw RPCError(
+        .invalidArgument,
+        "a record may have \(maximumPictures) pictures, not \(pictures.count)")
+    }
+    guard Set(pictures.map(\.frame)).count == pictures.count else {
+      throw RPCError(.invalidArgument, "two pictures have the same frame")
+    }
+    for picture in pictures { try check(picture) }
   }
 
   private static func checkStudy(_ record: ImageRecord) throws(RPCError) {
@@ -119,17 +140,22 @@ enum RecordRules {
         "a picture may have \(maximumCodesOfPicture) codes, each in another code space")
     }
     for code in picture.codes { try check(code) }
-    let descriptor = picture.sealedDescriptor
-    guard descriptor.isEmpty || descriptor.count == descriptorBytes else {
-      throw RPCError(
-        .invalidArgument,
-        "a sealed descriptor has \(descriptorBytes) bytes, not \(descriptor.count)")
+    guard picture.secondDescriptor.isEmpty || picture.codes.count == 2 else {
+      throw RPCError(.invalidArgument, "a second descriptor needs a second code")
     }
-    guard descriptor.isEmpty || descriptor[0] == descriptorVersion else {
-      throw RPCError(
-        .invalidArgument,
-        "descriptor version \(descriptor[0]) is unknown; this master supports \(descriptorVersion)",
-        reason: "UnknownDescriptorVersion")
+    for descriptor in [picture.sealedDescriptor, picture.secondDescriptor] where !descriptor.isEmpty
+    {
+      guard descriptor.count == descriptorBytes else {
+        throw RPCError(
+          .invalidArgument,
+          "a sealed descriptor has \(descriptorBytes) bytes, not \(descriptor.count)")
+      }
+      guard descriptor[0] == descriptorVersion else {
+        throw RPCError(
+          .invalidArgument,
+          "descriptor version \(descriptor[0]) is unknown; this master reads \(descriptorVersion)",
+          reason: "UnknownDescriptorVersion")
+      }
     }
     guard picture.sealedRegions.isEmpty || picture.sealedRegions.count == regionsBytes else {
       throw RPCError(
@@ -155,6 +181,7 @@ enum RecordRules {
   /// compromised master must not stop the others at every start.
   static func isPlausible(_ command: LogCommand) -> Bool {
     guard command.proposedAtMilliseconds <= UInt64(Int64.max) else { return false }
+    if case .setCodes(let set) = command.command { return (try? check(set)) != nil }
     let carried: ImageRecord? =
       switch command.command {
       case .commitUpload(let commit): commit.record
@@ -186,10 +213,7 @@ enum RecordRules {
 
   static func needs(of record: ImageRecord) -> [KeyNeed] {
     let codes = record.pictures.flatMap(\.codes)
-    // The key version follows the format version.
-    let sealed = record.pictures.flatMap { [$0.sealedDescriptor, $0.sealedRegions] }.compactMap {
-      UInt32(bigEndian: $0, at: 1)
-    }
+    let sealed = record.pictures.flatMap(\.keyVersions)
     let needs: [KeyNeed] =
       codes.map { .codeSpace($0.codeSpace) }
       + ([record.imageKeyVersion] + sealed).map { .version(.image(record.collectionName), $0) }

@@ -47,8 +47,8 @@ struct ChangePage: Sendable {
 
 /// The history of stored and deleted images, for readers that keep a copy.
 extension StateMachine {
-  /// Bounds how long a page blocks the state, and the size of its message: less than twice these
-  /// bytes, even if all fields are at their limits.
+  /// Bounds how long a page blocks the state, and the size of its message: less than four times
+  /// these bytes, even with the rest of an entry that changes many images.
   static let pageBytes = 256 << 10
   private static let pageRows = 4096
 
@@ -66,8 +66,12 @@ extension StateMachine {
     if try database.meta("changes") < keptChanges {
       try database.addToMeta("changes", 1)
     } else {
-      try database.execute(
-        "DELETE FROM changes WHERE log_index = (SELECT min(log_index) FROM changes)")
+      // Part of the oldest entry may stay. Its readers need only later ones.
+      try database.query(
+        """
+        DELETE FROM changes WHERE (log_index, image_id) =
+          (SELECT log_index, image_id FROM changes ORDER BY log_index, image_id LIMIT 1)
+        """)
     }
   }
 
@@ -86,7 +90,8 @@ extension StateMachine {
     if mark == ChangeMark() { return try database.meta("changes") < keptChanges }
     guard let index = Int64(exactly: mark.index) else { return false }
     var isKnown = false
-    try database.query("SELECT history FROM changes WHERE log_index = ?", [.integer(index)]) {
+    try database.query("SELECT history FROM changes WHERE log_index = ? LIMIT 1", [.integer(index)])
+    {
       (row) throws(DatabaseError) in isKnown = row.blob(0) == mark.history
     }
     return isKnown
@@ -138,6 +143,7 @@ extension StateMachine {
     var reached = mark
     var items: [ChangePage.Item] = []
     var (bytes, rows) = (0, 0)
+    var isCut = false
     // Send an image only at its last change. If that is after `last`, send it at every change,
     // because this reader will not get there. CROSS JOIN prevents SQLite from starting with
     // `epochs`.
@@ -150,7 +156,11 @@ extension StateMachine {
       WHERE c.log_index > ?1 AND c.log_index <= ?2 ORDER BY c.log_index
       """, [.integer(Int64(clamping: mark.index)), .integer(Int64(clamping: last))]
     ) { (row) throws(DatabaseError) in
-      reached = ChangeMark(index: UInt64(row.integer(0)), history: row.blob(1))
+      // A position names an entry, so a page has all changes of its last one.
+      let index = UInt64(row.integer(0))
+      isCut = index > reached.index && (bytes >= Self.pageBytes || rows >= Self.pageRows)
+      if isCut { return false }
+      reached = ChangeMark(index: index, history: row.blob(1))
       rows += 1
       if row.byteCount(6) > 0 {
         items.append(ChangePage.Item(imageID: row.blob(6), pictures: nil))
@@ -162,12 +172,11 @@ extension StateMachine {
           ChangePage.Item(imageID: row.blob(2), pictures: isDeleted ? nil : row.blob(5)))
         bytes += row.byteCount(2) + row.byteCount(5)
       }
-      return bytes < Self.pageBytes && rows < Self.pageRows
+      return true
     }
-    let isCut = bytes >= Self.pageBytes || rows >= Self.pageRows
     return ChangePage(
       items: items, next: .changes(since: reached, through: last),
-      isLast: !isCut || reached.index >= last)
+      isLast: !isCut)
   }
 
   func imageCounts() throws(DatabaseError) -> [CollectionName: UInt64] {

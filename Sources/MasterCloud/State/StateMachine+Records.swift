@@ -29,7 +29,7 @@ extension ImageRecord {
 extension LogOutcome {
   static let imageRemoved = LogOutcome(
     .failedPrecondition, "the image is removed and can be restored", reason: "ImageRemoved")
-  fileprivate static let notOwner = LogOutcome(
+  static let notOwner = LogOutcome(
     .permissionDenied, "the image belongs to another owner", reason: "NotOwner")
 }
 
@@ -90,7 +90,7 @@ extension StateMachine {
     try count(row, by: 1)
   }
 
-  private func delete(_ row: ImageRow) throws(DatabaseError) {
+  func delete(_ row: ImageRow) throws(DatabaseError) {
     for table in ["images", "pictures", "regions", "remainders"] {
       try database.query("DELETE FROM \(table) WHERE image_id = ?", [.blob(row.record.imageID)])
     }
@@ -107,6 +107,7 @@ extension StateMachine {
         """, key.values + [.text(row.record.owner), .integer(step)])
     }
     if row.record.isRemoved { return }
+    try countCoding(of: row.record, by: step)
     try database.query(
       """
       INSERT INTO collections VALUES (?, ?, ?)
@@ -123,7 +124,7 @@ extension StateMachine {
     row.record.removedAtMilliseconds = time
     try insert(row)
     return Applied(
-      outcome: LogOutcome(existed: true), change: time > 0 ? .deleted(id) : .stored(row.record))
+      outcome: LogOutcome(existed: true), changes: [time > 0 ? .deleted(id) : .stored(row.record)])
   }
 
   func apply(_ erase: EraseImage) throws(DatabaseError) -> Applied {
@@ -148,7 +149,7 @@ extension StateMachine {
     try discardPlacements(of: erase.imageID, epoch: row.epoch)
     try count(images: -1, bytes: -Int64(record.sealedBytes), of: record.owner)
     try delete(row)
-    return Applied(outcome: LogOutcome(existed: true), change: .deleted(erase.imageID))
+    return Applied(outcome: LogOutcome(existed: true), changes: [.deleted(erase.imageID)])
   }
 
   func apply(_ reseal: ResealImage, at time: UInt64) throws(DatabaseError) -> Applied {
@@ -160,7 +161,7 @@ extension StateMachine {
     let old = row.record
     // A retry finds its own record.
     if old.wrappedDataKey == new.wrappedDataKey { return Applied(outcome: LogOutcome()) }
-    guard sha256(old.wrappedDataKey) == reseal.previousDigest else {
+    guard old.revision == reseal.previousDigest else {
       return Applied(
         outcome: LogOutcome(
           .failedPrecondition, "the record has changed meanwhile", reason: "RecordChanged"))
@@ -174,7 +175,7 @@ extension StateMachine {
     try keepSuperseded(old, at: time)
     row.record = new
     try insert(row)
-    return Applied(outcome: LogOutcome(), change: new.isRemoved ? nil : .resealed(new))
+    return Applied(outcome: LogOutcome(), changes: new.isRemoved ? [] : [.resealed(new)])
   }
 
   func apply(_ reseal: ResealThreshold) throws(DatabaseError) {

@@ -67,7 +67,8 @@ struct StateMachine {
   struct Applied {
     /// Nil for entries of the consensus itself.
     var outcome: LogOutcome?
-    var change: Change?
+    /// At most one for each image.
+    var changes: [Change] = []
     /// The id of the image that the change has removed, or empty.
     var replaced: [UInt8] = []
   }
@@ -118,7 +119,7 @@ struct StateMachine {
       let entry = sha256(EntryCodec.encode([step.entry]))
       hash = sha256(hash + entry + (decided?.encoded() ?? []))
       history = sha256(history + entry)
-      if let change = applied.change {
+      for change in applied.changes {
         try keep(
           change, replacing: applied.replaced,
           at: ChangeMark(index: index, history: Array(history.prefix(8))))
@@ -187,6 +188,7 @@ struct StateMachine {
     case .restoreImage(let restore): return try apply(restore, at: time)
     case .eraseImage(let erase): return try apply(erase)
     case .resealImage(let reseal): return try apply(reseal, at: time)
+    case .setCodes(let set): return try apply(set, at: time)
     case .forgetSuperseded(let forget): try forgetSuperseded(forget.imageIDs)
     case .resealThreshold(let reseal): try apply(reseal)
     case .setWithheld(let set): try apply(set)
@@ -285,7 +287,7 @@ struct StateMachine {
     // The tags are known only now.
     try removePlacements(of: id, epoch: commit.epoch)
     for placement in commit.placements { try insert(placement, of: id, epoch: commit.epoch) }
-    return Applied(outcome: LogOutcome(), change: .stored(record), replaced: replaced)
+    return Applied(outcome: LogOutcome(), changes: [.stored(record)], replaced: replaced)
   }
 
   private func insert(

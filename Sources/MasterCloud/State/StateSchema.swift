@@ -5,7 +5,7 @@ struct StateSchema {
   private let database: Database
 
   /// The version of these tables. A state with any other version is refused.
-  static let version: Int64 = 8
+  static let version: Int64 = 9
 
   init(_ database: Database) { self.database = database }
 
@@ -57,9 +57,9 @@ struct StateSchema {
     -- Images that were stored or deleted. history is the start of the hash of all entries so far.
     -- replaced is the image that the same entry has removed, or empty.
     CREATE TABLE changes (
-      log_index INTEGER PRIMARY KEY, image_id BLOB NOT NULL, history BLOB NOT NULL,
-      replaced BLOB NOT NULL
-    );
+      log_index INTEGER NOT NULL, image_id BLOB NOT NULL, history BLOB NOT NULL,
+      replaced BLOB NOT NULL, PRIMARY KEY (log_index, image_id)
+    ) WITHOUT ROWID;
     CREATE TABLE uploads (
       image_id BLOB NOT NULL, epoch INTEGER NOT NULL, begun_at INTEGER NOT NULL,
       owner TEXT NOT NULL, sealed_bytes INTEGER NOT NULL, PRIMARY KEY (image_id, epoch)
@@ -98,6 +98,11 @@ struct StateSchema {
     -- The number of images in each collection that are not removed.
     CREATE TABLE collections (
       owner TEXT NOT NULL, name TEXT NOT NULL, images INTEGER NOT NULL, PRIMARY KEY (owner, name)
+    ) WITHOUT ROWID;
+    -- The number of images with each Coding that are not removed. No row has 0.
+    CREATE TABLE codings (
+      owner TEXT NOT NULL, coding BLOB NOT NULL, images INTEGER NOT NULL,
+      PRIMARY KEY (owner, coding)
     ) WITHOUT ROWID;
     -- How many records of each owner need a version of a key.
     CREATE TABLE key_usage (

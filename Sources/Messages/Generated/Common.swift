@@ -16,15 +16,18 @@ public struct MaskedCode: WireMessage, Equatable {
   public var indexKeyVersion: UInt32 = 0
   public var bits: UInt32 = 0
   public var code: UInt64 = 0
+  public var model: UInt64 = 0
 
   public init() {}
   public init(
-    codeSpace: String = "", indexKeyVersion: UInt32 = 0, bits: UInt32 = 0, code: UInt64 = 0
+    codeSpace: String = "", indexKeyVersion: UInt32 = 0, bits: UInt32 = 0, code: UInt64 = 0,
+    model: UInt64 = 0
   ) {
     self.codeSpace = codeSpace
     self.indexKeyVersion = indexKeyVersion
     self.bits = bits
     self.code = code
+    self.model = model
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__MaskedCode>) { sfmedir__v1__masked_code__init(c) }
@@ -33,6 +36,42 @@ public struct MaskedCode: WireMessage, Equatable {
     try a.copy(&indexKeyVersion, &c.index_key_version)
     try a.copy(&bits, &c.bits)
     try a.copy(&code, &c.code)
+    try a.copy(&model, &c.model)
+  }
+}
+
+public struct CodeOrigin: WireMessage, Equatable {
+  public var codeSpace: String = ""
+  public var model: UInt64 = 0
+
+  public init() {}
+  public init(
+    codeSpace: String = "", model: UInt64 = 0
+  ) {
+    self.codeSpace = codeSpace
+    self.model = model
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CodeOrigin>) { sfmedir__v1__code_origin__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__CodeOrigin, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&codeSpace, &c.code_space)
+    try a.copy(&model, &c.model)
+  }
+}
+
+public struct Coding: WireMessage, Equatable {
+  public var origins: [CodeOrigin] = []
+
+  public init() {}
+  public init(
+    origins: [CodeOrigin] = []
+  ) {
+    self.origins = origins
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__Coding>) { sfmedir__v1__coding__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__Coding, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&origins, &c.origins, &c.n_origins)
   }
 }
 
@@ -41,16 +80,18 @@ public struct SearchablePicture: WireMessage, Equatable {
   public var codes: [MaskedCode] = []
   public var sealedDescriptor: [UInt8] = []
   public var sealedRegions: [UInt8] = []
+  public var secondDescriptor: [UInt8] = []
 
   public init() {}
   public init(
     frame: UInt32 = 0, codes: [MaskedCode] = [], sealedDescriptor: [UInt8] = [],
-    sealedRegions: [UInt8] = []
+    sealedRegions: [UInt8] = [], secondDescriptor: [UInt8] = []
   ) {
     self.frame = frame
     self.codes = codes
     self.sealedDescriptor = sealedDescriptor
     self.sealedRegions = sealedRegions
+    self.secondDescriptor = secondDescriptor
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SearchablePicture>) { sfmedir__v1__searchable_picture__init(c) }
@@ -59,6 +100,29 @@ public struct SearchablePicture: WireMessage, Equatable {
     try a.copy(&codes, &c.codes, &c.n_codes)
     try a.copy(&sealedDescriptor, &c.sealed_descriptor)
     try a.copy(&sealedRegions, &c.sealed_regions)
+    try a.copy(&secondDescriptor, &c.second_descriptor)
+  }
+}
+
+public struct RecodedImage: WireMessage, Equatable {
+  public var imageID: [UInt8] = []
+  public var previousDigest: [UInt8] = []
+  public var pictures: [SearchablePicture] = []
+
+  public init() {}
+  public init(
+    imageID: [UInt8] = [], previousDigest: [UInt8] = [], pictures: [SearchablePicture] = []
+  ) {
+    self.imageID = imageID
+    self.previousDigest = previousDigest
+    self.pictures = pictures
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RecodedImage>) { sfmedir__v1__recoded_image__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__RecodedImage, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&imageID, &c.image_id)
+    try a.copy(&previousDigest, &c.previous_digest)
+    try a.copy(&pictures, &c.pictures, &c.n_pictures)
   }
 }
 

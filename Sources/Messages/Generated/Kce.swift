@@ -285,13 +285,16 @@ public struct KeyStoreState: WireMessage, Equatable {
   public var voters: [String] = []
   public var erasures: [Erasure] = []
   public var purge: PurgeRound?
+  public var catalog: ModelCatalog?
+  public var modelRecords: [SignedModelRecord] = []
 
   public init() {}
   public init(
     cluster: String = "", changedAtMilliseconds: UInt64 = 0, authorities: [StoredAuthority] = [],
     keys: [KnownKey] = [], grants: [Grant] = [], members: [MemberRecord] = [],
     revocations: [Revocation] = [], decisions: [Decision] = [], alarms: [Alarm] = [],
-    voters: [String] = [], erasures: [Erasure] = [], purge: PurgeRound? = nil
+    voters: [String] = [], erasures: [Erasure] = [], purge: PurgeRound? = nil,
+    catalog: ModelCatalog? = nil, modelRecords: [SignedModelRecord] = []
   ) {
     self.cluster = cluster
     self.changedAtMilliseconds = changedAtMilliseconds
@@ -305,6 +308,8 @@ public struct KeyStoreState: WireMessage, Equatable {
     self.voters = voters
     self.erasures = erasures
     self.purge = purge
+    self.catalog = catalog
+    self.modelRecords = modelRecords
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__KeyStoreState>) { sfmedir__v1__key_store_state__init(c) }
@@ -321,6 +326,8 @@ public struct KeyStoreState: WireMessage, Equatable {
     try a.copy(&voters, &c.voters, &c.n_voters)
     try a.copy(&erasures, &c.erasures, &c.n_erasures)
     try a.copy(&purge, &c.purge)
+    try a.copy(&catalog, &c.catalog)
+    try a.copy(&modelRecords, &c.model_records, &c.n_model_records)
   }
 }
 

@@ -78,18 +78,75 @@ public struct HasImagesReply: WireMessage, Equatable {
   }
 }
 
+public struct CheckExcludedRequest: WireMessage, Equatable {
+  public var names: [[UInt8]] = []
+
+  public init() {}
+  public init(
+    names: [[UInt8]] = []
+  ) {
+    self.names = names
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CheckExcludedRequest>) { sfmedir__v1__check_excluded_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__CheckExcludedRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&names, &c.names, &c.n_names)
+  }
+}
+
+public struct CheckExcludedReply: WireMessage, Equatable {
+  public var excluded: [Bool] = []
+  public var version: [UInt8] = []
+
+  public init() {}
+  public init(
+    excluded: [Bool] = [], version: [UInt8] = []
+  ) {
+    self.excluded = excluded
+    self.version = version
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CheckExcludedReply>) { sfmedir__v1__check_excluded_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__CheckExcludedReply, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&excluded, &c.excluded, &c.n_excluded)
+    try a.copy(&version, &c.version)
+  }
+}
+
+public struct Translation: WireMessage, Equatable {
+  public var codeSpace: String = ""
+  public var values: [UInt8] = []
+
+  public init() {}
+  public init(
+    codeSpace: String = "", values: [UInt8] = []
+  ) {
+    self.codeSpace = codeSpace
+    self.values = values
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__Translation>) { sfmedir__v1__translation__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__Translation, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&codeSpace, &c.code_space)
+    try a.copy(&values, &c.values)
+  }
+}
+
 public struct SearchImagesRequest: WireMessage, Equatable {
   public var codes: [MaskedCode] = []
   public var count: UInt32 = 0
   public var maximumAgeMilliseconds: UInt64 = 0
+  public var translations: [Translation] = []
 
   public init() {}
   public init(
-    codes: [MaskedCode] = [], count: UInt32 = 0, maximumAgeMilliseconds: UInt64 = 0
+    codes: [MaskedCode] = [], count: UInt32 = 0, maximumAgeMilliseconds: UInt64 = 0,
+    translations: [Translation] = []
   ) {
     self.codes = codes
     self.count = count
     self.maximumAgeMilliseconds = maximumAgeMilliseconds
+    self.translations = translations
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SearchImagesRequest>) { sfmedir__v1__search_images_request__init(c) }
@@ -97,6 +154,7 @@ public struct SearchImagesRequest: WireMessage, Equatable {
     try a.copy(&codes, &c.codes, &c.n_codes)
     try a.copy(&count, &c.count)
     try a.copy(&maximumAgeMilliseconds, &c.maximum_age_milliseconds)
+    try a.copy(&translations, &c.translations, &c.n_translations)
   }
 }
 
@@ -237,14 +295,19 @@ public struct DescribedPicture: WireMessage, Equatable {
   public var frame: UInt32 = 0
   public var codeSpace: String = ""
   public var sealedDescriptor: [UInt8] = []
+  public var secondSpace: String = ""
+  public var secondDescriptor: [UInt8] = []
 
   public init() {}
   public init(
-    frame: UInt32 = 0, codeSpace: String = "", sealedDescriptor: [UInt8] = []
+    frame: UInt32 = 0, codeSpace: String = "", sealedDescriptor: [UInt8] = [],
+    secondSpace: String = "", secondDescriptor: [UInt8] = []
   ) {
     self.frame = frame
     self.codeSpace = codeSpace
     self.sealedDescriptor = sealedDescriptor
+    self.secondSpace = secondSpace
+    self.secondDescriptor = secondDescriptor
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DescribedPicture>) { sfmedir__v1__described_picture__init(c) }
@@ -252,6 +315,8 @@ public struct DescribedPicture: WireMessage, Equatable {
     try a.copy(&frame, &c.frame)
     try a.copy(&codeSpace, &c.code_space)
     try a.copy(&sealedDescriptor, &c.sealed_descriptor)
+    try a.copy(&secondSpace, &c.second_space)
+    try a.copy(&secondDescriptor, &c.second_descriptor)
   }
 }
 
@@ -402,6 +467,7 @@ public struct ListRecordsRequest: WireMessage, Equatable {
     case token([UInt8])
     case outdated(Empty)
     case supersededID([UInt8])
+    case coding(Coding)
   }
 
   public var after: [UInt8] = []
@@ -436,6 +502,9 @@ public struct ListRecordsRequest: WireMessage, Equatable {
       case .supersededID(let v):
         c.selection_case.rawValue = 5
         c.superseded_id = v.wire(in: a)
+      case .coding(let v):
+        c.selection_case.rawValue = 8
+        c.coding = v.wire(in: a)
       case nil: break
       }
     } else {
@@ -444,6 +513,7 @@ public struct ListRecordsRequest: WireMessage, Equatable {
       case 3: selection = .token(.init(wire: c.token, in: a))
       case 4: selection = .outdated(try .init(wire: c.outdated, in: a))
       case 5: selection = .supersededID(.init(wire: c.superseded_id, in: a))
+      case 8: selection = .coding(try .init(wire: c.coding, in: a))
       default: break
       }
     }
@@ -468,6 +538,73 @@ public struct ResealImageRequest: WireMessage, Equatable {
   public mutating func copyFields(_ c: inout Sfmedir__V1__ResealImageRequest, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&record, &c.record)
     try a.copy(&previousDigest, &c.previous_digest)
+  }
+}
+
+public struct SetCodesRequest: WireMessage, Equatable {
+  public var images: [RecodedImage] = []
+
+  public init() {}
+  public init(
+    images: [RecodedImage] = []
+  ) {
+    self.images = images
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SetCodesRequest>) { sfmedir__v1__set_codes_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__SetCodesRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&images, &c.images, &c.n_images)
+  }
+}
+
+public struct SetCodesReply: WireMessage, Equatable {
+  public var skipped: UInt32 = 0
+
+  public init() {}
+  public init(
+    skipped: UInt32 = 0
+  ) {
+    self.skipped = skipped
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SetCodesReply>) { sfmedir__v1__set_codes_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__SetCodesReply, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&skipped, &c.skipped)
+  }
+}
+
+public struct CodingCount: WireMessage, Equatable {
+  public var coding: Coding?
+  public var images: UInt64 = 0
+
+  public init() {}
+  public init(
+    coding: Coding? = nil, images: UInt64 = 0
+  ) {
+    self.coding = coding
+    self.images = images
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CodingCount>) { sfmedir__v1__coding_count__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__CodingCount, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&coding, &c.coding)
+    try a.copy(&images, &c.images)
+  }
+}
+
+public struct CountCodesReply: WireMessage, Equatable {
+  public var counts: [CodingCount] = []
+
+  public init() {}
+  public init(
+    counts: [CodingCount] = []
+  ) {
+    self.counts = counts
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CountCodesReply>) { sfmedir__v1__count_codes_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__CountCodesReply, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&counts, &c.counts, &c.n_counts)
   }
 }
 
@@ -1191,6 +1328,12 @@ public enum MasterCloudMethods {
     "sfmedir.v1.MasterCloud/ListRecords", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let resealImage = Method<ResealImageRequest, Empty>(
     "sfmedir.v1.MasterCloud/ResealImage", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let checkExcluded = Method<CheckExcludedRequest, CheckExcludedReply>(
+    "sfmedir.v1.MasterCloud/CheckExcluded", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
+  public static let setCodes = Method<SetCodesRequest, SetCodesReply>(
+    "sfmedir.v1.MasterCloud/SetCodes", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let countCodes = Method<Empty, CountCodesReply>(
+    "sfmedir.v1.MasterCloud/CountCodes", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let setWithheld = Method<SetWithheldRequest, Empty>(
     "sfmedir.v1.MasterCloud/SetWithheld", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let listImages = Method<ListImagesRequest, ListImagesReply>(

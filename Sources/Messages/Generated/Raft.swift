@@ -200,6 +200,25 @@ public struct ResealImage: WireMessage, Equatable {
   }
 }
 
+public struct SetCodes: WireMessage, Equatable {
+  public var owner: String = ""
+  public var images: [RecodedImage] = []
+
+  public init() {}
+  public init(
+    owner: String = "", images: [RecodedImage] = []
+  ) {
+    self.owner = owner
+    self.images = images
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SetCodes>) { sfmedir__v1__set_codes__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__SetCodes, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&owner, &c.owner)
+    try a.copy(&images, &c.images, &c.n_images)
+  }
+}
+
 public struct ResealThreshold: WireMessage, Equatable {
   public var imageID: [UInt8] = []
   public var epoch: UInt32 = 0
@@ -515,6 +534,7 @@ public struct LogCommand: WireMessage, Equatable {
     case resealThreshold(ResealThreshold)
     case setWithheld(SetWithheld)
     case forgetSuperseded(ForgetSuperseded)
+    case setCodes(SetCodes)
   }
 
   public var command: Command?
@@ -600,6 +620,9 @@ public struct LogCommand: WireMessage, Equatable {
       case .forgetSuperseded(let v):
         c.command_case.rawValue = 24
         c.forget_superseded = v.wire(in: a)
+      case .setCodes(let v):
+        c.command_case.rawValue = 25
+        c.set_codes = v.wire(in: a)
       case nil: break
       }
     } else {
@@ -625,6 +648,7 @@ public struct LogCommand: WireMessage, Equatable {
       case 22: command = .resealThreshold(try .init(wire: c.reseal_threshold, in: a))
       case 23: command = .setWithheld(try .init(wire: c.set_withheld, in: a))
       case 24: command = .forgetSuperseded(try .init(wire: c.forget_superseded, in: a))
+      case 25: command = .setCodes(try .init(wire: c.set_codes, in: a))
       default: break
       }
     }
@@ -640,17 +664,19 @@ public struct LogOutcome: WireMessage, Equatable {
   public var reason: String = ""
   public var existed: Bool = false
   public var epoch: UInt32 = 0
+  public var skipped: UInt32 = 0
 
   public init() {}
   public init(
     status: UInt32 = 0, message: String = "", reason: String = "", existed: Bool = false,
-    epoch: UInt32 = 0
+    epoch: UInt32 = 0, skipped: UInt32 = 0
   ) {
     self.status = status
     self.message = message
     self.reason = reason
     self.existed = existed
     self.epoch = epoch
+    self.skipped = skipped
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__LogOutcome>) { sfmedir__v1__log_outcome__init(c) }
@@ -660,6 +686,7 @@ public struct LogOutcome: WireMessage, Equatable {
     try a.copy(&reason, &c.reason)
     try a.copy(&existed, &c.existed)
     try a.copy(&epoch, &c.epoch)
+    try a.copy(&skipped, &c.skipped)
   }
 }
 

@@ -1,8 +1,6 @@
-import Base
-
 /// A serial executor with a thread of its own, for an actor whose work may block on a file. Tasks
 /// that mainly call this actor can run on it too.
-final class SerialThread: SerialExecutor, TaskExecutor {
+public final class SerialThread: SerialExecutor, TaskExecutor {
   private struct State {
     var jobs: [UnownedJob] = []
     var isStopping = false
@@ -10,25 +8,25 @@ final class SerialThread: SerialExecutor, TaskExecutor {
 
   private let state = Monitor(State())
 
-  init() {
+  public init() {
     // The thread retains this object until stop().
     let failure = startDetachedThread { self.run() }
     precondition(failure == 0, "the thread did not start: error \(failure)")
   }
 
-  func enqueue(_ job: consuming ExecutorJob) {
+  public func enqueue(_ job: consuming ExecutorJob) {
     let unowned = UnownedJob(job)
     state.withLockSignalling { $0.jobs.append(unowned) }
   }
 
-  func asUnownedSerialExecutor() -> UnownedSerialExecutor {
+  public func asUnownedSerialExecutor() -> UnownedSerialExecutor {
     UnownedSerialExecutor(ordinary: self)
   }
 
-  func asUnownedTaskExecutor() -> UnownedTaskExecutor { UnownedTaskExecutor(ordinary: self) }
+  public func asUnownedTaskExecutor() -> UnownedTaskExecutor { UnownedTaskExecutor(ordinary: self) }
 
   /// Ends the thread once its queue is empty.
-  func stop() { state.withLockSignalling { $0.isStopping = true } }
+  public func stop() { state.withLockSignalling { $0.isStopping = true } }
 
   private func run() {
     while true {

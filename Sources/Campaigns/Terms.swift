@@ -1,0 +1,266 @@
+import Base
+
+/// The terms of a campaign: what is trained, for which purpose, and under which rules.
+///
+/// Members consent to the exact ``bytes``. `docs/design/federation.md` describes the keys.
+public struct Terms: Sendable, Equatable {
+  public struct Class: Sendable, Equatable {
+    public let name: String
+    /// The number of the class and its codeword in the code space. Nil with equidistant codes.
+    public let number: Int?
+  }
+
+  public enum Beginning: Sendable, Equatable {
+    case seed(UInt64)
+    /// The version of a registered model, in hexadecimal.
+    case model(String)
+  }
+
+  public enum Aggregation: Sendable, Equatable {
+    case secure
+    case median
+    /// The mean without the `trim` largest and the `trim` smallest values.
+    case trimmed(trim: Int)
+
+    public var name: String {
+      switch self {
+      case .secure: "secure"
+      case .median: "median"
+      case .trimmed: "trimmed"
+      }
+    }
+  }
+
+  public enum Recipient: String, Sendable {
+    case consortium, anybody
+  }
+
+  /// How much a member trains in one round.
+  public enum LocalWork: Sendable, Equatable {
+    case epochs(Int)
+    case steps(Int)
+  }
+
+  public struct Stage: Sendable, Equatable {
+    public let name: String
+    public let rounds: Int
+    public let work: LocalWork
+    public let isAdversarial: Bool
+    /// This and ``averageDecay`` are for ``CommonModel``.
+    public let serverMomentum: Double
+    public let averageDecay: Double
+    /// All other keys, as arguments of `sfmedir model train`. The parser of that command checks
+    /// them when the campaign starts, and again in each member's trainer.
+    public let recipeArguments: [String]
+  }
+
+  /// The time limits for the steps of a session.
+  public struct Limits: Sendable, Equatable {
+    public let joinSeconds: Double
+    public let shareSeconds: Double
+    public let uploadSeconds: Double
+    public let agreeSeconds: Double
+    public let openSeconds: Double
+  }
+
+  public static let maximumBytes = 64 << 10
+  public static let maximumMembers = 64
+  public static let maximumClasses = 256
+  /// The largest network of a campaign.
+  public static let maximumParameters = 1 << 24
+  /// The longest round in which a site with one class may take part.
+  public static let maximumStepsWithOneClass = 16
+
+  public let bytes: [UInt8]
+  /// SHA-256 of ``bytes``.
+  public let digest: [UInt8]
+  /// 1 to 63 of a-z, 0-9 and -, so it can name a folder.
+  public let name: String
+  public let purpose: String
+  public let contact: String
+  /// The last day of training, as YYYY-MM-DD.
+  public let ends: String
+  /// The end of that day in UTC, in milliseconds since 1970.
+  public let endsAtMilliseconds: UInt64
+  /// Invariant: either all classes have a number, or none.
+  public let classes: [Class]
+  /// Nil if the model is its own code space. Not nil if the classes have numbers.
+  public let codeSpace: String?
+  public let depths: [Int]
+  public let dims: [Int]
+  public let inputSide: Int
+  public let bits: Int
+  public let beginsWith: Beginning
+  /// At least one, with different names.
+  public let stages: [Stage]
+  public let aggregation: Aggregation
+  /// Nil if the terms use the default; see ``minimumMembers(accepted:)``.
+  public let minimumMembers: Int?
+  /// The owners that must all have accepted before round 1. May be empty.
+  public let members: [String]
+  public let weightCap: Int
+  /// S of the first round of each stage.
+  public let normBound: Float
+  public let vetoLoss: Double
+  public let modelGoesTo: Recipient
+  /// The time that a round gives members to train.
+  public let hours: Double
+  public let limits: Limits
+
+  public init(parsing bytes: [UInt8]) throws(TermsError) {
+    var keys = try TermsReader(document: bytes)
+    self.bytes = bytes
+    digest = sha256(bytes)
+    name = try keys.required("name").name()
+    purpose = try keys.required("purpose").text(maximumBytes: 4096)
+    contact = try keys.required("contact").text(maximumBytes: 512)
+    (ends, endsAtMilliseconds) = try keys.required("ends").day()
+    classes = try Self.classes(keys.required("classes"))
+    let hasCodewords = classes[0].number != nil
+    codeSpace = try (hasCodewords ? keys.required("code_space") : keys.optional("code_space"))?
+      .name()
+    inputSide = try keys.required("input_side").integer(32...512)
+    let length = try keys.required("bits")
+    guard let bits = [8, 16, 32, 64].first(where: { length.value == JSONValue($0) }) else {
+      throw length.mustBe("8, 16, 32 or 64")
+    }
+    self.bits = bits
+    (depths, dims) = try Self.network(keys.required("network"), bits: bits)
+    beginsWith = try Self.beginning(keys.required("begins_with"))
+    stages = try Self.stages(keys.required("stages"), hasCodewords: hasCodewords)
+    aggregation = try Self.aggregation(&keys)
+    let fewest = aggregation.fewestMembers
+    minimumMembers = try keys.optional("minimum_members")?.integer(fewest...Self.maximumMembers)
+    members = try Self.members(keys.optional("members"))
+    weightCap = try keys.required("weight_cap").integer(1...(1 << 26 - 1))
+    normBound = Float(try keys.optional("norm_bound")?.number(0.001...1_000_000) ?? 16)
+    vetoLoss = try keys.optional("veto_loss")?.number(0...1) ?? 0.05
+    let recipient = try keys.required("model_goes_to").word(of: ["consortium", "anybody"])
+    modelGoesTo = recipient == "anybody" ? .anybody : .consortium
+    hours = try keys.required("hours").number(0.0001...720)
+    limits = try Self.limits(&keys)
+    try keys.finish()
+  }
+
+  /// m, the smallest number of members in a sum.
+  public func minimumMembers(accepted: Int) -> Int {
+    minimumMembers ?? max(aggregation.fewestMembers, (accepted + 1) / 2)
+  }
+
+  /// Whether all rounds are short enough for a site with one class.
+  public var admitsOneClassSites: Bool {
+    stages.allSatisfy {
+      if case .steps(let count) = $0.work { count <= Self.maximumStepsWithOneClass } else { false }
+    }
+  }
+}
+
+extension Terms.Aggregation {
+  fileprivate var fewestMembers: Int {
+    if case .trimmed(let trim) = self { 2 * trim + 1 } else { 3 }
+  }
+}
+
+extension Terms {
+  private static func classes(_ field: TermsField) throws(TermsError) -> [Class] {
+    let classes = try field.list(2...maximumClasses).map { entry throws(TermsError) in
+      guard case .object = entry.value else {
+        return Class(name: try entry.text(maximumBytes: 128), number: nil)
+      }
+      var keys = try TermsReader(entry)
+      let name = try keys.required("name").text(maximumBytes: 128)
+      let number = try keys.required("number").integer(0...maximumClasses - 1)
+      try keys.finish()
+      return Class(name: name, number: number)
+    }
+    let numbers = classes.compactMap(\.number)
+    guard numbers.isEmpty || numbers.count == classes.count else {
+      throw field.mustBe("all with numbers or all without")
+    }
+    try field.checkDistinct(classes.map(\.name))
+    try field.checkDistinct(numbers)
+    return classes
+  }
+
+  private static func network(_ field: TermsField, bits: Int) throws(TermsError) -> ([Int], [Int]) {
+    var keys = try TermsReader(field)
+    func sizes(_ key: String, maximum: Int) throws(TermsError) -> [Int] {
+      try keys.required(key).list(4...4).map { size throws(TermsError) in
+        try size.integer(1...maximum)
+      }
+    }
+    let (depths, dims) = (try sizes("depths", maximum: 64), try sizes("dims", maximum: 4096))
+    // The metadata of a model have these keys, and an officer may copy them.
+    _ = try keys.optional("architecture")?.word(of: ["convnext"])
+    _ = try keys.optional("chans")?.integer(1...1)
+    _ = try keys.optional("bits")?.integer(bits...bits)
+    try keys.finish()
+    return (depths, dims)
+  }
+
+  private static func beginning(_ field: TermsField) throws(TermsError) -> Beginning {
+    switch field.value {
+    case .integer(let seed) where seed >= 0: return .seed(UInt64(seed))
+    case .unsigned(let seed): return .seed(seed)
+    case .string(let version)
+    where (8...64).contains(version.utf8.count) && [UInt8](hex: version) != nil:
+      return .model(version.lowercased())
+    default: throw field.mustBe("a seed (a number) or the version of a model (hexadecimal text)")
+    }
+  }
+
+  private static func stages(
+    _ field: TermsField, hasCodewords: Bool
+  ) throws(TermsError) -> [Stage] {
+    let stages = try field.list(1...8).map { entry throws(TermsError) in
+      var keys = try TermsReader(entry)
+      let name = try keys.required("name").name()
+      let work: LocalWork
+      switch (keys.optional("local_epochs"), keys.optional("local_steps")) {
+      case (let epochs?, nil): work = .epochs(try epochs.integer(1...1000))
+      case (nil, let steps?): work = .steps(try steps.integer(1...1_000_000))
+      default: throw entry.error("must have either local_epochs or local_steps")
+      }
+      let rule = hasCodewords ? "codewords" : "equidistant"
+      if let codes = keys.optional("class_codes"), codes.value != .string(rule) {
+        throw codes.mustBe("\(rule), because the classes have \(hasCodewords ? "" : "no ")numbers")
+      }
+      return Stage(
+        name: name, rounds: try keys.required("rounds").integer(1...100_000), work: work,
+        isAdversarial: try keys.optional("adversarial")?.bool() ?? (name == "adversarial"),
+        serverMomentum: try keys.optional("server_momentum")?.number(0...0.999) ?? 0,
+        averageDecay: try keys.optional("average_decay")?.number(0...0.999999) ?? 0,
+        recipeArguments: try keys.remainingAsArguments())
+    }
+    try field.checkDistinct(stages.map(\.name))
+    return stages
+  }
+
+  private static func aggregation(_ keys: inout TermsReader) throws(TermsError) -> Aggregation {
+    let word = try keys.required("aggregation").word(of: ["secure", "median", "trimmed"])
+    if word == "trimmed" {
+      return .trimmed(trim: try keys.required("trim").integer(1...(maximumMembers - 1) / 2))
+    }
+    if let trim = keys.optional("trim") { throw trim.error("requires the aggregation trimmed") }
+    return word == "secure" ? .secure : .median
+  }
+
+  private static func members(_ field: TermsField?) throws(TermsError) -> [String] {
+    guard let field else { return [] }
+    let names = try field.list(0...maximumMembers).map { name throws(TermsError) in
+      try name.text(maximumBytes: 127)
+    }
+    try field.checkDistinct(names)
+    return names
+  }
+
+  private static func limits(_ keys: inout TermsReader) throws(TermsError) -> Limits {
+    func seconds(_ step: String, _ standard: Double) throws(TermsError) -> Double {
+      try keys.optional("\(step)_seconds")?.number(0.1...86400) ?? standard
+    }
+    return try Limits(
+      joinSeconds: seconds("join", 60), shareSeconds: seconds("share", 60),
+      uploadSeconds: seconds("upload", 600), agreeSeconds: seconds("agree", 60),
+      openSeconds: seconds("open", 3600))
+  }
+}

@@ -1,0 +1,90 @@
+import Base
+import Foundation
+
+/// A message between an owner's daemon and its trainer.
+///
+/// A frame has the lengths of header and bulk (BE32 each), the header as JSON, and the bulk.
+public protocol TrainerMessage: Codable, Sendable, Equatable {
+  static var maximumHeaderBytes: Int { get }
+}
+
+public enum TrainerPipeError: Error, Sendable, Equatable, CustomStringConvertible {
+  case closed
+  case tooLarge
+  case malformed
+  /// - Parameter code: the `errno` value.
+  case failed(code: Int32)
+
+  public var description: String {
+    switch self {
+    case .closed: "the trainer's pipe is closed"
+    case .tooLarge: "a message in the trainer's pipe is too large"
+    case .malformed: "a message in the trainer's pipe is malformed"
+    case .failed(let code): "the trainer's pipe failed: \(String(cString: strerror(code)))"
+    }
+  }
+}
+
+extension TrainerMessage {
+  /// Writes a frame. Blocks until the other process takes it or ends. SIGPIPE must be ignored.
+  public func write(bulk: [UInt8] = [], to descriptor: Int32) throws(TrainerPipeError) {
+    guard let header = try? JSONEncoder().encode(self) else { throw .malformed }
+    guard header.count <= Self.maximumHeaderBytes, let bulkBytes = UInt32(exactly: bulk.count)
+    else { throw .tooLarge }
+    var head: [UInt8] = []
+    head.append(bigEndian: UInt32(header.count))
+    head.append(bigEndian: bulkBytes)
+    head += header
+    for part in [head, bulk] {
+      try transfer(part.count) { done in
+        part[done...].withUnsafeBytes { Glibc.write(descriptor, $0.baseAddress, $0.count) }
+      }
+    }
+  }
+
+  /// Reads a frame. Blocks until the other process sends one or ends.
+  public static func read(
+    from descriptor: Int32, maximumBulkBytes: Int
+  ) throws(TrainerPipeError) -> (message: Self, bulk: [UInt8]) {
+    func next(_ count: Int) throws(TrainerPipeError) -> [UInt8] {
+      var bytes = [UInt8](repeating: 0, count: count)
+      try transfer(count) { done in
+        bytes.withUnsafeMutableBytes {
+          Glibc.read(descriptor, $0.baseAddress! + done, count - done)
+        }
+      }
+      return bytes
+    }
+    let lengths = try next(8)
+    guard let headerBytes = UInt32(bigEndian: lengths, at: 0), headerBytes <= maximumHeaderBytes,
+      let bulkBytes = UInt32(bigEndian: lengths, at: 4), bulkBytes <= maximumBulkBytes
+    else { throw .tooLarge }
+    let header = Data(try next(Int(headerBytes)))
+    guard let message = try? JSONDecoder().decode(Self.self, from: header) else { throw .malformed }
+    return (message, try next(Int(bulkBytes)))
+  }
+}
+
+/// Repeats a system call until it has moved `count` bytes.
+private func transfer(_ count: Int, _ call: (_ done: Int) -> Int) throws(TrainerPipeError) {
+  var done = 0
+  while done < count {
+    let moved = call(done)
+    if moved < 0 && errno == EINTR { continue }
+    guard moved > 0 else { throw moved == 0 || errno == EPIPE ? .closed : .failed(code: errno) }
+    done += moved
+  }
+}
+
+/// Converts parameters to and from float32, little-endian, the order of all supported machines.
+public enum ParameterBytes {
+  public static func encode(_ values: [Float]) -> [UInt8] { values.withUnsafeBytes { Array($0) } }
+
+  /// Returns nil if the length is not a multiple of 4.
+  public static func decode(_ bytes: [UInt8]) -> [Float]? {
+    guard bytes.count % 4 == 0 else { return nil }
+    var values = [Float](repeating: 0, count: bytes.count / 4)
+    values.withUnsafeMutableBytes { $0.copyBytes(from: bytes) }
+    return values
+  }
+}

@@ -1,0 +1,163 @@
+import ArgumentParser
+import Base
+import Campaigns
+import ClusterClient
+import Messages
+import ModelCommands
+import ModelRollout
+import RPC
+import Terminal
+
+struct CampaignCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "campaign",
+    abstract: "Train one model with several hospitals (for officers).",
+    discussion: """
+      No site trains before it has consented with 'sfmedir federation accept'.
+
+      EXAMPLE
+        sfmedir campaign start terms.json
+        sfmedir campaign status tumours-1
+        sfmedir campaign export tumours-1 --out trained
+      """,
+    subcommands: [
+      CampaignStartCommand.self, CampaignStatusCommand.self, CampaignPauseCommand.self,
+      CampaignResumeCommand.self, CampaignStopCommand.self, CampaignExportCommand.self,
+    ],
+    defaultSubcommand: CampaignStatusCommand.self)
+}
+
+extension Terms {
+  init(_ bytes: [UInt8], of source: String) throws {
+    do { try self.init(parsing: bytes) } catch {
+      throw CommandFailure(.badInput, printable("\(source): \(error)"))
+    }
+  }
+
+  /// The file of the registered model with which the training begins.
+  func parent(in cluster: ClusterConnection) async throws -> [UInt8]? {
+    guard case .model(let version) = beginsWith else { return nil }
+    do { return try await RegistryClient(cluster.keyControl()).file(startingWith: version) } catch {
+      throw CommandFailure(error, during: "fetching the model \(version)")
+    }
+  }
+}
+
+struct CampaignStartCommand: ToolCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "start",
+    abstract: "Check the terms of a campaign, and offer it to the sites.",
+    discussion: """
+      The first round begins when all 'members' of the terms have accepted one another. If the \
+      terms name none, it begins with 'sfmedir campaign resume'. The terms cannot change later. \
+      docs/design/federation.md lists their keys.
+
+      EXAMPLE
+        sfmedir campaign start cluster/train/terms.json
+
+      JSON: one line {"type":"campaign"}, as in 'sfmedir campaign status'.
+      """)
+
+  @OptionGroup var outputOptions: OutputOptions
+  @OptionGroup var connection: ConnectionOptions
+  @Argument(help: "The terms, a JSON file.") var file: String
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    let terms = try Terms(Files.contents(of: file, limitBytes: Terms.maximumBytes), of: file)
+    let model = try CampaignModel(terms)
+    let cluster = try await connection.connect(output)
+    let parent = try await terms.parent(in: cluster)
+    let bytes = ParameterBytes.encode(try model.firstParameters(parent: parent))
+    let size = UInt64(bytes.count)
+    do {
+      let call = try await cluster.keyControl().open(
+        FederationMethods.startCampaign,
+        CallOptions(timeout: connection.timeouts.transfer(sizeBytes: size)))
+      try await call.send(StartCampaignHeader(terms: terms.bytes, sizeBytes: size))
+      try await call.send(bulk: bytes)
+      try await call.finishSending()
+      try await call.receiveOnly().show(output)
+    } catch {
+      throw CommandFailure(error, during: "starting \(terms.name)")
+    }
+    output.print("each site now runs 'sfmedir federation show \(terms.name)'")
+    return .success
+  }
+}
+
+/// The arguments of the commands that change the state of a campaign.
+struct CampaignControl: ParsableArguments, Sendable {
+  @OptionGroup var connection: ConnectionOptions
+  @Argument(help: "The campaign.") var name: String
+
+  func call(
+    _ method: Method<CampaignName, CampaignSummary>, _ action: String, _ output: Output
+  ) async throws -> ExitStatus {
+    try await connection.trustCalls(output)
+      .call(method, CampaignName(name: name), during: "\(action) \(printable(name))").show(output)
+    return .success
+  }
+}
+
+struct CampaignPauseCommand: ToolCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "pause",
+    abstract: "Let the present round end, and begin no other.",
+    discussion: """
+      EXAMPLE
+        sfmedir campaign pause tumours-1
+
+      JSON: one line {"type":"campaign"}, as in 'sfmedir campaign status'.
+      """)
+
+  @OptionGroup var outputOptions: OutputOptions
+  @OptionGroup var control: CampaignControl
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    try await control.call(FederationMethods.pauseCampaign, "pausing", output)
+  }
+}
+
+struct CampaignResumeCommand: ToolCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "resume",
+    abstract: "Continue a paused or halted campaign, or begin a new one.",
+    discussion: """
+      A new campaign then begins as soon as enough members have accepted one another. It no longer \
+      waits for all that its terms name; they can join later.
+
+      EXAMPLE
+        sfmedir campaign resume tumours-1
+
+      JSON: one line {"type":"campaign"}, as in 'sfmedir campaign status'.
+      """)
+
+  @OptionGroup var outputOptions: OutputOptions
+  @OptionGroup var control: CampaignControl
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    try await control.call(FederationMethods.resumeCampaign, "resuming", output)
+  }
+}
+
+struct CampaignStopCommand: ToolCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "stop",
+    abstract: "End a campaign for good.",
+    discussion: """
+      The present round is cancelled. You can still export the last model that the members have \
+      judged. To continue later, use 'sfmedir campaign pause' instead.
+
+      EXAMPLE
+        sfmedir campaign stop tumours-1
+
+      JSON: one line {"type":"campaign"}, as in 'sfmedir campaign status'.
+      """)
+
+  @OptionGroup var outputOptions: OutputOptions
+  @OptionGroup var control: CampaignControl
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    try await control.call(FederationMethods.stopCampaign, "stopping", output)
+  }
+}

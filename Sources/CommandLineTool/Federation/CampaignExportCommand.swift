@@ -1,0 +1,117 @@
+import ArgumentParser
+import Base
+import Campaigns
+import ClusterClient
+import Messages
+import ModelCommands
+import RPC
+import Terminal
+
+struct CampaignExportCommand: ToolCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "export",
+    abstract: "Write the trained model and the draft of its record.",
+    discussion: """
+      Writes model.safetensors and record.json for 'sfmedir model publish'. For a stage that is \
+      not finished, the model lacks the newest round, which the members have not judged.
+
+      EXAMPLE
+        sfmedir campaign export tumours-1 --out trained
+        sfmedir campaign export tumours-1 --out so-far --stage clean
+
+      JSON: one line {"type":"export"} with path, record, version, stage, finished, digest (of the \
+      parameters).
+      """)
+
+  @OptionGroup var outputOptions: OutputOptions
+  @OptionGroup var connection: ConnectionOptions
+  @Argument(help: "The campaign.") var name: String
+  @Option(help: ArgumentHelp("The folder to write.", valueName: "folder")) var out: String
+  @Option(help: ArgumentHelp("A stage (default: the last finished one).", valueName: "name"))
+  var stage: String?
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    let calls = try await connection.trustCalls(output)
+    let campaign = try await calls.call(
+      FederationMethods.describeCampaign, CampaignName(name: name),
+      during: "exporting \(printable(name))")
+    let terms = try Terms(campaign.terms, of: name)
+    let finished = min(Int(campaign.summary?.stage ?? 0), terms.stages.count)
+    let names = terms.stages.map(\.name)
+    guard let chosen = stage ?? names.prefix(finished).last,
+      let place = names.firstIndex(of: chosen)
+    else {
+      throw CommandFailure(
+        .badInput, "\(terms.name) has no \(stage == nil ? "finished" : "such") stage",
+        advice: "choose one with --stage: \(names.joined(separator: ", "))")
+    }
+    let model = try CampaignModel(terms)
+    let bytes = try await parameters(of: place, count: model.parameterCount, calls.cluster)
+    let parent = try await terms.parent(in: calls.cluster)
+    let file = try model.file(
+      parameters: ParameterBytes.decode(bytes) ?? [], stage: place, parent: parent)
+    let origin = ModelOrigin(campaign, terms, stage: place, file: file, parent: parent)
+    let (path, record) = ("\(out)/model.safetensors", "\(out)/\(ModelOrigin.fileName)")
+    let draft = try origin.encoded()
+    try Files.createDirectories(out, mode: 0o700)
+    try Files.write(file, to: path, replacing: false)
+    try Files.write(draft, to: record)
+    output.emit([
+      "type": "export", "path": .string(path), "record": .string(record),
+      "version": .string(origin.model), "stage": .string(chosen),
+      "finished": .bool(place < finished), "digest": .string(sha256(bytes).hex),
+    ])
+    let remark = place < finished ? "" : " (not finished)"
+    output.print("\(path): stage \(chosen)\(remark), version \(origin.model.prefix(16))")
+    if terms.modelGoesTo == .consortium {
+      output.print("the terms keep this model within the consortium")
+    }
+    return .success
+  }
+
+  private func parameters(
+    of stage: Int, count: Int, _ cluster: ClusterConnection
+  ) async throws -> [UInt8] {
+    do {
+      let call = try await cluster.keyControl().open(
+        FederationMethods.exportCampaign,
+        CallOptions(timeout: connection.timeouts.transfer(sizeBytes: UInt64(4 * count))))
+      try await call.sendLast(ExportCampaignRequest(name: name, stage: UInt32(stage)))
+      let header = try await call.receiveMessage() ?? ParametersHeader()
+      let bytes = try await call.receiveBulk(count: header.sizeBytes, maximum: 4 * count)
+      guard try await call.receive() == nil, sha256(bytes) == header.digest else {
+        throw RPCError(.dataLoss, "the parameters have another digest")
+      }
+      return bytes
+    } catch {
+      throw CommandFailure(error, during: "exporting \(printable(name))")
+    }
+  }
+}
+
+extension ModelOrigin {
+  fileprivate init(
+    _ campaign: CampaignDescription, _ terms: Terms, stage: Int, file: [UInt8], parent: [UInt8]?
+  ) {
+    var records = campaign.rounds.filter {
+      $0.stage <= stage && [.applied, .rolledBack, .checked].contains($0.result)
+    }
+    // Nobody has judged this round, so the model lacks it.
+    if records.last?.result == .applied { records.removeLast() }
+    let closing = records.last { $0.stage == stage && $0.result == .checked }
+    let rounds = records.filter { $0.result == .applied }.map {
+      Round(
+        members: $0.counted, weight: Double($0.weight), norm: Double(bitPattern: $0.norm),
+        clipped: Double($0.clipped) / Double(max(1, $0.counted.count)), objections: $0.objectors)
+    }
+    let pictures = zip(terms.classes, campaign.pictures).map { ($0.name, Int(clamping: $1)) }
+    let figures = closing?.clean.map {
+      ModelRecord.Figures(
+        pictures: Int(clamping: $0.queries), clean: $0.value, attacked: closing?.attacked?.value)
+    }
+    self.init(
+      model: sha256(file).hex, parent: parent.map { sha256($0).hex }, campaign: terms.name,
+      terms: terms.digest.hex, rounds: rounds, pictures: Dictionary(uniqueKeysWithValues: pictures),
+      figures: figures)
+  }
+}

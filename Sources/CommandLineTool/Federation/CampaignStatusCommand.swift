@@ -1,0 +1,187 @@
+import ArgumentParser
+import Base
+import Campaigns
+import ClusterClient
+import Messages
+import Terminal
+
+struct CampaignStatusCommand: ToolCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "status",
+    abstract: "List the campaigns, or show the members and rounds of one.",
+    discussion: """
+      The figures of a round are those of the model with which it began, on the members' held-out \
+      pictures. The round 'checked' has those of a stage's result.
+
+      EXAMPLE
+        sfmedir campaign status
+        sfmedir campaign status tumours-1
+
+      JSON: lines {"type":"campaign"} with name, state, reason, round, step, stage (from 0), \
+      position, parameters, started_by. With a name also lines {"type":"member"} with name, \
+      consented, invited, awaited, waits_for, declined; and for all kept rounds {"type":"round"} \
+      with round, stage, position, outcome, reason, counted, objectors, digest, session_seconds, \
+      ended_at_milliseconds, weight, steps, clipped, norm, loss, queries, map_at_100, \
+      adversarial_map_at_100.
+      """)
+
+  private static let shownRounds = 20
+
+  @OptionGroup var outputOptions: OutputOptions
+  @OptionGroup var connection: ConnectionOptions
+  @Argument(help: "The campaign (default: list all).") var name: String?
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    let calls = try await connection.trustCalls(output)
+    guard let name else { return try await list(calls, output) }
+    let campaign = try await calls.call(
+      FederationMethods.describeCampaign, CampaignName(name: name),
+      during: "reading \(printable(name))")
+    let terms = try Terms(campaign.terms, of: name)
+    let summary = campaign.summary ?? CampaignSummary()
+    summary.show(output)
+    if let stage = terms.stages.dropFirst(Int(summary.stage)).first {
+      output.print("stage \(stage.name): \(summary.position) of \(stage.rounds) rounds applied")
+    }
+    if !summary.step.isEmpty {
+      let left = Units.duration(seconds: Double(campaign.remainingMilliseconds) / 1000)
+      output.print("round \(summary.round): \(printable(summary.step)), time limit in \(left)")
+    }
+    var members = Table([.init("member"), .init("state")])
+    for owner in campaign.owners {
+      output.emit(owner.line)
+      members.add([owner.name, owner.state(among: campaign.owners)].map(printable))
+    }
+    for name in terms.members where !campaign.owners.contains(where: { $0.name == name }) {
+      output.emit(CampaignOwner(name: name).line)
+      members.add([name, "is not an owner of this cluster"])
+    }
+    output.print()
+    output.print(members)
+    for round in campaign.rounds { output.emit(round.line) }
+    if !campaign.rounds.isEmpty {
+      output.print()
+      output.print(table(campaign.rounds.suffix(Self.shownRounds)))
+    }
+    return .success
+  }
+
+  private func list(_ calls: TrustCalls, _ output: Output) async throws -> ExitStatus {
+    let reply = try await calls.call(
+      FederationMethods.listCampaigns, Empty(), during: "listing the campaigns")
+    var table = Table([.init("campaign"), .init("state"), .init("round", .right), .init("remark")])
+    for summary in reply.campaigns {
+      output.emit(summary.line)
+      let remark = summary.reason.isEmpty ? summary.step : summary.reason
+      table.add([summary.name, summary.state.word, "\(summary.round)", remark].map(printable))
+    }
+    if table.rows.isEmpty { output.print("no campaigns") } else { output.print(table) }
+    return .success
+  }
+
+  private func table(_ rounds: [RoundRecord]) -> Table {
+    func figure(_ precision: HeldOutPrecision?) -> String {
+      precision.map { Units.fixed($0.value, digits: 3) } ?? "-"
+    }
+    let numbers = ["members", "mAP@100", "attacked", "session"].map { Table.Column($0, .right) }
+    var table = Table([.init("round", .right), .init("outcome")] + numbers + [.init("remark")])
+    for round in rounds {
+      let objections = "\(round.objectors.joined(separator: ", ")) objected"
+      table.add([
+        "\(round.round)", round.result.word, "\(round.counted.count)", figure(round.clean),
+        figure(round.attacked), "\(round.sessionMilliseconds) ms",
+        printable(round.objectors.isEmpty ? round.reason : objections),
+      ])
+    }
+    return table
+  }
+}
+
+extension CampaignOwner {
+  fileprivate var line: JSONObject {
+    [
+      "type": "member", "name": .string(name), "consented": .bool(hasConsented),
+      "invited": .bool(isInvited), "awaited": .bool(isAwaited),
+      "waits_for": .array(waitsFor.map(JSONValue.string)), "declined": .string(declined),
+    ]
+  }
+
+  fileprivate func state(among owners: [CampaignOwner]) -> String {
+    guard hasConsented else { return "has not consented" }
+    var parts = [isAwaited ? "the round waits for it" : isInvited ? "invited" : "not invited"]
+    if !waitsFor.isEmpty {
+      parts.append("waits to be accepted by \(waitsFor.joined(separator: ", "))")
+    }
+    let refused = owners.filter { $0.waitsFor.contains(name) }.map(\.name)
+    if !refused.isEmpty { parts.append("has not accepted \(refused.joined(separator: ", "))") }
+    if !declined.isEmpty { parts.append("declined: \(declined)") }
+    return parts.joined(separator: "; ")
+  }
+}
+
+extension CampaignSummary {
+  fileprivate var line: JSONObject {
+    [
+      "type": "campaign", "name": .string(name), "state": .string(state.word),
+      "reason": .string(reason), "round": JSONValue(round), "step": .string(step),
+      "stage": JSONValue(stage), "position": JSONValue(position),
+      "parameters": JSONValue(parameterCount), "started_by": .string(startedBy),
+    ]
+  }
+
+  func show(_ output: Output) {
+    output.emit(line)
+    let remark = state == .paused && !step.isEmpty ? "round \(round) continues to its end" : reason
+    output.print(printable("\(name) is \(state.word)\(remark.isEmpty ? "" : ": ")\(remark)"))
+  }
+}
+
+extension RoundRecord {
+  var line: JSONObject {
+    [
+      "type": "round", "round": JSONValue(round), "stage": JSONValue(stage),
+      "position": JSONValue(position), "outcome": .string(result.word), "reason": .string(reason),
+      "counted": .array(counted.map(JSONValue.string)),
+      "objectors": .array(objectors.map(JSONValue.string)), "digest": .string(modelDigest.hex),
+      "session_seconds": JSONValue(Double(sessionMilliseconds) / 1000),
+      "ended_at_milliseconds": JSONValue(endedAtMilliseconds), "weight": JSONValue(weight),
+      "steps": JSONValue(steps), "clipped": JSONValue(clipped),
+      "norm": JSONValue(Double(bitPattern: norm)), "loss": JSONValue(Double(bitPattern: loss)),
+      "queries": JSONValue(clean?.queries ?? 0),
+      "map_at_100": clean.map { JSONValue($0.value) } ?? .null,
+      "adversarial_map_at_100": attacked.map { JSONValue($0.value) } ?? .null,
+    ]
+  }
+}
+
+extension HeldOutPrecision {
+  /// 0 to 1, whatever the coordinator has sent.
+  var value: Double { .minimum(1, .maximum(0, Double(bitPattern: mean))) }
+}
+
+extension CampaignState {
+  var word: String {
+    switch self {
+    case .registered: "registered"
+    case .running: "running"
+    case .paused: "paused"
+    case .halted: "halted"
+    case .finished: "finished"
+    case .stopped: "stopped"
+    default: "unknown"
+    }
+  }
+}
+
+extension RoundResult {
+  var word: String {
+    switch self {
+    case .applied: "applied"
+    case .failed: "failed"
+    case .rolledBack: "rolled back"
+    case .cancelled: "cancelled"
+    case .checked: "checked"
+    default: "unknown"
+    }
+  }
+}

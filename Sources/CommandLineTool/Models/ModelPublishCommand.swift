@@ -1,0 +1,156 @@
+import ArgumentParser
+import Base
+import Campaigns
+import ClusterClient
+import DevCluster
+import Enrollment
+import Messages
+import ModelCommands
+import ModelRollout
+import RPC
+import Terminal
+
+struct ModelPublishCommand: ToolCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "publish",
+    abstract: "Measure a model, and register it as a candidate.",
+    discussion: """
+      A model joins an existing code space only if it can be exchanged with the models there: \
+      queries of either one lose at most 0.01 mAP@100 among the codes of the other. The first \
+      publication also registers the model that the daemons use now, so that a rollback can \
+      return to it. If 'campaign export' has left record.json beside the file, it becomes part of \
+      the signed record. Publishing a model again restores its file in the registry.
+
+      EXAMPLE
+        sfmedir model publish export/model.safetensors --data public-test-set/
+
+      JSON: \(FiguresTable.help); lines {"type":"exchange"} with version, forward_loss, \
+      backward_loss, admitted; perhaps a line {"type":"lost_classes"} with classes; a last line \
+      {"type":"published"} with version, code_space, generation.
+      """)
+
+  @OptionGroup var outputOptions: OutputOptions
+  @OptionGroup var connection: ConnectionOptions
+  @OptionGroup var measuring: ExaminationOptions
+
+  @Argument(help: "The model file.", completion: .file(extensions: ["safetensors"]))
+  var file: String
+
+  @Option(help: ArgumentHelp("The public test set.", valueName: "dir"), completion: .directory)
+  var data: String
+
+  @Option(
+    help: ArgumentHelp(
+      "For the first publication: the model that the daemons use (default: the packaged one).",
+      valueName: "file"))
+  var current: String?
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    let model = try await compute { try candidate(output) }
+    let calls = try await connection.trustCalls(output)
+    try calls.cluster.require(.officer)
+    let (catalog, daemons) = try await calls.modelStatus()
+    let registry = RegistryClient(calls.cluster.keyControl())
+    if catalog[model.record.model] != nil {
+      let known = try await registry.publish(
+        model.bytes, record: record(of: model.record.model, calls))
+      output.emit(known.line("published"))
+      output.print("\(known.title) was published before; its file is stored again")
+      return .success
+    }
+    let first = catalog.models.isEmpty ? try await compute { try inUse(daemons, model) } : nil
+    var peers = first.map { [$0] } ?? []
+    for peer in catalog.peers(in: model.record.codeSpace) {
+      let bytes = try await calls.cluster.keyControl().modelFile(peer.version)
+      peers.append(try await compute { try CandidateModel(bytes, name: peer.title) })
+    }
+    let (firstRecord, new) = try await compute { [peers] in
+      let examination = try ModelExamination(data: data, measuring, output)
+      return try (
+        first.map { try examination.record(of: $0) }, examination.record(of: model, peers: peers)
+      )
+    }
+    var old = firstRecord
+    if let version = catalog.current?.version {
+      old = try ModelRecord(json: await record(of: version, calls))
+    }
+    show(new, beside: old, output)
+    if let first, let firstRecord {
+      let entry = try await registry.publish(first.bytes, record: firstRecord.encoded())
+      output.print("registered the model in use as \(entry.title)")
+    }
+    let entry = try await registry.publish(model.bytes, record: new.encoded())
+    output.emit(entry.line("published"))
+    output.print("published \(entry.title)")
+    if old != nil {
+      output.print("next: each site runs 'sfmedir model accept \(new.model.shortVersion)'")
+    }
+    return .success
+  }
+
+  private func record(of version: String, _ calls: TrustCalls) async throws -> [UInt8] {
+    try await calls.call(
+      ModelRegistryMethods.getModelRecord, ModelVersionRequest(version: version),
+      during: "reading a model's record"
+    ).record?.record ?? []
+  }
+
+  private func candidate(_ output: Output) throws -> CandidateModel {
+    var model = try CandidateModel(path: file)
+    let draft = "\(Files.parent(of: file))/\(ModelOrigin.fileName)"
+    guard Files.exists(draft) else { return model }
+    let json = try Files.contents(of: draft, limitBytes: ModelRecord.maximumBytes)
+    if let origin = try? ModelOrigin(json: json), origin.model == model.record.model {
+      model.record.origin = origin
+    } else {
+      output.remark("\(draft) does not describe this model; the record names no campaign")
+    }
+    return model
+  }
+
+  /// The model to register first; nil if that is the new one.
+  private func inUse(_ daemons: [DaemonModels], _ new: CandidateModel) throws -> CandidateModel? {
+    let used = Set(daemons.compactMap(\.report?.version))
+    if current == nil, used == [new.record.model] { return nil }
+    let advice = "name the model in the daemons' configuration with --current FILE"
+    let packaged = try? DefaultModel.find(
+      option: nil, executableDirectory: Spawn.executableDirectory())
+    guard let path = current ?? packaged else {
+      throw CommandFailure(.notFound, "the packaged model is not installed", advice: advice)
+    }
+    let model = try CandidateModel(path: path)
+    guard used.contains(model.record.model) || (used.isEmpty && current != nil) else {
+      throw CommandFailure(.badInput, "no running daemon uses \(path)", advice: advice)
+    }
+    return model.record.model == new.record.model ? nil : model
+  }
+
+  private func show(_ new: ModelRecord, beside old: ModelRecord?, _ output: Output) {
+    var figures = FiguresTable(output)
+    if let old, old.testSet == new.testSet {
+      figures.add("current", old.model, on: "public", old.figures)
+    }
+    figures.add(published: new)
+    output.print(figures.table)
+    var table = Table([
+      .init("exchanged with"), .init("new queries lose", .right), .init("its queries lose", .right),
+      .init("admitted"),
+    ])
+    for exchange in new.exchanges {
+      output.emit([
+        "type": "exchange", "version": .string(exchange.model),
+        "forward_loss": JSONValue(exchange.forward), "backward_loss": JSONValue(exchange.backward),
+        "admitted": .bool(exchange.isAdmitted),
+      ])
+      table.add([
+        exchange.model.shortVersion, FiguresTable.text(exchange.forward),
+        FiguresTable.text(exchange.backward), exchange.isAdmitted ? "yes" : "no",
+      ])
+    }
+    if !table.rows.isEmpty {
+      output.print()
+      output.print(table)
+    }
+    output.warn(ofLostClasses: new.lacks(old?.classes ?? []))
+  }
+}

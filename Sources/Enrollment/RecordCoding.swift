@@ -1,0 +1,34 @@
+import Base
+import Messages
+
+extension ImageRecord {
+  /// Changes with each reseal and each re-coding. Both name the revision that they replace, so that
+  /// neither undoes the other.
+  public var revision: [UInt8] {
+    let codes = pictures.map { SearchablePicture(codes: $0.codes) }
+    return sha256(ImageRecord(pictures: codes, wrappedDataKey: wrappedDataKey).encoded())
+  }
+
+  /// The models that made the codes. An owner codes all pictures of an image alike.
+  public var coding: Coding { Coding(sorting: pictures.first?.codes.map(\.origin) ?? []) }
+}
+
+extension Coding {
+  public init(sorting origins: [CodeOrigin]) {
+    self.init(origins: origins.sorted { $0.codeSpace < $1.codeSpace })
+  }
+}
+
+extension MaskedCode {
+  public var origin: CodeOrigin { CodeOrigin(codeSpace: codeSpace, model: model) }
+}
+
+extension DescribedPicture {
+  public init(_ picture: SearchablePicture) {
+    self.init(
+      frame: picture.frame, codeSpace: picture.codes.first?.codeSpace ?? "",
+      sealedDescriptor: picture.sealedDescriptor)
+    guard picture.codes.count > 1, !picture.secondDescriptor.isEmpty else { return }
+    (secondSpace, secondDescriptor) = (picture.codes[1].codeSpace, picture.secondDescriptor)
+  }
+}

@@ -1,0 +1,64 @@
+import Base
+
+/// A refusal by a member or by the coordinator, or the reason why a round failed.
+public struct FederationError: MalformedBytesError, Equatable, Sendable, CustomStringConvertible {
+  /// The raw values are the names in docs/design/federation.md.
+  public enum Reason: String, Sendable {
+    case unknownMember = "UnknownMember"
+    case tooFewMembers = "TooFewMembers"
+    case tooFewAgree = "TooFewAgree"
+    case tooFewShares = "TooFewShares"
+    case otherOrder = "OtherOrder"
+    case otherSet = "OtherSet"
+    case otherUpload = "OtherUpload"
+    case badOrder = "BadOrder"
+    case badRoster = "BadRoster"
+    case badKey = "BadKey"
+    case badSignature = "BadSignature"
+    case badShares = "BadShares"
+    case badRiders = "BadRiders"
+    case badLength = "BadLength"
+    case badState = "BadState"
+    case missingShares = "MissingShares"
+    case sharesDoNotFit = "SharesDoNotFit"
+    case staleSession = "StaleSession"
+    case updateSpent = "UpdateSpent"
+    case tooLate = "TooLate"
+    case wrongStage = "WrongStage"
+    case notInRoster = "NotInRoster"
+    case notFinite = "NotFinite"
+    case emptySum = "EmptySum"
+    case sumOutOfBounds = "SumOutOfBounds"
+  }
+
+  public let reason: Reason
+  public let text: String
+
+  public init(_ reason: Reason, _ text: String) {
+    self.reason = reason
+    self.text = text
+  }
+
+  public init(malformed text: String) { self.init(.badLength, text) }
+
+  public var description: String { "\(reason.rawValue): \(text)" }
+}
+
+func require(
+  _ condition: Bool, _ reason: FederationError.Reason, _ text: @autoclosure () -> String
+) throws(FederationError) {
+  if !condition { throw FederationError(reason, text()) }
+}
+
+/// A member that did not follow the protocol.
+public struct Fault: Equatable, Sendable {
+  public let member: String
+  public let reason: FederationError.Reason
+  /// The member that claims the fault; it may lie. Nil if the coordinator saw the fault itself.
+  public var reporter: String?
+}
+
+/// Bugs for the simulator that changes of inputs and outputs cannot imitate.
+package enum SumMutant: Sendable {
+  case opensAllSeeds, savesWithoutSum, addsRepeatedUpload, acceptsLateUpload, closesWithTooFew
+}

@@ -1,0 +1,112 @@
+import Base
+
+/// What the coordinator asks of all members in one round. Every value of this type is valid.
+public struct Order: Equatable, Sendable {
+  public enum Mode: UInt8, Sendable {
+    case secure = 1
+    /// The coordinator sees each update, for a median or a trimmed mean.
+    case plain = 2
+  }
+
+  public static let maximumMembers = 64
+  public static let normBounds: ClosedRange<Float> = 0x1p-10...0x1p20
+  static let byteCount = 108
+  private static let magic = Array("SFRO".utf8) + [1]
+
+  public let mode: Mode
+  public let minimumMembers: Int
+  public let fractionBits: Int
+  public let campaign: [UInt8]
+  public let round: Int
+  public let parameters: Int
+  public let riders: Int
+  public let weightCap: Int
+  public let normBound: Float
+  public let modelDigest: [UInt8]
+  public let termsDigest: [UInt8]
+  public let bytes: [UInt8]
+  public let digest: [UInt8]
+
+  /// - Parameter invited: the number of invited members. It sets the fraction bits.
+  public init(
+    mode: Mode, minimumMembers: Int, invited: Int, campaign: [UInt8], round: Int, parameters: Int,
+    riders: Int, weightCap: Int, normBound: Float, modelDigest: [UInt8], termsDigest: [UInt8]
+  ) throws(FederationError) {
+    try require(
+      (1...Self.maximumMembers).contains(invited) && Self.normBounds.contains(normBound), .badOrder,
+      "\(invited) members or the norm bound \(normBound) is out of range")
+    try require(
+      campaign.count == 16 && modelDigest.count == 32, .badOrder, "an id has the wrong length")
+    // ceil(log2(n S)), without the rounding of a logarithm.
+    let integerBits = (Double(invited) * Double(normBound)).nextDown.exponent + 1
+    var bytes = Self.magic
+    bytes += [mode.rawValue, UInt8(clamping: minimumMembers), UInt8(30 - integerBits)]
+    bytes += campaign
+    for number in [round, parameters, riders, weightCap] {
+      try require(UInt32(exactly: number) != nil, .badOrder, "\(number) is out of range")
+      bytes.append(bigEndian: UInt32(number))
+    }
+    bytes.append(bigEndian: normBound.bitPattern)
+    try self.init(bytes: bytes + modelDigest + termsDigest)
+  }
+
+  public init(bytes: [UInt8]) throws(FederationError) {
+    try require(bytes.count == Self.byteCount, .badOrder, "the order has \(bytes.count) bytes")
+    var reader = Reader(bytes)
+    guard try reader.bytes(5) == Self.magic, let mode = Mode(rawValue: try reader.byte()) else {
+      throw FederationError(.badOrder, "the order has an unknown version or mode")
+    }
+    self.mode = mode
+    minimumMembers = Int(try reader.byte())
+    fractionBits = Int(try reader.byte())
+    campaign = try reader.bytes(16)
+    round = try reader.number()
+    parameters = try reader.number()
+    riders = try reader.number()
+    weightCap = try reader.number()
+    normBound = Float(bitPattern: try reader.integer(UInt32.self))
+    modelDigest = try reader.bytes(32)
+    termsDigest = try reader.bytes(32)
+    self.bytes = bytes
+    digest = sha256(bytes)
+    try require(
+      (3...Self.maximumMembers).contains(minimumMembers), .badOrder,
+      "the minimum of members is \(minimumMembers), not 3 to 64")
+    try require(
+      round >= 1 && parameters <= 1 << 26 && (Riders.leading...1 << 16).contains(riders), .badOrder,
+      "round \(round), \(parameters) parameters or \(riders) riders are out of range")
+    try require(
+      (1...Riders.maximum).contains(weightCap) && Self.normBounds.contains(normBound), .badOrder,
+      "the weight cap \(weightCap) or the norm bound \(normBound) is out of range")
+    try checkSum(of: minimumMembers)
+  }
+
+  /// Whether the members only judge the model and sum their figures, without training.
+  public var isClosing: Bool { parameters == 0 }
+
+  /// The length of the message that carries an upload.
+  public var uploadBytes: Int { SumMessage.headerBytes + vectorBytes }
+
+  /// Returns the value for ``modelDigest``.
+  public static func digest(of parameters: [Float]) -> [UInt8] {
+    var hasher = SHA256Hasher()
+    parameters.withUnsafeBytes { hasher.update($0) }
+    return hasher.finalize()
+  }
+
+  var vectorBytes: Int { 4 * (parameters + riders) }
+  /// 2^f
+  var unit: Double { Double(sign: .plus, exponent: fractionBits, significand: 1) }
+
+  /// Checks that this many members are enough, and that their sum cannot overflow.
+  func checkSum(of members: Int) throws(FederationError) {
+    try require(
+      members >= minimumMembers, .tooFewMembers, "\(members) members, \(minimumMembers) needed")
+    try require(
+      members <= Self.maximumMembers && Double(members) * Double(normBound) * unit < 0x1p31,
+      .badOrder, "a sum of \(members) members with \(fractionBits) fraction bits can overflow")
+  }
+
+  /// max(m, t): the least number of updates in a sum.
+  func quorum(of members: Int) -> Int { max(minimumMembers, Roster.threshold(of: members)) }
+}

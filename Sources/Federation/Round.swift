@@ -1,0 +1,292 @@
+import Base
+
+/// The coordinator's side of one round: objections, sessions and the result.
+///
+/// It has no clock, disk or socket. The caller offers each member ``request(for:)`` until the
+/// member has answered, so lost messages and restarts need no further handling.
+public struct Round: Sendable {
+  public enum Aggregation: Equatable, Sendable {
+    case secure, median
+    /// The mean without this many largest and smallest values.
+    case trimmed(Int)
+
+    public var mode: Order.Mode { self == .secure ? .secure : .plain }
+  }
+
+  public enum Phase: String, Sendable {
+    case ordered, training, joining, sharing, uploading, agreeing, opening
+    case done, failed, rolledBack
+  }
+
+  public enum Outcome: Equatable, Sendable {
+    case done(Aggregate)
+    case failed(FederationError)
+    /// The members object to the model of this order.
+    case rolledBack
+  }
+
+  /// One wait. No two waits of a round are equal.
+  public struct Timer: Hashable, Sendable {
+    /// The time limit of the terms that applies.
+    public enum Limit: String, Sendable {
+      case training, join, share, upload, agree, open
+    }
+
+    public let limit: Limit
+    public let session: Int
+  }
+
+  /// The caller has authenticated the names.
+  public enum Event: Sendable {
+    /// A member has judged the model of the order. Only its first verdict counts.
+    case verdict(from: String, objects: Bool)
+    case message(from: String, [UInt8])
+    /// The round no longer waits for this member. If it has uploaded, it stays counted.
+    case withdrew(String)
+    case expired(Timer)
+  }
+
+  /// The caller performs actions in their order.
+  public enum Action: Equatable, Sendable {
+    /// Write and synchronize ``Round/bytes`` before answering the call or offering a request.
+    case save
+    case fault(Fault)
+    case entered(Phase)
+    /// Replaces the last timer.
+    case startTimer(Timer)
+    case ended(Outcome)
+  }
+
+  enum State: Sendable {
+    /// The bodies of the join messages by name.
+    case joining([String: [UInt8]])
+    case summing(SumCoordinator)
+    case collecting(PlainUpdates)
+    case ended(Outcome)
+  }
+
+  public let order: Order
+  /// Node keys by name.
+  public let invited: [String: [UInt8]]
+  public package(set) var session = 1
+  public internal(set) var faults: [Fault] = []
+  let aggregation: Aggregation
+  let mayRollBack: Bool
+  /// The members of this session in order of names. Each further session has fewer.
+  var members: [String]
+  var withdrawn: Set<String> = []
+  /// True for a member that objects.
+  var verdicts: [String: Bool] = [:]
+  var state = State.joining([:])
+  package var cryptography: any SumCryptography = StandardCryptography()
+  package var mutant: SumMutant?
+
+  /// - Parameter mayRollBack: whether there is an earlier model. If not, objections are only noted.
+  public init(
+    order: Order, invited: [String: [UInt8]], aggregation: Aggregation, mayRollBack: Bool
+  ) throws(FederationError) {
+    try order.checkSum(of: invited.count)
+    try require(order.mode == aggregation.mode, .badOrder, "the order has another aggregation")
+    try require(
+      invited.allSatisfy { Roster.isName($0.key) && $0.value.count == SumLength.nodeKey }, .badKey,
+      "the name or the key of an invited member is not valid")
+    if case .trimmed(let trim) = aggregation {
+      try require(
+        (0...(invited.count - 1) / 2).contains(trim), .tooFewMembers,
+        "cannot trim \(trim) at each end of \(invited.count) members")
+    }
+    self.order = order
+    self.invited = invited
+    self.aggregation = aggregation
+    self.mayRollBack = mayRollBack
+    members = invited.keys.sorted()
+  }
+
+  public var phase: Phase {
+    switch state {
+    case .joining(let joins):
+      session > 1 || !joins.isEmpty ? .joining : verdicts.isEmpty ? .ordered : .training
+    case .summing(let sum): sum.phase
+    case .collecting: .uploading
+    case .ended(.done): .done
+    case .ended(.failed): .failed
+    case .ended(.rolledBack): .rolledBack
+    }
+  }
+
+  /// The current wait; nil if the round has ended.
+  public var timer: Timer? {
+    let limit: Timer.Limit? =
+      switch phase {
+      case .ordered, .training, .joining: session == 1 ? .training : .join
+      case .sharing: .share
+      case .uploading: .upload
+      case .agreeing: .agree
+      case .opening: .open
+      case .done, .failed, .rolledBack: nil
+      }
+    return limit.map { Timer(limit: $0, session: session) }
+  }
+
+  public var outcome: Outcome? {
+    if case .ended(let outcome) = state { outcome } else { nil }
+  }
+
+  public var objectors: [String] { verdicts.filter(\.value).keys.sorted() }
+
+  /// The members whose answers are missing in this phase.
+  public var awaited: [String] { members.filter(awaits) }
+
+  /// Returns what a member must answer now; nil if it is not awaited.
+  public func request(for name: String) -> [UInt8]? {
+    guard members.contains(name), awaits(name) else { return nil }
+    let request: (kind: SumMessage.Kind, body: [UInt8])? =
+      switch state {
+      case .joining: (.join, [])
+      case .summing(let sum): sum.request(for: name)
+      case .collecting: (.upload, [])
+      case .ended: nil
+      }
+    return request.map { SumMessage.bytes($0.kind, order: order, session: session, body: $0.body) }
+  }
+
+  /// If it throws, the round is unchanged. A repeated event gives no actions.
+  public mutating func step(_ event: Event) throws(FederationError) -> [Action] {
+    let before = (phase: phase, timer: timer, faults: faults.count)
+    let isChanged = try apply(event)
+    while canClose { close() }
+    var actions: [Action] = isChanged || timer != before.timer ? [.save] : []
+    actions += faults[before.faults...].map { .fault($0) }
+    if phase != before.phase { actions.append(.entered(phase)) }
+    if timer != before.timer {
+      if let timer { actions.append(.startTimer(timer)) }
+      if let outcome { actions.append(.ended(outcome)) }
+    }
+    return actions
+  }
+
+  private func awaits(_ name: String) -> Bool {
+    guard !withdrawn.contains(name) else { return false }
+    return switch state {
+    case .joining(let joins): joins[name] == nil
+    case .summing(let sum): sum.awaits(name)
+    case .collecting(let updates): updates.vectors[name] == nil
+    case .ended: false
+    }
+  }
+
+  private var canClose: Bool {
+    if case .summing(let sum) = state, sum.hasEnough { return true }
+    return timer != nil && !members.contains(where: awaits)
+  }
+
+  private func nodeKey(of name: String) throws(FederationError) -> [UInt8] {
+    guard let key = invited[name] else {
+      throw FederationError(.unknownMember, "\(name) is not invited to round \(order.round)")
+    }
+    return key
+  }
+
+  /// Returns whether the saved state has changed.
+  private mutating func apply(_ event: Event) throws(FederationError) -> Bool {
+    switch event {
+    case .verdict(let name, let objects):
+      _ = try nodeKey(of: name)
+      guard timer != nil, verdicts[name] == nil else { return false }
+      verdicts[name] = objects
+      if mayRollBack && objectors.count >= max(2, (invited.count + 2) / 3) {
+        state = .ended(.rolledBack)
+      }
+      return true
+    case .message(let name, let bytes):
+      return try take(SumMessage(bytes, order: order), from: name)
+    case .withdrew(let name):
+      return timer != nil && members.contains(name) && withdrawn.insert(name).inserted
+    case .expired(let expired):
+      guard expired == timer else { return false }
+      close()
+      return true
+    }
+  }
+
+  private mutating func take(
+    _ message: SumMessage, from name: String
+  ) throws(FederationError) -> Bool {
+    let nodeKey = try nodeKey(of: name)
+    try require(message.session == session, .staleSession, "the round is in session \(session)")
+    try require(members.contains(name), .tooLate, "session \(session) began without \(name)")
+    switch (state, message.kind) {
+    case (.joining(var joins), .join):
+      try require(!withdrawn.contains(name), .tooLate, "\(name) has withdrawn from this round")
+      try message.requireBody(of: Roster.Entry.joinBytes)
+      let entry = Roster.Entry(name: name, nodeKey: nodeKey, join: Array(message.body))
+      if let first = joins[name] {
+        try require(first == entry.join, .badKey, "\(name) has joined with another key")
+        return false
+      }
+      try entry.checkSignature(order: order, session: session, cryptography)
+      // A key to which nobody can seal would end the session for all.
+      _ = try cryptography.seal([0], to: entry.kemKey, info: order.digest)
+      joins[name] = entry.join
+      state = .joining(joins)
+      return true
+    case (.summing(let sum), _): return try forward(.message(from: name, message), to: sum)
+    case (.collecting(var updates), .upload):
+      try updates.take(message, from: name, order: order)
+      state = .collecting(updates)
+    case (.ended(.done(let aggregate)), .upload) where aggregate.counted.contains(name): break
+    case (.ended, .upload): throw FederationError(.tooLate, "the round has ended")
+    case (.ended, _), (.collecting, .join): break
+    default: throw FederationError(.wrongStage, "\(message.kind) arrived while \(phase.rawValue)")
+    }
+    return false
+  }
+
+  private mutating func forward(
+    _ event: SumCoordinator.Event, to sum: SumCoordinator
+  ) throws(FederationError) -> Bool {
+    var sum = sum
+    let actions = try sum.step(event, cryptography, mutant: mutant)
+    state = .summing(sum)
+    for action in actions {
+      switch action {
+      case .save: break
+      case .fault(let fault): faults.append(fault)
+      case .restart(let names):
+        try order.checkSum(of: names.count)
+        (members, session, state) = (names, session + 1, .joining([:]))
+      case .end(let outcome): state = .ended(outcome)
+      }
+    }
+    return !actions.isEmpty
+  }
+
+  /// Ends the current phase with the answers that have arrived.
+  private mutating func close() {
+    do {
+      switch state {
+      case .joining(let joins):
+        let entries = members.compactMap { name -> Roster.Entry? in
+          guard !withdrawn.contains(name), let key = invited[name] else { return nil }
+          return joins[name].map { Roster.Entry(name: name, nodeKey: key, join: $0) }
+        }
+        try order.checkSum(of: entries.count)
+        members = entries.map(\.name)
+        let roster = Roster(order: order, session: session, entries: entries)
+        state =
+          aggregation == .secure
+          ? .summing(SumCoordinator(order: order, roster: roster)) : .collecting(PlainUpdates())
+      case .summing(let sum): _ = try forward(.close, to: sum)
+      case .collecting(let updates):
+        let count = updates.vectors.count
+        try order.checkQuorum(count, of: members.count, mutant)
+        // A median keeps the one or two values in the middle.
+        let trim = if case .trimmed(let trim) = aggregation { trim } else { (count - 1) / 2 }
+        state = .ended(.done(try updates.aggregate(trim: trim, order: order)))
+      case .ended: break
+      }
+    } catch {
+      state = .ended(.failed(error))
+    }
+  }
+}

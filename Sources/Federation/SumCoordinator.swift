@@ -1,0 +1,245 @@
+import Base
+import Shadows
+
+/// The coordinator's side of one session of the secure sum, from the roster to the result.
+///
+/// C1 to C4 are the invariants of docs/design/federation.md. Tables are keyed by member number.
+struct SumCoordinator: Sendable {
+  enum Event {
+    case message(from: String, SumMessage)
+    /// No further answer will come in this phase.
+    case close
+  }
+
+  enum Action {
+    case save
+    case fault(Fault)
+    /// Begin the next session with these members. No update has left a member.
+    case restart([String])
+    case end(Round.Outcome)
+  }
+
+  let order: Order
+  let roster: Roster
+  /// From `sharing` to `opening`. Each phase fills one table, and later phases only read it.
+  private(set) var phase = Round.Phase.sharing
+  private var dealings: [Int: Dealing] = [:]
+  /// H(y) of each upload. Invariant: `sum` contains exactly these uploads (C1).
+  private var uploads: [Int: [UInt8]] = [:]
+  /// Empty before the first upload.
+  private var sum: [UInt8] = []
+  private var signatures: [Int: [UInt8]] = [:]
+  /// Invariant: all these shares have the digests that their dealers announced.
+  private var openings: [Int: [UInt8]] = [:]
+  /// Members that refused a share message or gave a wrong share. They are not asked again.
+  private var dismissed: Set<Int> = []
+
+  init(order: Order, roster: Roster) {
+    self.order = order
+    self.roster = roster
+  }
+
+  private var counted: MemberSet { MemberSet(uploads.keys) }
+  private var neededPairs: [Roster.Pair] { roster.pairs.filter(counted.needs) }
+
+  func awaits(_ name: String) -> Bool {
+    guard let member = try? roster.number(of: name), !dismissed.contains(member) else {
+      return false
+    }
+    return switch phase {
+    case .sharing: dealings[member] == nil
+    case .uploading: uploads[member] == nil
+    case .agreeing: signatures[member] == nil
+    default: openings[member] == nil
+    }
+  }
+
+  /// Whether the phase can close although members are awaited.
+  var hasEnough: Bool { (phase == .agreeing ? signatures : openings).count >= roster.threshold }
+
+  func request(for name: String) -> (kind: SumMessage.Kind, body: [UInt8])? {
+    guard let member = try? roster.number(of: name) else { return nil }
+    switch phase {
+    case .sharing: return (.share, roster.bytes)
+    case .uploading:
+      let others = roster.numbers.filter { $0 != member }.compactMap { dealings[$0] }
+      return (.upload, others.flatMap { $0.deliveries[member - 1].bytes })
+    case .agreeing: return (.agree, counted.bytes)
+    default:
+      var body = counted.bytes
+      body.append(table: signatures)
+      return (.open, body)
+    }
+  }
+
+  mutating func step(
+    _ event: Event, _ cryptography: any SumCryptography, mutant: SumMutant?
+  ) throws(FederationError) -> [Action] {
+    guard case .message(let name, let message) = event else { return try close(mutant) }
+    let member = try roster.number(of: name)
+    switch (message.kind, phase) {
+    case (.join, _), (.agree, .opening): return []
+    case (.share, _): return try take(dealing: message, from: member, cryptography)
+    case (.upload, _) where phase != .sharing:
+      return try take(upload: message, from: member, mutant)
+    case (.refuse, _) where phase != .sharing: return try take(refusal: message, from: member)
+    case (.agree, .agreeing):
+      guard awaits(name) else { return [] }
+      try roster.checkAgreement(Array(message.body), of: member, to: counted, cryptography)
+      signatures[member] = Array(message.body)
+      return [.save]
+    case (.open, .opening): return awaits(name) ? try take(opening: message, from: member) : []
+    default: throw FederationError(.wrongStage, "\(message.kind) arrived while \(phase.rawValue)")
+    }
+  }
+
+  private mutating func take(
+    dealing message: SumMessage, from member: Int, _ cryptography: any SumCryptography
+  ) throws(FederationError) -> [Action] {
+    if let first = dealings[member] {
+      try require(first.bytes[...] == message.body, .badShares, "other shares arrived before")
+      return []
+    }
+    var reader = Reader(Array(message.body))
+    let dealing = try Dealing(&reader, dealer: member, roster: roster)
+    try reader.finish()
+    for (recipient, delivery) in zip(roster.numbers, dealing.deliveries) where recipient != member {
+      try delivery.checkSignature(.init(roster, from: member, to: recipient), cryptography)
+    }
+    dealings[member] = dealing
+    return [.save]
+  }
+
+  private mutating func take(
+    upload message: SumMessage, from member: Int, _ mutant: SumMutant?
+  ) throws(FederationError) -> [Action] {
+    try message.requireBody(of: order.vectorBytes)
+    var hasher = SHA256Hasher()
+    message.body.withUnsafeBytes { hasher.update($0) }
+    let digest = hasher.finalize()
+    if let first = uploads[member] {
+      // C2
+      try require(first == digest, .otherUpload, "another upload arrived before")
+      guard mutant == .addsRepeatedUpload else { return [] }
+    }
+    // C3
+    try require(
+      phase == .uploading && !dismissed.contains(member) || mutant == .acceptsLateUpload, .tooLate,
+      "the upload is closed")
+    if sum.isEmpty { sum = Array(message.body) } else { sum.add(words: message.body) }
+    uploads[member] = digest
+    return [.save]
+  }
+
+  /// The member drops out. A new session is impossible, because others may have uploaded (M1).
+  private mutating func take(
+    refusal message: SumMessage, from member: Int
+  ) throws(FederationError) -> [Action] {
+    try message.requireBody(of: 1)
+    let dealer = Int(message.body[message.body.startIndex])
+    try require(roster.numbers.contains(dealer), .notInRoster, "there is no member \(dealer)")
+    guard uploads[member] == nil, dismissed.insert(member).inserted else { return [] }
+    let fault = Fault(
+      member: roster[dealer].name, reason: .badShares, reporter: roster[member].name)
+    return [.save, .fault(fault)]
+  }
+
+  private mutating func take(
+    opening message: SumMessage, from member: Int
+  ) throws(FederationError) -> [Action] {
+    let pairs = neededPairs
+    try message.requireBody(of: SumLength.seed * pairs.count)
+    let shares = WipedBytes(Array(message.body))
+    for (index, pair) in pairs.enumerated() {
+      let announced = dealings[pair.dealer]?.deliveries[member - 1].digests
+        .part(pair.partner - pair.dealer, of: SumLength.shareDigest)
+      if roster.digest(ofShare: shares[index], of: pair, holder: member) != announced {
+        dismissed.insert(member)
+        return [.save, .fault(Fault(member: roster[member].name, reason: .badShares))]
+      }
+    }
+    openings[member] = shares.bytes
+    return [.save]
+  }
+
+  /// Throws the reason if the round has failed.
+  private mutating func close(_ mutant: SumMutant?) throws(FederationError) -> [Action] {
+    let needed = roster.threshold
+    switch phase {
+    case .sharing:
+      guard dealings.count == roster.count else {
+        return [.restart(roster.names(of: MemberSet(dealings.keys)))]
+      }
+      phase = .uploading
+    case .uploading:
+      try order.checkQuorum(uploads.count, of: roster.count, mutant)
+      phase = .agreeing
+    case .agreeing:
+      try require(hasEnough, .tooFewAgree, "\(signatures.count) members agree, \(needed) needed")
+      phase = .opening
+    default:
+      try require(
+        hasEnough, .tooFewShares, "\(openings.count) members gave right shares, \(needed) needed")
+      return try unmask()
+    }
+    return [.save]
+  }
+
+  private func unmask() throws(FederationError) -> [Action] {
+    let counted = counted
+    // All seeds at once: Shamir's sharing works byte by byte.
+    let seeds = WipedBytes(
+      KeySharing.value(at: 0, indices: Array(openings.keys), shares: Array(openings.values)))
+    var masks: [Mask] = []
+    for (index, pair) in neededPairs.enumerated() {
+      let announced = dealings[pair.dealer]?.commitments.part(pair.partner - pair.dealer, of: 32)
+      guard roster.commitment(to: seeds[index], of: pair) == announced else {
+        let name = roster[pair.dealer].name
+        let error = FederationError(.sharesDoNotFit, "\(name) dealt shares of another seed")
+        return [.fault(Fault(member: name, reason: error.reason)), .end(.failed(error))]
+      }
+      // The dealer added the mask, its partner subtracted it.
+      masks.append(Mask(seed: seeds[index], isNegative: counted.contains(pair.dealer)))
+    }
+    var total = sum
+    total.add(masks: masks)
+    let aggregate = Aggregate(
+      mean: try order.decode(total, members: counted.count).map { Float($0) },
+      counted: roster.names(of: counted), riderSums: order.riders(in: total))
+    return [.end(.done(aggregate))]
+  }
+}
+
+extension Order {
+  /// C4
+  func checkQuorum(_ uploads: Int, of members: Int, _ mutant: SumMutant?) throws(FederationError) {
+    let needed = quorum(of: members) - (mutant == .closesWithTooFew ? 1 : 0)
+    try require(uploads >= needed, .tooFewMembers, "\(uploads) members uploaded, \(needed) needed")
+  }
+}
+
+extension SumCoordinator {
+  func write(to bytes: inout [UInt8], mutant: SumMutant?) {
+    bytes.append(sized: roster.bytes)
+    bytes.append(table: dealings.mapValues(\.bytes))
+    for table in [uploads, signatures, openings] { bytes.append(table: table) }
+    bytes += MemberSet(dismissed).bytes
+    bytes.reserveCapacity(bytes.count + sum.count + 4)
+    bytes += mutant == .savesWithoutSum ? sum.map { _ in 0 } : sum
+  }
+
+  init(_ reader: inout Reader, order: Order, phase: Round.Phase) throws(FederationError) {
+    self.init(order: order, roster: try Roster(bytes: reader.sized(), order: order))
+    self.phase = phase
+    for dealer in try reader.members(of: roster).numbers {
+      dealings[dealer] = try Dealing(&reader, dealer: dealer, roster: roster)
+    }
+    uploads = try reader.table(of: roster, length: 32)
+    signatures = try reader.table(of: roster, length: SumLength.signature)
+    openings = try reader.table(of: roster, length: SumLength.seed * neededPairs.count)
+    dismissed = Set(try reader.members(of: roster).numbers)
+    sum = try reader.bytes(uploads.isEmpty ? 0 : order.vectorBytes)
+    try require(
+      phase == .sharing || phase == .uploading || !sum.isEmpty, .badState, "the sum is missing")
+  }
+}

@@ -1,0 +1,222 @@
+import Base
+
+/// A member's side of the rounds of one campaign. It has no clock, disk or socket.
+///
+/// M1 to M5 are the invariants of docs/design/federation.md.
+public struct SumMember: Sendable {
+  /// What a member needs beside its saved state.
+  public struct Context: Sendable {
+    public var name: String
+    /// The scalar of the node key.
+    public var nodeSecret: SecretBytes
+    public var consent: Consent
+    public var entropy: any Entropy
+    public var cryptography: any SumCryptography
+    package var mutant: SumMutant?
+
+    public init(
+      name: String, nodeSecret: SecretBytes, consent: Consent, entropy: any Entropy,
+      cryptography: any SumCryptography = StandardCryptography()
+    ) {
+      self.name = name
+      self.nodeSecret = nodeSecret
+      self.consent = consent
+      self.entropy = entropy
+      self.cryptography = cryptography
+    }
+
+    func sign(_ text: [UInt8]) throws(FederationError) -> [UInt8] {
+      try cryptography.sign(text, with: nodeSecret)
+    }
+  }
+
+  public enum Event: Sendable {
+    /// Starts a round and wipes the last one. The caller checks the model, P and R.
+    case order(Order)
+    /// The result of the training, with ``Riders/words``. Only the first one of a round counts.
+    case trained(update: [Float], riders: [UInt32])
+    /// The bytes of ``Round/request(for:)``. A repeated request gets the same answer.
+    case request([UInt8])
+    /// Wipes all secrets. The member takes no further part in this round.
+    case wipe
+  }
+
+  /// The caller performs actions in their order.
+  public enum Action: Equatable, Sendable {
+    /// Write and synchronize ``SumMember/bytes``. If that fails, return to the value before the
+    /// step and send nothing (M4).
+    case save
+    case send([UInt8])
+    /// A message of ``Order/uploadBytes`` bytes.
+    case upload([UInt8])
+  }
+
+  /// In plain mode a member stays `joined`, because the coordinator may ask for the update again.
+  public enum Stage: String, Sendable {
+    case idle, ordered, trained, joined, shared, uploaded, agreed
+  }
+
+  struct Joined: Sendable {
+    let vector: WipedBytes
+    let session: Int
+    let kemSeed: WipedBytes
+    let answer: [UInt8]
+  }
+
+  struct Shared: Sendable {
+    let roster: Roster
+    /// The seeds that this member drew, and its shares of them.
+    let seeds: WipedBytes
+    let shares: WipedBytes
+    let answer: [UInt8]
+  }
+
+  enum State: Sendable {
+    case idle
+    case ordered
+    case trained(vector: WipedBytes)
+    case joined(Joined)
+    case shared(Joined, Shared)
+    /// `shares` has one share for each pair. The update and the seeds are gone (M1, M4).
+    case uploaded(Roster, shares: WipedBytes, masked: [UInt8])
+    case agreed(Roster, shares: WipedBytes, counted: MemberSet, signature: [UInt8])
+  }
+
+  /// Invariant: nil only if the state is `idle`. Its round never falls.
+  var lastOrder: Order?
+  var state = State.idle
+
+  public init() {}
+
+  /// The order of the current round; nil if the member is idle.
+  public var order: Order? { stage == .idle ? nil : lastOrder }
+
+  public var stage: Stage {
+    switch state {
+    case .idle: .idle
+    case .ordered: .ordered
+    case .trained: .trained
+    case .joined: .joined
+    case .shared: .shared
+    case .uploaded: .uploaded
+    case .agreed: .agreed
+    }
+  }
+
+  /// The counted set that this member has signed.
+  public var counted: [String]? {
+    guard case .agreed(let roster, _, let counted, _) = state else { return nil }
+    return roster.names(of: counted)
+  }
+
+  /// If it throws, the member is unchanged.
+  public mutating func step(
+    _ event: Event, _ context: Context
+  ) throws(FederationError) -> [Action] {
+    switch event {
+    case .order(let new):
+      try context.consent.check(new)
+      if new == order { return [] }
+      let last = lastOrder?.round ?? 0
+      try require(new.round > last, .otherOrder, "round \(new.round) is not after round \(last)")
+      (lastOrder, state) = (new, .ordered)
+    case .trained(let update, let riders):
+      guard let order else { throw FederationError(.wrongStage, "there is no order") }
+      guard stage == .ordered else { return [] }
+      state = .trained(vector: try order.encode(update, riders: riders))
+    case .request(let bytes):
+      guard let order else { throw FederationError(.wrongStage, "there is no order") }
+      let turn = MemberTurn(
+        state: state, order: order, request: try SumMessage(bytes, order: order), context: context)
+      guard let (next, answer) = try turn.answer() else { return [] }
+      guard let next else { return [answer] }
+      state = next
+      return [.save, answer]
+    case .wipe:
+      guard stage != .idle else { return [] }
+      state = .idle
+    }
+    return [.save]
+  }
+}
+
+extension SumMember {
+  private static let magic = Array("SFSM".utf8) + [1]
+
+  /// The state to save. It contains secrets: zero it after writing.
+  public var bytes: [UInt8] {
+    var bytes = Self.magic
+    bytes.append(short: stage.rawValue)
+    bytes.append(sized: lastOrder?.bytes ?? [])
+    let fields = fields
+    // An array that grows would leave copies of the secrets behind.
+    bytes.reserveCapacity(fields.reduce(bytes.count + 4) { $0 + 4 + $1.count })
+    for field in fields { bytes.append(sized: field) }
+    bytes.appendChecksum()
+    return bytes
+  }
+
+  private var fields: [[UInt8]] {
+    func fields(of joined: Joined) -> [[UInt8]] {
+      [joined.vector.bytes, [UInt8(joined.session)], joined.kemSeed.bytes, joined.answer]
+    }
+    return switch state {
+    case .idle, .ordered: []
+    case .trained(let vector): [vector.bytes]
+    case .joined(let joined): fields(of: joined)
+    case .shared(let joined, let shared):
+      fields(of: joined)
+        + [shared.roster.bytes, shared.seeds.bytes, shared.shares.bytes, shared.answer]
+    case .uploaded(let roster, let shares, let masked): [roster.bytes, shares.bytes, masked]
+    case .agreed(let roster, let shares, let counted, let signature):
+      [roster.bytes, shares.bytes, counted.bytes, signature]
+    }
+  }
+
+  public init(bytes: [UInt8]) throws(FederationError) {
+    self.init()
+    var reader = try Reader(state: bytes, magic: Self.magic)
+    let stage: Stage = try reader.word()
+    let orderBytes = try reader.sized()
+    if stage != .idle || !orderBytes.isEmpty {
+      let order = try Order(bytes: orderBytes)
+      (lastOrder, state) = (order, try Self.read(stage, of: order, &reader))
+    }
+    try reader.finish(leaving: 4)
+  }
+
+  private static func read(
+    _ stage: Stage, of order: Order, _ reader: inout Reader
+  ) throws(FederationError) -> State {
+    func field(_ count: Int) throws(FederationError) -> [UInt8] {
+      try require(try reader.number() == count, .badState, "a saved field has the wrong length")
+      return try reader.bytes(count)
+    }
+    switch stage {
+    case .idle: return .idle
+    case .ordered: return .ordered
+    case .trained: return .trained(vector: WipedBytes(try field(order.vectorBytes)))
+    case .joined, .shared:
+      let joined = try Joined(
+        vector: WipedBytes(field(order.vectorBytes)), session: Int(field(1)[0]),
+        kemSeed: WipedBytes(field(SumLength.seed)), answer: field(Roster.Entry.joinBytes))
+      if stage == .joined { return .joined(joined) }
+      let roster = try Roster(bytes: reader.sized(), order: order)
+      let seeds = WipedBytes(try reader.sized())
+      let shared = try Shared(
+        roster: roster, seeds: seeds, shares: WipedBytes(field(seeds.bytes.count)),
+        answer: reader.sized())
+      return .shared(joined, shared)
+    case .uploaded, .agreed:
+      let roster = try Roster(bytes: reader.sized(), order: order)
+      let shares = WipedBytes(try field(SumLength.seed * roster.pairs.count))
+      if stage == .uploaded {
+        return .uploaded(roster, shares: shares, masked: try field(order.vectorBytes))
+      }
+      var counted = Reader(try field(8))
+      return try .agreed(
+        roster, shares: shares, counted: counted.members(of: roster),
+        signature: field(SumLength.signature))
+    }
+  }
+}

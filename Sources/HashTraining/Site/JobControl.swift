@@ -1,0 +1,54 @@
+import Base
+import Campaigns
+
+/// Pauses the jobs of a ``SiteTrainer`` and reports their progress. Any thread may use it.
+public final class JobControl: Sendable {
+  private enum State: Equatable {
+    case running
+    case asked(checkpoint: Bool)
+    case halted
+  }
+
+  private let state = Monitor(State.running)
+  private let reportedAtNanoseconds = Locked(SystemClock().monotonicNanoseconds())
+  private let send: @Sendable (TrainerReply) -> Void
+
+  public init(send: @escaping @Sendable (TrainerReply) -> Void) { self.send = send }
+
+  /// Takes `pause` and `resume`. Returns false for other requests.
+  @discardableResult public func handle(_ request: TrainerRequest) -> Bool {
+    switch request {
+    case .pause(let checkpoint):
+      state.withLockSignalling {
+        $0 = .asked(checkpoint: checkpoint || $0 == .asked(checkpoint: true))
+      }
+    case .resume: state.withLockSignalling { $0 = .running }
+    default: return false
+    }
+    return true
+  }
+
+  /// Returns when the job may continue. A pause has no deadline here: the daemon owns the clock.
+  /// - Parameter save: writes a checkpoint.
+  func proceed(_ progress: TrainerProgress, save: () throws -> Void) rethrows {
+    let isDue = reportedAtNanoseconds.withLock { last in
+      let now = SystemClock().monotonicNanoseconds()
+      guard now >= last + 1_000_000_000 else { return false }
+      last = now
+      return true
+    }
+    if isDue { send(.progress(progress)) }
+    while case .asked(let checkpoint) = state.wait(for: Self.take) {
+      if checkpoint { try save() }
+      send(.paused)
+    }
+  }
+
+  func proceed(_ progress: TrainerProgress) { proceed(progress) {} }
+
+  private static func take(_ state: inout State) -> State? {
+    let found = state
+    if case .asked = found { state = .halted }
+    return found == .halted ? nil : found
+  }
+}

@@ -1,0 +1,28 @@
+/// Why a site's trainer cannot do a job. The descriptions name no picture and no patient.
+public enum SiteError: Error, Sendable, Equatable, CustomStringConvertible {
+  case badSetup(String)
+  case unreadable(what: String, reason: String)
+  case badList(name: String, line: Int, reason: String)
+  case tooManyFiles
+  case tooLittleMemory(neededMiB: Int)
+  case badOrder(String)
+  case roundsTooLongForOneClass(maximumSteps: Int)
+  case nothingToMeasure
+
+  public var description: String {
+    switch self {
+    case .badSetup(let reason): "[training]: \(reason)"
+    case .unreadable(let what, let reason): "cannot read \(what): \(reason)"
+    case .badList(let name, let line, let reason): "\(name), line \(line): \(reason)"
+    case .tooManyFiles: "the folder of pictures has more than \(SiteFolder.maximumFiles) entries"
+    case .tooLittleMemory(let neededMiB):
+      "pictures and network need at least \(neededMiB) MiB; raise memory_mib in [training]"
+    case .badOrder(let reason): "the order does not fit the terms: \(reason)"
+    case .roundsTooLongForOneClass(let maximumSteps):
+      "nearly all pictures are of one class; the terms must have local_steps of at most "
+        + "\(maximumSteps)"
+    case .nothingToMeasure:
+      "retrieval cannot be measured: that needs two classes, and pictures that are held out"
+    }
+  }
+}

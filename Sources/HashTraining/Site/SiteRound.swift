@@ -1,0 +1,157 @@
+import Base
+import Campaigns
+
+/// A member's work on one order.
+///
+/// The file `moments-N` has the optimizer after order N. The one before it is kept, so that order N
+/// can be trained again with the same result. The finished update is never written here.
+struct SiteRound {
+  let order: TrainerRound
+  let plan: CampaignPlan
+  let pictures: SitePictures
+  let common: [Float]
+  /// Has the common parameters at first.
+  let network: TrainableNetwork
+  let state: SiteState
+  let control: JobControl
+
+  /// The header of `moments-N`.
+  private struct Finished: Codable {
+    var stage: Int
+    var position: Int
+    /// Changes the member's random numbers: the last order that repeated a position, or 0.
+    var salt: Int
+    var optimizerSteps: Int
+  }
+
+  /// The header of the checkpoint.
+  private struct Progress: Codable {
+    /// Everything that the result depends on.
+    var origin: String
+    var done = 0
+    var lossSum = 0.0
+    var optimizerSteps = 0
+  }
+
+  private static let checkpoint = "checkpoint"
+  private static let momentsPrefix = "moments-"
+  private static let checkpointNanoseconds: UInt64 = 120_000_000_000
+
+  private var steps: Int { plan.steps(stage: order.stage, pictures: pictures.training.count) }
+
+  func train() throws -> (TrainedRound, update: [Float]) {
+    guard order.position < plan.terms.stages[order.stage].rounds else {
+      throw SiteError.badOrder("the stage has no further round")
+    }
+    try pictures.checkCanTrain(plan)
+    let files = try state.names().filter { $0.hasPrefix(Self.momentsPrefix) }
+    let previous = files.compactMap { Int($0.dropFirst(Self.momentsPrefix.count)) }
+      .filter { $0 < order.number }.max().map { Self.momentsPrefix + "\($0)" }
+    let (trainer, salt) = try makeTrainer(after: previous)
+    var progress = Progress(
+      origin: "\(order.number) \(order.stage) \(order.position) \(trainer.recipe.seed) "
+        + "\(pictures.digest) \(sha256(ParameterBytes.encode(common)).hex)")
+    if let (header, vectors) = state.read(Self.checkpoint, as: Progress.self),
+      header.origin == progress.origin, let parameters = vectors["parameters"]
+    {
+      trainer.restore(moments: vectors, steps: header.optimizerSteps)
+      network.setParameters(parameters)
+      progress = header
+    }
+    try run(trainer, &progress)
+
+    let update = zip(network.parameters, common).map { $0 - $1 }
+    let own = Self.momentsPrefix + "\(order.number)"
+    let finished = Finished(
+      stage: order.stage, position: order.position, salt: salt, optimizerSteps: trainer.state.steps)
+    try state.write(finished, trainer.moments, to: own)
+    for name in try state.names() where ![own, previous, Self.vetoFile].contains(name) {
+      try state.remove(name)
+    }
+    let result = TrainedRound(
+      pictures: pictures.counts(of: pictures.training), steps: steps,
+      loss: progress.lossSum / Double(steps))
+    return (result, update)
+  }
+
+  /// - Parameter previous: the file of the last order that this member finished.
+  private func makeTrainer(after previous: String?) throws -> (HashTrainer, salt: Int) {
+    let last = previous.flatMap { state.read($0, as: Finished.self) }
+    // If a member gave the same update to two sums, their difference could reveal another one.
+    var salt = previous == nil ? 0 : order.number
+    if let last = last?.header, (last.stage, last.position) < (order.stage, order.position) {
+      salt = last.salt
+    }
+    var recipe = plan.recipes[order.stage]
+    recipe.seed = order.seed ^ SplitMix64.mixed(UInt64(salt))
+    // The bits of one class cannot be balanced over a batch.
+    if pictures.hasOneClass { recipe.loss.chi = 0 }
+    let trainer = try HashTrainer(
+      network: network, set: pictures.set, images: pictures.training, recipe: recipe)
+    trainer.resumeRound(common)
+    if let last, last.header.stage == order.stage {
+      trainer.restore(moments: last.vectors, steps: last.header.optimizerSteps)
+    }
+    return (trainer, salt)
+  }
+
+  /// Trains this round's part of the member's endless sequence of epochs.
+  private func run(_ trainer: HashTrainer, _ progress: inout Progress) throws {
+    let (clock, batches, steps) = (SystemClock(), trainer.batchesPerEpoch, steps)
+    let epochs = Double(plan.terms.stages[order.stage].rounds * steps) / Double(batches)
+    var savedAt = clock.monotonicNanoseconds()
+    func save() throws {
+      progress.optimizerSteps = trainer.state.steps
+      var vectors = trainer.moments
+      vectors["parameters"] = network.parameters
+      try state.write(progress, vectors, to: Self.checkpoint)
+      savedAt = clock.monotonicNanoseconds()
+    }
+    while progress.done < steps {
+      let next = order.position * steps + progress.done
+      var failure: (any Error)?
+      _ = try trainer.run(
+        epoch: next / batches, of: epochs, from: next % batches, agreesOnCodes: true
+      ) { _, step in
+        progress.done += 1
+        progress.lossSum += step.terms.total
+        guard progress.done < steps else { return false }
+        do {
+          if clock.monotonicNanoseconds() > savedAt + Self.checkpointNanoseconds { try save() }
+          try control.proceed(
+            TrainerProgress(.training, done: progress.done, total: steps), save: save)
+        } catch { failure = error }
+        return failure == nil
+      }
+      if let failure { throw failure }
+    }
+    try trainer.checkGivesNumbers(epoch: ((order.position + 1) * steps - 1) / batches)
+  }
+}
+
+extension SitePictures {
+  func checkCanTrain(_ plan: CampaignPlan) throws {
+    for recipe in plan.recipes where training.count < recipe.batchSize {
+      throw TrainingError.tooFewImages(count: training.count, batchSize: recipe.batchSize)
+    }
+    if hasOneClass && !plan.terms.admitsOneClassSites {
+      throw SiteError.roundsTooLongForOneClass(maximumSteps: Terms.maximumStepsWithOneClass)
+    }
+  }
+}
+
+extension HashTrainer {
+  /// With fixed class codes, this is all of ``state`` that changes. It does not depend on the
+  /// number of pictures.
+  fileprivate var moments: [String: [Float]] {
+    state.vectors.filter { $0.key == "first" || $0.key == "second" }
+  }
+
+  fileprivate func restore(moments vectors: [String: [Float]], steps: Int) {
+    var state = state
+    state.steps = steps
+    for name in moments.keys { state.vectors[name] = vectors[name] }
+    let fits = restore(state)
+    precondition(fits, "moments of other sizes have the digest of these terms")
+  }
+}

@@ -1,0 +1,165 @@
+import Base
+import Enrollment
+import Glibc
+import ImagePipeline
+import Logging
+import Messages
+import RPC
+
+/// Gives stored images the codes of the present models (docs/design/models.md).
+///
+/// The masters know which images are left, so a restarted daemon continues without a state of its
+/// own.
+extension ImageOwner {
+  private static let recordsInPage: UInt32 = 100
+  /// With one more image of 64 pictures, a call stays below the masters' limit.
+  private static let batchBytes = 128 << 10
+  private static let countingSeconds = 10
+  private static let longestPauseSeconds = 3600
+
+  /// Removes the inputs of images that are removed or erased.
+  public func purge(through logIndex: UInt64) async throws -> [String] {
+    try await inputs?.sweep { try await areStored($0, as: \.imageIDs, .background()) }
+    return []
+  }
+
+  /// Runs until the task is cancelled. Backs off while only images that fail are left.
+  func recodeWhenNeeded() async {
+    if inputs?.isOn == false { _ = try? await purge(through: 0) }
+    var backoff = 1
+    while !Task.isCancelled {
+      let set = models.set
+      var pause = Self.countingSeconds
+      do {
+        let (done, left) = try await recode(to: set)
+        backoff = done > 0 || left == 0 ? 1 : min(2 * backoff, Self.longestPauseSeconds)
+        if left > 0 { pause = backoff }
+        if done > 0 {
+          logger.notice("images re-coded", metadata: ["count": "\(done)", "left": "\(left)"])
+        }
+      } catch {
+        // Without known work, a master that is away is no news from here.
+        let hasWork = !Task.isCancelled && models.backlog?.imagesToRecode ?? 0 > 0
+        logger.log(
+          level: hasWork ? .warning : .debug, "re-coding failed; it will be retried",
+          metadata: ["reason": "\(error)"])
+      }
+      for _ in 0..<2 * pause where models.set.codes(like: set) {
+        try? await Task.sleep(for: .milliseconds(500))
+      }
+    }
+  }
+
+  /// Tries each image once that needs it. Ends early if the daemon gets other models.
+  func recode(to set: ModelSet) async throws -> (done: Int, left: UInt64) {
+    var done = 0
+    for coding in try await countCodes() where set.target(for: coding) != coding {
+      var request = ListRecordsRequest(selection: .coding(coding), limit: Self.recordsInPage)
+      while models.set.codes(like: set) {
+        let page = try await ask(MasterCloudMethods.listRecords, request, .background())
+        done += try await recode(page.records, to: set)
+        _ = try await countCodes()
+        guard page.more, let last = page.records.last,
+          request.after.lexicographicallyPrecedes(last.imageID)
+        else { break }
+        request.after = last.imageID
+      }
+    }
+    return (done, models.backlog?.imagesToRecode ?? 0)
+  }
+
+  private func countCodes() async throws -> [Coding] {
+    let counts = try await ask(MasterCloudMethods.countCodes, Empty(), .background()).counts
+    models.note(counts)
+    return counts.compactMap(\.coding)
+  }
+
+  /// Returns how many the masters have taken. An image that fails does not stop the others.
+  private func recode(_ records: [ImageRecord], to set: ModelSet) async throws -> Int {
+    var (batches, bytes): ([SetCodesRequest], Int) = ([], Self.batchBytes)
+    var failure: Logger.Metadata?
+    for record in records {
+      try await uploads.waitUntilQuiet(for: .milliseconds(200))
+      try Task.checkCancellation()
+      guard models.set.codes(like: set) else { return 0 }
+      do {
+        let image = try await recoded(record, to: set)
+        if bytes >= Self.batchBytes { (batches, bytes) = (batches + [SetCodesRequest()], 0) }
+        batches[batches.count - 1].images.append(image)
+        bytes += image.encoded().count
+      } catch {
+        if RPCError(answering: error).reason == "NoSuchImage" { continue }
+        failure = ["image": "\(record.imageID.hex.prefix(32))", "reason": "\(error)"]
+      }
+    }
+    if let failure { logger.warning("an image cannot be re-coded", metadata: failure) }
+    var done = 0
+    for batch in batches {
+      let reply = try await ask(MasterCloudMethods.setCodes, batch, .background())
+      done += max(0, batch.images.count - Int(reply.skipped))
+    }
+    return done
+  }
+
+  private func recoded(_ record: ImageRecord, to set: ModelSet) async throws -> RecodedImage {
+    let recoder = try RecordRecoder(record, models: set, keys: keys.ring, entropy: entropy)
+    let id = record.imageID
+    let cached = try await atLowPriority { [inputs] in
+      try recoder.recoded(fromInputs: inputs?.read(id) ?? [])
+    }
+    if let cached { return cached }
+    try await Task.sleep(for: .seconds(1) / limits.recodePerSecond)
+    inputs?.expect(id)
+    defer { inputs?.stopExpecting(id) }
+    let sealed = try await fetch(record)
+    let result = try await atLowPriority { try recoder.recoded(fromImage: sealed) }
+    await inputs?.write(result.inputs, of: id)
+    return result.image
+  }
+
+  private func fetch(_ record: ImageRecord) async throws -> [UInt8] {
+    let context = CallContext.background()
+    let maximum = ImageOpener.maximumSealedBytes(maximumImageBytes: limits.maximumImageBytes)
+    return try await Retry.briefly.run(within: context) { [master] in
+      let call = try await master.open(MasterCloudMethods.fetchImage, CallOptions(within: context))
+      try await call.sendLast(FetchImageRequest(imageID: record.imageID))
+      _ = try await call.receiveMessage()
+      return try await call.receiveBulk(count: record.sealedBytes, maximum: maximum)
+    }
+  }
+}
+
+extension CallContext {
+  /// For a step of work that no client waits for.
+  static func background() -> CallContext {
+    CallContext(
+      method: "background", caller: nil,
+      deadlineNanoseconds: SystemClock().monotonicNanoseconds()
+        + Duration.seconds(120).wholeNanoseconds)
+  }
+}
+
+extension ModelSet {
+  fileprivate func codes(like other: ModelSet) -> Bool {
+    stored.map(\.origin) == other.stored.map(\.origin) && retiredSpaces == other.retiredSpaces
+  }
+}
+
+/// Runs on a new thread, because a thread cannot raise its priority again.
+///
+/// The thread is not in the idle class: it shares locks with uploads, and on a busy machine it
+/// could hold one for seconds.
+private func atLowPriority<Value: Sendable>(_ body: @escaping @Sendable () throws -> Value)
+  async throws -> Value
+{
+  try await withCheckedThrowingContinuation { continuation in
+    let failure = startDetachedThread {
+      // On Linux this affects the calling thread only.
+      _ = nice(10)
+      continuation.resume(with: Result { try body() })
+    }
+    guard failure != 0 else { return }
+    continuation.resume(
+      throwing: RPCError(.resourceExhausted, "cannot start a thread (error \(failure))"))
+  }
+}

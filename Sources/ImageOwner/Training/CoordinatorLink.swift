@@ -1,0 +1,55 @@
+import Base
+import Messages
+import RPC
+
+/// The calls of a member to the coordinator. Counts their bytes.
+final class CoordinatorLink: Sendable {
+  private let channel: Channel
+  private let counts = Locked<(sent: UInt64, received: UInt64)>((0, 0))
+
+  init(_ channel: Channel) { self.channel = channel }
+
+  /// All bytes of messages and bulk so far.
+  var traffic: (sent: UInt64, received: UInt64) { counts.withLock { $0 } }
+
+  /// The default timeout is above the 50 s for which `Follow` waits.
+  @discardableResult func call<Request, Reply>(
+    _ method: Method<Request, Reply>, _ request: Request, timeout: Duration = .seconds(60)
+  ) async throws -> Reply {
+    let reply = try await channel.unary(method, request, CallOptions(timeout: timeout))
+    count(sent: request.encoded().count, received: reply.encoded().count)
+    return reply
+  }
+
+  func model(_ request: CommonModelRequest, sizeBytes: Int) async throws -> [UInt8] {
+    let call = try await channel.open(FederationMethods.getCommonModel, Self.options(sizeBytes))
+    try await call.sendLast(request)
+    guard let header = try await call.receiveMessage(), header.sizeBytes == sizeBytes else {
+      call.cancel()
+      throw TrainingError.badOrder("the model does not have \(sizeBytes) bytes")
+    }
+    let bytes = try await call.receiveBulk(count: header.sizeBytes, maximum: sizeBytes)
+    _ = try await call.receive()
+    count(sent: request.encoded().count, received: header.encoded().count + bytes.count)
+    return bytes
+  }
+
+  func upload(_ bytes: [UInt8], campaign: [UInt8], round: UInt32) async throws {
+    let header = UpdateHeader(campaign: campaign, round: round, sizeBytes: UInt64(bytes.count))
+    let call = try await channel.open(FederationMethods.upload, Self.options(bytes.count))
+    try await call.send(header)
+    try await call.send(bulk: bytes)
+    count(sent: header.encoded().count + bytes.count, received: 0)
+    try await call.finishSending()
+    _ = try await call.receiveOnly()
+  }
+
+  /// Allows for a queue at the coordinator, and for 32 KiB each second.
+  private static func options(_ sizeBytes: Int) -> CallOptions {
+    CallOptions(timeout: .seconds(600 + sizeBytes >> 15))
+  }
+
+  private func count(sent: Int, received: Int) {
+    counts.withLock { $0 = ($0.sent + UInt64(sent), $0.received + UInt64(received)) }
+  }
+}

@@ -1,0 +1,132 @@
+import Base
+import Campaigns
+import Logging
+import Messages
+import RPC
+
+/// The service `Member`, which `sfmedir federation` calls.
+extension SiteTraining {
+  /// - Parameter training: nil if the daemon does not train. The methods then say so.
+  public static func register(_ training: SiteTraining?, in router: inout Router) {
+    @Sendable func site() throws -> SiteTraining {
+      guard let training else {
+        throw CampaignOffer.refusal(
+          "this owner does not train; add [training] to its configuration and restart it",
+          "TrainingOff")
+      }
+      return training
+    }
+    router.unary(MemberMethods.showCampaigns) { request, _ in try await site().show(request.name) }
+    router.unary(MemberMethods.acceptCampaign) { try await site().accept($0, $1) }
+    router.unary(MemberMethods.leaveCampaign) { try await site().leave($0.name, $1) }
+    router.unary(MemberMethods.memberStatus) { request, _ in
+      try await site().status(of: request.name)
+    }
+    router.unary(MemberMethods.checkPictures) { request, _ in
+      try await site().checkPictures(
+        for: request.name.isEmpty ? nil : site().offer(named: request.name).terms)
+    }
+  }
+
+  private var link: CoordinatorLink { CoordinatorLink(site.coordinator) }
+
+  private func offer(named name: String) async throws -> CampaignOffer {
+    let offer = try CampaignOffer(
+      await link.call(FederationMethods.describeCampaign, CampaignName(name: name)), named: name)
+    try offer.checkOwnKey(site)
+    return offer
+  }
+
+  private func show(_ name: String) async throws -> ShowCampaignsReply {
+    var names = [name]
+    if name.isEmpty {
+      let all = try await link.call(FederationMethods.listCampaigns, Empty()).campaigns
+      // More might not fit into the reply.
+      names = all.filter { !$0.state.isOver }.prefix(8).map(\.name)
+    }
+    var reply = ShowCampaignsReply(node: site.name)
+    for name in names {
+      let offer = try await offer(named: name)
+      let active = await active
+      let accepted = active?.isFor(offer) == true ? active?.consent.keys : nil
+      reply.campaigns.append(offer.shown(accepted: accepted ?? [:]))
+    }
+    return reply
+  }
+
+  private var active: Membership? {
+    get async { await current?.isActive == true ? current : nil }
+  }
+
+  private func accept(_ request: AcceptCampaignRequest, _ context: CallContext) async throws
+    -> AcceptCampaignReply
+  {
+    let offer = try await offer(named: request.name)
+    let consent = try offer.consent(to: request, site)
+    let (terms, names) = (offer.terms, consent.members.map(\.name))
+    context.audit(
+      detail: "\(terms.name), terms \(terms.digest.hex), code \(offer.code),"
+        + " with \(names.joined(separator: ", "))")
+    var pictures = try await checkPictures(for: terms)
+    try offer.checkSuits(pictures)
+    // Paths may name patients, and the record outlives the campaign.
+    pictures.firstUnreadable = []
+
+    let pass = try await consentChanges.enter()
+    defer { pass.leave() }
+    if let active = await active, !active.isFor(offer) {
+      throw CampaignOffer.refusal(
+        "\(site.name) has accepted other terms, named \(active.terms.name);"
+          + " run 'sfmedir federation leave' first", "OtherCampaign")
+    }
+    await current?.stop()
+    do {
+      try await link.call(FederationMethods.consent, consent)
+      let status = MembershipStatus(
+        name: terms.name, participation: .active, acceptedBy: context.identity.node,
+        members: names, pictures: pictures, summary: offer.summary)
+      try await store(status, terms, consent)
+    } catch {
+      await current?.start()
+      throw error
+    }
+    await current?.start()
+    return AcceptCampaignReply(termsDigest: terms.digest, members: names, pictures: pictures)
+  }
+
+  /// A new consent to the same campaign keeps its history, and its last round in the sum's file.
+  private func store(_ new: MembershipStatus, _ terms: Terms, _ consent: ConsentRequest)
+    async throws
+  {
+    let earlier = try records()
+    var status = new
+    status.rounds = earlier.last { $0.consent?.campaign == consent.campaign }?.status?.rounds ?? []
+    // The newest record is the current one, even if the clock was set back.
+    status.acceptedAtMilliseconds = max(
+      site.clock.wallMilliseconds(), (earlier.last?.acceptedAt ?? 0) + 1)
+    let runningSeed = await active?.seed
+    let seed = runningSeed ?? site.settings.seed ?? site.owner.entropy.uniform(below: .max)
+    let member = try Membership(
+      StoredMembership(status: status, terms: terms.bytes, consent: consent, seed: seed), site)
+    if runningSeed == nil { try await member.trainer.wipe() }
+    try await member.save()
+    current = member
+    await member.log(.notice, "terms accepted", ["by": "\(status.acceptedBy)"])
+  }
+
+  private func leave(_ name: String, _ context: CallContext) async throws -> MembershipStatus {
+    let pass = try await consentChanges.enter()
+    defer { pass.leave() }
+    if let current, name.isEmpty || name == current.terms.name {
+      context.audit(detail: current.terms.name)
+      try await current.leave()
+    }
+    return try await status(of: name)
+  }
+}
+
+extension Membership {
+  fileprivate nonisolated func isFor(_ offer: CampaignOffer) -> Bool {
+    consent.campaign == offer.summary.id && terms.digest == offer.terms.digest
+  }
+}

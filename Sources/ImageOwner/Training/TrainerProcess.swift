@@ -1,0 +1,241 @@
+import Base
+import Campaigns
+import Glibc
+
+/// Whether a job may use the processor now.
+enum Pace: Sendable, Equatable {
+  case working
+  /// The process is stopped by a signal, which takes effect at once.
+  case yieldingToUploads
+  /// The trainer writes a checkpoint and waits.
+  case outsideHours
+}
+
+/// Decides the pace of a job from its progress, ten times a second. An error ends the job.
+typealias Supervisor = @Sendable (TrainerProgress?) async throws -> Pace
+
+/// A running trainer.
+protocol TrainerConnection: Sendable {
+  /// Sends a request that has no reply.
+  func send(_ request: TrainerRequest)
+  /// Sends a request and waits for its result. After an error, the caller must call ``stop()``.
+  func run(_ request: TrainerRequest, bulk: [UInt8], _ supervisor: Supervisor) async throws
+    -> (reply: TrainerReply, bulk: [UInt8])
+  /// Returns when the trainer can no longer write files.
+  func stop() async
+}
+
+/// The child process `sfmedir-trainer`. One thread writes to it and one reads from it, so a child
+/// that hangs blocks no task.
+final class TrainerProcess: TrainerConnection {
+  private enum Life {
+    case starting
+    /// Invariant: the process is not reaped, so no other process has this id.
+    case running(pid_t)
+    case stopping
+    case ended(String)
+  }
+
+  private struct Job {
+    let wake: AsyncStream<Void>.Continuation
+    /// An update has the size of the model.
+    let maximumBulkBytes: Int
+    var heardAt: UInt64
+    var progress: TrainerProgress?
+    var result: (TrainerReply, [UInt8])?
+  }
+
+  private struct State {
+    var life = Life.starting
+    var outbox: [(TrainerRequest, bulk: [UInt8])] = []
+    var job: Job?
+  }
+
+  /// Long, because a process of the idle class gets little time on a busy machine.
+  static let silenceSeconds: UInt64 = 900
+  private let state = Monitor(State())
+  private let clock: any Clock
+
+  init(program: String, clock: any Clock) {
+    self.clock = clock
+    // The kernel kills the child when the thread that started it ends.
+    let code = startDetachedThread { [self] in end(serve(program)) }
+    if code != 0 { end("no thread: \(Self.text(code))") }
+  }
+
+  func send(_ request: TrainerRequest) {
+    state.withLockSignalling { $0.outbox.append((request, [])) }
+  }
+
+  func run(_ request: TrainerRequest, bulk: [UInt8], _ supervisor: Supervisor) async throws
+    -> (reply: TrainerReply, bulk: [UInt8])
+  {
+    let (events, wake) = AsyncStream<Void>.makeStream(bufferingPolicy: .bufferingNewest(1))
+    var pace = try await supervisor(nil)
+    change(from: .working, to: pace)
+    state.withLockSignalling {
+      $0.job = Job(wake: wake, maximumBulkBytes: bulk.count, heardAt: clock.monotonicNanoseconds())
+      $0.outbox.append((request, bulk))
+    }
+    let ticking = Task {
+      repeat { wake.yield() } while (try? await Task.sleep(for: .milliseconds(100))) != nil
+    }
+    defer {
+      ticking.cancel()
+      state.withLock { $0.job = nil }
+      change(from: pace, to: .working)
+    }
+    for await _ in events {
+      let now = clock.monotonicNanoseconds()
+      let (life, job) = state.withLock {
+        if pace != .working { $0.job?.heardAt = now }
+        return ($0.life, $0.job)
+      }
+      if let result = job?.result { return result }
+      if case .ended(let cause) = life { throw TrainingError.trainerLost(cause) }
+      guard let job, now < job.heardAt + Self.silenceSeconds * 1_000_000_000 else {
+        throw TrainingError.trainerLost("it was silent for \(Self.silenceSeconds) s")
+      }
+      let wanted = try await supervisor(job.progress)
+      change(from: pace, to: wanted)
+      pace = wanted
+    }
+    throw CancellationError()
+  }
+
+  func stop() async {
+    terminate()
+    // In a task of its own, because the caller may be cancelled.
+    await Task { [state] in
+      for _ in 0..<1000 {
+        if case .ended = state.withLock({ $0.life }) { return }
+        try? await Task.sleep(for: .milliseconds(10))
+      }
+    }.value
+  }
+
+  private func change(from old: Pace, to new: Pace) {
+    guard old != new else { return }
+    if old == .outsideHours { send(.resume) }
+    if new == .outsideHours { send(.pause(checkpoint: true)) }
+    state.withLock {
+      if case .running(let pid) = $0.life {
+        kill(pid, new == .yieldingToUploads ? SIGSTOP : SIGCONT)
+      }
+    }
+  }
+
+  private func terminate() {
+    state.withLockSignalling {
+      if case .ended = $0.life { return }
+      if case .running(let pid) = $0.life { kill(pid, SIGKILL) }
+      $0.life = .stopping
+    }
+  }
+
+  private func end(_ cause: String) {
+    state.withLock {
+      $0.life = .ended(cause)
+      return $0.job?.wake
+    }?.yield()
+  }
+
+  // MARK: Threads
+
+  /// Starts the child, and reads its replies. Returns why it has ended.
+  private func serve(_ program: String) -> String {
+    var ends: [Int32] = [0, 0]
+    guard socketpair(AF_UNIX, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0, &ends) == 0
+    else { return "no socket: \(Self.text(errno))" }
+    defer { close(ends[0]) }
+    var pid: pid_t = 0
+    let code = Self.spawn(program, socket: ends[1], &pid)
+    close(ends[1])
+    guard code == 0 else { return "cannot start \(program): \(Self.text(code))" }
+    state.withLock {
+      if case .starting = $0.life { $0.life = .running(pid) } else { kill(pid, SIGKILL) }
+    }
+    let copy = fcntl(ends[0], F_DUPFD_CLOEXEC, 0)
+    let isWriting = startDetachedThread { [self] in writeRequests(to: copy) } == 0
+    if !isWriting { close(copy) }
+    let fault = isWriting ? readReplies(from: ends[0]) : "no thread"
+    terminate()
+    shutdown(ends[0], Int32(SHUT_RDWR))
+    var status: Int32 = 0
+    while waitpid(pid, &status, 0) < 0 && errno == EINTR {}
+    let signal = status & 0x7F
+    return fault ?? (signal == 0 ? "it exited with \(status >> 8)" : "signal \(signal) ended it")
+  }
+
+  /// Returns how the child broke the protocol, or nil if it has closed the socket.
+  private func readReplies(from socket: Int32) -> String? {
+    while true {
+      // The limit depends on the job, so it is known only when a reply begins.
+      var first: UInt8 = 0
+      while recv(socket, &first, 1, Int32(MSG_PEEK)) < 0 && errno == EINTR {}
+      let limit = state.withLock { $0.job?.maximumBulkBytes ?? 0 }
+      do {
+        let (reply, bulk) = try TrainerReply.read(from: socket, maximumBulkBytes: limit)
+        guard deliver(reply, bulk) else { return "it replied without a request" }
+      } catch {
+        return error == .tooLarge || error == .malformed ? error.description : nil
+      }
+    }
+  }
+
+  private func deliver(_ reply: TrainerReply, _ bulk: [UInt8]) -> Bool {
+    state.withLock {
+      $0.job?.heardAt = clock.monotonicNanoseconds()
+      switch reply {
+      case .progress(let progress): $0.job?.progress = progress
+      case .paused: break
+      default:
+        guard let job = $0.job, job.result == nil else { return false }
+        $0.job?.result = (reply, bulk)
+        job.wake.yield()
+      }
+      return true
+    }
+  }
+
+  private func writeRequests(to socket: Int32) {
+    defer { close(socket) }
+    var signals = sigset_t()
+    sigaddset(&signals, SIGPIPE)
+    pthread_sigmask(SIG_BLOCK, &signals, nil)
+    while true {
+      let next = state.wait { state -> [(TrainerRequest, bulk: [UInt8])]? in
+        guard case .running = state.life else { return [] }
+        return state.outbox.isEmpty ? nil : [state.outbox.removeFirst()]
+      }
+      guard let (request, bulk) = next.first, (try? request.write(bulk: bulk, to: socket)) != nil
+      else { return terminate() }
+    }
+  }
+
+  /// Returns 0 or an `errno` value.
+  private static func spawn(_ program: String, socket: Int32, _ pid: inout pid_t) -> Int32 {
+    var (actions, attributes) = (posix_spawn_file_actions_t(), posix_spawnattr_t())
+    posix_spawn_file_actions_init(&actions)
+    posix_spawnattr_init(&attributes)
+    // The daemon's environment may name its credentials.
+    let libraries = getenv("LD_LIBRARY_PATH").map { ["LD_LIBRARY_PATH=\(String(cString: $0))"] }
+    let environment = (["OPENBLAS_NUM_THREADS=1"] + (libraries ?? [])).map { strdup($0) } + [nil]
+    let arguments = [strdup(program), nil]
+    defer {
+      posix_spawn_file_actions_destroy(&actions)
+      posix_spawnattr_destroy(&attributes)
+      for text in environment + arguments { free(text) }
+    }
+    posix_spawn_file_actions_adddup2(&actions, socket, 0)
+    posix_spawn_file_actions_adddup2(&actions, socket, 1)
+    // Decoders print what they find in damaged files, which must not reach the daemon's log.
+    posix_spawn_file_actions_addopen(&actions, 2, "/dev/null", O_WRONLY, 0)
+    var none = sigset_t()
+    posix_spawnattr_setsigmask(&attributes, &none)
+    posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETSIGMASK))
+    return posix_spawn(&pid, program, &actions, &attributes, arguments, environment)
+  }
+
+  private static func text(_ code: Int32) -> String { String(cString: strerror(code)) }
+}

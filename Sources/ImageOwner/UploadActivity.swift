@@ -1,0 +1,27 @@
+import Base
+
+/// Tracks the uploads in progress, so that background work can yield to them.
+final class UploadActivity: Sendable {
+  private let state = Locked<(running: Int, lastEnd: UInt64?)>((0, nil))
+  private let clock: any Clock
+
+  init(clock: any Clock = SystemClock()) { self.clock = clock }
+
+  func begin() { state.withLock { $0.running += 1 } }
+
+  func end() {
+    let now = clock.monotonicNanoseconds()
+    state.withLock { $0 = ($0.running - 1, now) }
+  }
+
+  /// Whether no upload has been in progress for this long.
+  func isQuiet(for duration: Duration) -> Bool {
+    let (running, lastEnd) = state.withLock { $0 }
+    guard running == 0, let lastEnd else { return running == 0 }
+    return clock.monotonicNanoseconds() >= lastEnd + duration.wholeNanoseconds
+  }
+
+  func waitUntilQuiet(for duration: Duration) async throws {
+    while !isQuiet(for: duration) { try await Task.sleep(for: .milliseconds(100)) }
+  }
+}

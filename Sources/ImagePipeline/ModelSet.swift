@@ -1,0 +1,87 @@
+import Base
+import Enrollment
+import Messages
+import Similarity
+
+/// The models that a daemon has at one time (docs/design/models.md).
+public struct ModelSet: Sendable {
+  public var current: HashModel
+  /// The model of another code space during a rollout: the candidate, or the former model until
+  /// its space is retired. Owners store a code of each.
+  public var second: HashModel?
+  /// Whether users also query in the space of ``second``.
+  public var searchesSecond = false
+  /// Further models. They only check the codes of fetched images.
+  public var others: [HashModel] = []
+  /// By code space: for each distance from 0 to the code's length, a number that does not fall.
+  public var translations: [String: [UInt16]] = [:]
+  /// Owners delete the codes of these spaces.
+  public var retiredSpaces: Set<String> = []
+
+  public init(_ current: HashModel) { self.current = current }
+
+  /// The models whose codes an owner stores, one for each space. The first is the current one.
+  public var stored: [HashModel] {
+    guard let second, second.codeSpace != current.codeSpace else { return [current] }
+    return [current, second]
+  }
+
+  /// The models with which a user queries. The first is the current one.
+  public var searched: [HashModel] { searchesSecond ? stored : [current] }
+
+  public var searchedSpaces: [String] { searched.map(\.codeSpace) }
+
+  var all: [HashModel] { stored + others }
+
+  /// What re-coding makes of an image's codes. A code of another space stays if there is room,
+  /// because users who are behind may still query there.
+  public func target(for coding: Coding) -> Coding {
+    let ended = retiredSpaces.union(stored.map(\.codeSpace))
+    let kept = coding.origins.filter { !ended.contains($0.codeSpace) }
+    return Coding(sorting: Array((stored.map(\.origin) + kept).prefix(2)))
+  }
+}
+
+/// Holds a daemon's models. A call reads ``set`` once, so a rollout never changes them under it.
+public final class ModelSource: Sendable {
+  /// An owner's images that wait for re-coding.
+  public struct Backlog: Equatable, Sendable {
+    /// Images whose codes differ from ``ModelSet/target(for:)``.
+    public var imagesToRecode: UInt64 = 0
+    /// Those of them without a code in the space of the current model.
+    public var imagesWithoutCode: UInt64 = 0
+  }
+
+  private let models: Locked<ModelSet>
+  private let counts = Locked<[CodingCount]?>(nil)
+
+  public init(_ model: HashModel) { models = Locked(ModelSet(model)) }
+
+  public var set: ModelSet { models.withLock { $0 } }
+
+  public func replace(with set: ModelSet) { models.withLock { $0 = set } }
+
+  /// Nil at a user, and until the masters have counted the owner's images.
+  public var backlog: Backlog? {
+    let models = self.set
+    return counts.withLock { $0 }?.reduce(into: Backlog()) { backlog, count in
+      let coding = count.coding ?? Coding()
+      guard models.target(for: coding) != coding else { return }
+      // The limit keeps a master's numbers from overflowing the sums.
+      let images = min(count.images, 1 << 40)
+      backlog.imagesToRecode += images
+      if !coding.origins.contains(where: { $0.codeSpace == models.current.codeSpace }) {
+        backlog.imagesWithoutCode += images
+      }
+    }
+  }
+
+  public func note(_ counted: [CodingCount]) { counts.withLock { $0 = counted } }
+}
+
+extension HashModel {
+  /// How a code names this model.
+  public var origin: CodeOrigin {
+    CodeOrigin(codeSpace: codeSpace, model: UInt64(version.prefix(16), radix: 16) ?? 0)
+  }
+}

@@ -1,0 +1,79 @@
+import Base
+import Enrollment
+import ImageCipher
+import Imaging
+import Messages
+import Similarity
+
+/// Gives a stored record the codes and descriptors of the present models. Its methods run the
+/// networks, so do not call them on an event loop.
+public struct RecordRecoder: Sendable {
+  private let record: ImageRecord
+  private let id: ImageID
+  private let opened: OpenedRecord
+  private let key: (version: UInt32, key: SecretBytes)
+  private let target: Coding
+  /// The models whose codes the record lacks.
+  private let models: [HashModel]
+  private let keys: KeyRing
+  private let entropy: any Entropy
+
+  /// - Parameter record: with its regions and its remainder.
+  public init(
+    _ record: ImageRecord, models: ModelSet, keys: KeyRing, entropy: any Entropy = SystemEntropy()
+  ) throws(PipelineError) {
+    opened = try ImageOpener(keys: keys).open(record)
+    // Use the authenticated version. A master could name one that a former grantee has.
+    guard let id = ImageID(record.imageID),
+      let version = try? DataKeyWrap.keyVersion(of: record.wrappedDataKey),
+      let secret = keys.key(.image(record.collectionName), version: version)
+    else { throw .keyMissing(.image(record.collectionName), version: record.imageKeyVersion) }
+    (self.record, self.id, self.keys, self.entropy) = (record, id, keys, entropy)
+    key = (version, secret)
+    target = models.target(for: record.coding)
+    self.models = models.stored.filter { !record.coding.origins.contains($0.origin) }
+  }
+
+  /// Nil if the image itself is needed. Deleting a code needs no inputs.
+  public func recoded(fromInputs sealed: [UInt8]) throws -> RecodedImage? {
+    guard models.allSatisfy(\.readsCanvas) else { return nil }
+    let inputs = NetworkInputs(sealed: sealed, of: id, dataKey: opened.dataKey)
+    return try recoded { inputs.canvases[$0] }?.image
+  }
+
+  /// Also returns the sealed inputs for the next time.
+  public func recoded(fromImage sealed: [UInt8]) throws -> (image: RecodedImage, inputs: [UInt8]) {
+    let pictures = try FilePictures(ImageOpener(keys: keys).file(from: sealed, of: opened))
+    guard let (image, inputs) = try recoded({ try pictures.image(frame: Int($0)) }) else {
+      throw PipelineError.malformedRecord("it names a frame that its file lacks")
+    }
+    return (image, inputs.sealed(of: id, dataKey: opened.dataKey, entropy: entropy))
+  }
+
+  private func recoded(_ frame: (UInt32) throws -> GrayImage?) throws
+    -> (image: RecodedImage, inputs: NetworkInputs)?
+  {
+    var result = RecodedImage(imageID: record.imageID, previousDigest: record.revision)
+    var inputs = NetworkInputs()
+    let opener = DescriptorOpener(keys)
+    for picture in record.pictures {
+      var plain = try PlainPicture(picture, in: id, of: record.collectionName, opener: opener)
+      let tokens = Array(plain.coded[0].text.dropFirst(Descriptor.byteCount))
+      if tokens.isEmpty { throw PipelineError.malformedRecord("a picture has no descriptor") }
+      plain.coded.removeAll { !target.origins.contains($0.code.origin) }
+      for model in models {
+        guard let image = try frame(picture.frame) else { return nil }
+        let description = model.description(of: image)
+        plain.coded.append(try CodedPicture(description, by: model, tokens: tokens, keys: keys))
+        inputs.add(description.canvas, frame: picture.frame)
+      }
+      // The masters would refuse such a picture, and with it all other images of the call.
+      guard Coding(sorting: plain.coded.map(\.code.origin)) == target else {
+        throw PipelineError.malformedRecord("its pictures have codes of different models")
+      }
+      result.pictures.append(
+        plain.sealed(in: id, owner: record.owner, under: key, entropy: entropy))
+    }
+    return (result, inputs)
+  }
+}

@@ -1,0 +1,266 @@
+import Base
+import Federation
+
+/// Rounds of a federation with drop-outs, restarts, and a network that loses, repeats and reorders
+/// messages. In a quarter of the seeds the coordinator is hostile.
+public final class SumSimulation {
+  enum Event {
+    /// The member calls the coordinator for its request.
+    case follow(site: Int, round: Int)
+    case request(site: Int, [UInt8])
+    case message(site: Int, [UInt8])
+    case expired(Round.Timer, epoch: Int)
+  }
+
+  /// How a member behaves in one round.
+  enum Conduct: Equatable {
+    case honest
+    case dies(at: SumMember.Stage)
+    case withdraws(at: SumMember.Stage)
+    case uploadsLate
+    case givesWrongShares
+  }
+
+  struct Site {
+    var memory = SumMember()
+    var disk = SumMember()
+    var conduct = Conduct.honest
+    var objects = false
+    var update: [Float] = []
+    /// What has left the member in this round.
+    var upload: [UInt8]?
+    var signedSet: UInt64?
+    var roster: Roster?
+    /// The states to which mutants return.
+    var earlier: [SumMember.Stage: SumMember] = [:]
+  }
+
+  static let parameters = 4
+  /// Milliseconds for each phase: enough for 30 attempts.
+  static let timeLimit: UInt64 = 1500
+
+  let seed: UInt64
+  let mutant: Mutant?
+  let log: ((String) -> Void)?
+  let isHostile: Bool
+  var random: SplitMix64
+  var federation: SumSites
+  var sites: [Site]
+  var round: Round
+  var savedRound: Round
+  /// The sites whose uploads the coordinator has acknowledged in this round.
+  var acknowledged: Set<Int> = []
+  /// The number of members when the upload began.
+  var sessionSize = 0
+  var counts: [String: Int] = [:]
+  private var crashesLeft = 0
+  /// Rises with each round and each restart of the coordinator. Both cancel its timers.
+  private var epoch = 0
+  private var queue = EventQueue<Event>()
+  private var now: UInt64 = 0
+
+  init(seed: UInt64, mutant: Mutant?, log: ((String) -> Void)?) throws {
+    (self.seed, self.mutant, self.log) = (seed, mutant, log)
+    var random = SplitMix64(seed: SplitMix64.mixed(seed))
+    isHostile = random.next() % 4 == 0
+    let count = Int.random(in: 3...(random.next() % 8 == 0 ? 10 : 6), using: &random)
+    let aggregations: [Round.Aggregation] = [.secure, .secure, .secure, .median, .trimmed(1)]
+    federation = try SumSites(
+      count: count + (isHostile ? 1 : 0),
+      aggregation: aggregations[isHostile ? 0 : Int(random.next() % 5)],
+      entropy: SimulatedEntropy(random: Locked(SplitMix64(seed: random.next()))),
+      cryptography: ImitatedCryptography())
+    self.random = random
+    sites = federation.contexts.map { _ in Site() }
+    round = try federation.round(federation.order(parameters: Self.parameters))
+    savedRound = round
+    for site in sites.indices { federation.contexts[site].mutant = mutant?.inner }
+  }
+
+  func run() throws {
+    // Messages of the first round are still under way in the second one.
+    for number in 1...(chance(4) ? 2 : 1) {
+      try begin(round: number)
+      if isHostile {
+        try attack()
+        continue
+      }
+      for site in sites.indices { plan(.follow(site: site, round: number), after: 0...200) }
+      if let timer = round.timer { start(timer) }
+      while round.outcome == nil, now < 100 * Self.timeLimit, let next = queue.next() {
+        now = next.time
+        try handle(next.event)
+      }
+      try checkOutcome()
+    }
+  }
+
+  func chance(_ oneIn: UInt64) -> Bool { random.next() % oneIn == 0 }
+
+  func note(_ what: String) {
+    counts[what, default: 0] += 1
+    log?("\(now) ms: \(what) + 1")
+  }
+
+  private func begin(round number: Int) throws {
+    let order = try federation.order(round: number, parameters: Self.parameters)
+    round = try federation.round(order)
+    round.mutant = mutant?.inner
+    (savedRound, acknowledged) = (round, [])
+    epoch += 1
+    crashesLeft = Int.random(in: 0...12, using: &random)
+    let isDisputed = chance(6)
+    let rarity: UInt64 = chance(3) ? 2 : 6
+    for site in sites.indices {
+      let stages: [SumMember.Stage] = [.ordered, .joined, .shared, .uploaded, .agreed]
+      // A member in plain mode reaches only the first two.
+      let stage = stages[Int(random.next() % (order.mode == .secure ? 5 : 2))]
+      let faults: [Conduct] = [
+        .dies(at: stage), .withdraws(at: stage), .uploadsLate, .givesWrongShares,
+      ]
+      var member = sites[site].memory
+      _ = try member.step(.order(order), federation.contexts[site])
+      let size: Double = chance(4) ? 100 : 1
+      sites[site] = Site(
+        memory: member, disk: member,
+        conduct: chance(rarity) ? faults[Int(random.next() % 4)] : .honest,
+        objects: isDisputed && chance(3),
+        update: (0..<Self.parameters).map { _ in Float(size * random.normal()) })
+    }
+  }
+
+  private func plan(_ event: Event, after delay: ClosedRange<UInt64>) {
+    queue.add(event, at: now + UInt64.random(in: delay, using: &random))
+  }
+
+  private func start(_ timer: Round.Timer) {
+    plan(.expired(timer, epoch: epoch), after: Self.timeLimit...Self.timeLimit)
+  }
+
+  private func transmit(_ event: Event) {
+    if chance(12) { return note("lost") }
+    plan(event, after: 1...20)
+    guard chance(8) else { return }
+    note("duplicates")
+    plan(event, after: 1...(chance(2) ? 60 : 2 * Self.timeLimit))
+  }
+
+  private func handle(_ event: Event) throws {
+    switch event {
+    case .follow(let site, let number):
+      if number == round.order.round { try follow(site) }
+    case .request(let site, let bytes):
+      guard !isGone(site), var answer = try ask(site, .request(bytes)) else { return }
+      let kind = try SumMessage(answer, order: round.order).kind
+      if kind == .open && sites[site].conduct == .givesWrongShares { answer[answer.count - 1] ^= 1 }
+      if kind == .upload && sites[site].conduct == .uploadsLate {
+        plan(.message(site: site, answer), after: Self.timeLimit - 50...Self.timeLimit + 50)
+      } else {
+        transmit(.message(site: site, answer))
+      }
+    case .message(let site, let bytes):
+      let phase = round.phase
+      guard let actions = try coordinate(.message(from: SumSites.name(site), bytes)) else { return }
+      try checkAcknowledged(bytes, from: site, in: phase, actions)
+    case .expired(let timer, let started):
+      if started == epoch { _ = try coordinate(.expired(timer)) }
+    }
+  }
+
+  private func isGone(_ site: Int) -> Bool {
+    let stage = sites[site].memory.stage
+    return sites[site].conduct == .dies(at: stage) || sites[site].conduct == .withdraws(at: stage)
+  }
+
+  private func follow(_ site: Int) throws {
+    let name = SumSites.name(site)
+    if isGone(site) {
+      if case .withdraws = sites[site].conduct { _ = try coordinate(.withdrew(name)) }
+      return note("drop_outs")
+    }
+    plan(.follow(site: site, round: round.order.round), after: 30...50)
+    if sites[site].memory.stage == .ordered {
+      if try coordinate(.verdict(from: name, objects: sites[site].objects)) != nil {
+        try train(site)
+      }
+    } else if let request = round.request(for: name) {
+      let isUploading = sites[site].conduct == .uploadsLate && sites[site].upload != nil
+      if !isUploading || round.phase != .uploading { transmit(.request(site: site, request)) }
+    }
+  }
+
+  func train(_ site: Int) throws {
+    let riders = SumSites.riders(of: site).words
+    _ = try ask(site, .trained(update: sites[site].update, riders: riders))
+  }
+
+  private func crashes() -> Bool {
+    guard crashesLeft > 0, chance(25) else { return false }
+    crashesLeft -= 1
+    note("restarts")
+    return true
+  }
+
+  /// Steps the coordinator as its daemon does. Returns nil if it refuses or crashes.
+  private func coordinate(_ event: Round.Event) throws -> [Round.Action]? {
+    func restart() throws {
+      round = try Round(bytes: savedRound.bytes)
+      (round.cryptography, round.mutant) = (savedRound.cryptography, savedRound.mutant)
+      epoch += 1
+      if let timer = round.timer { start(timer) }
+    }
+    guard let actions = try? round.step(event) else { return nil }
+    if crashes() {
+      try restart()
+      return nil
+    }
+    log?("\(now) ms: coordinator: \(actions)")
+    for action in actions {
+      if action == .save { savedRound = round }
+      if action == .entered(.uploading) { sessionSize = round.awaited.count }
+      if case .startTimer(let timer) = action { start(timer) }
+    }
+    if crashes() { try restart() }
+    return actions
+  }
+
+  /// Steps a member as its daemon does, and returns the message that leaves it.
+  func ask(_ site: Int, _ event: SumMember.Event) throws -> [UInt8]? {
+    guard let actions = step(site, event) else { return nil }
+    let member = sites[site].memory
+    log?("\(now) ms: \(SumSites.name(site)) is \(member.stage.rawValue)")
+    var sent: [UInt8]?
+    for action in actions {
+      if crashes() {
+        sites[site].memory = try SumMember(bytes: sites[site].disk.bytes)
+        return nil
+      }
+      if action != .save {
+        sent = [action].message
+      } else if mutant != .uploadsBeforeSaving || member.stage != .uploaded {
+        sites[site].disk = member
+      }
+    }
+    if mutant != nil { sites[site].earlier[member.stage] = member }
+    if let sent, case .request(let request) = event { try checkSent(sent, by: site, for: request) }
+    return sent
+  }
+
+  private func step(_ site: Int, _ event: SumMember.Event) -> [SumMember.Action]? {
+    do {
+      return try sites[site].memory.step(event, federation.contexts[site])
+    } catch {
+      log?("\(now) ms: \(SumSites.name(site)) refuses: \(error)")
+      if isHostile { note("refused_attacks") }
+      let stage: SumMember.Stage? =
+        switch (mutant, error.reason) {
+        case (.reusesUpdate, .updateSpent): .trained
+        case (.signsTwoSets, .otherSet): .uploaded
+        default: nil
+        }
+      guard let stage, let earlier = sites[site].earlier[stage] else { return nil }
+      sites[site].memory = earlier
+      return step(site, event)
+    }
+  }
+}

@@ -1,0 +1,129 @@
+import Base
+import Enrollment
+import ImagePipeline
+import ImageTestSupport
+import Messages
+import RPC
+import Similarity
+import TestSupport
+import Testing
+
+@testable import ImageOwner
+
+/// New models and the cache of inputs, with a real master.
+@Suite struct RecodingTests {
+  private let folder: TemporaryDirectory
+  private let cache: InputCache
+  private let fixture: OwnerFixture
+  private let files = [TestImages.dicom(), TestImages.png()]
+  private var ids: [[UInt8]] = []
+  private var owner: ImageOwner { fixture.owner }
+
+  init() async throws {
+    folder = try TemporaryDirectory("inputs")
+    cache = InputCache(folder: folder.path("inputs"), isOn: true, reserveBytes: 0)
+    fixture = try OwnerFixture(network: await .withRealMaster(), inputs: cache)
+    for file in files {
+      ids.append(try await fixture.store(file, tags: [.init(key: "patient", value: "7")]).imageID)
+    }
+  }
+
+  /// Re-codes, checks all records as a user would, and returns the number of changed images.
+  private func recode(to set: ModelSet, expecting models: HashModel...) async throws -> Int {
+    owner.models.replace(with: set)
+    let (done, left) = try await owner.recode(to: set)
+    #expect(left == 0)
+    for (id, file) in zip(ids, files) {
+      let record = try await owner.record(id, .background())
+      #expect(record.coding == Coding(sorting: models.map(\.origin)))
+      #expect(!record.pictures[0].sealedRegions.isEmpty)
+      #expect(try RecordMatch(record, file: file, models: set, keys: owner.keys.ring) == .matches)
+    }
+    return done
+  }
+
+  private var fetches: [Int] {
+    ids.map { fixture.network.audit.callers(of: MasterCloudMethods.fetchImage, image: $0).count }
+  }
+
+  @Test func onlyAnImageWithoutUsableInputsIsFetchedEvenIfItIsWithheld() async throws {
+    _ = try await fixture.ask(
+      ImageOwnerMethods.withholdPatient, .init(patient: "7", withheld: true))
+    cache.expect(ids[0])
+    await cache.write(cache.read(ids[1]), of: ids[0])
+    // The second model is a rollback.
+    for model in try [TestImages.model(seed: 8), TestImages.model()] {
+      #expect(try await recode(to: ModelSet(model), expecting: model) == 2)
+      #expect(fetches == [1, 0])
+    }
+    let odd = try TestImages.model(seed: 8, side: 48)
+    #expect(try await recode(to: ModelSet(odd), expecting: odd) == 2)
+    #expect(fetches == [2, 1])
+    await fixture.stop()
+  }
+
+  @Test func aSecondSpaceIsAddedSurvivesNewKeysAndRemainsAfterRetirement() async throws {
+    let (old, new) = try (TestImages.model(), TestImages.model(seed: 8, codeSpace: "new"))
+    #expect(owner.models.backlog == nil)
+    _ = try await owner.recode(to: owner.models.set)
+    var set = ModelSet(new)
+    owner.models.replace(with: set)
+    #expect(owner.models.backlog?.imagesWithoutCode == 2)
+    #expect(try await recode(to: set, expecting: old, new) == 2)
+
+    try await fixture.network.publish(
+      TestImages.keys(imageVersions: 2, indexVersions: 2, older: .closed))
+    #expect(try await owner.rewrap() == 2)
+    (set.current, set.second, set.searchesSecond) = (old, new, true)
+    owner.models.replace(with: set)
+    _ = try await fixture.store(TestImages.png(1))
+    #expect(try await recode(to: set, expecting: old, new) == 0)
+
+    set = ModelSet(new)
+    set.retiredSpaces = [old.codeSpace]
+    await cache.remove(ids[0])
+    #expect(try await recode(to: set, expecting: new) == 3)
+    #expect(fetches == [0, 0])
+    await fixture.stop()
+  }
+
+  @Test func theBackgroundWaitsForUploadsAndPassesADamagedRecord() async throws {
+    try await owner.update(owner.record(ids[0], .background()), .background()) { record in
+      var damaged = record
+      damaged.wrappedDataKey[20] ^= 1
+      return damaged
+    }
+    owner.models.replace(with: ModelSet(try TestImages.model(seed: 8)))
+    owner.uploads.begin()
+    owner.start()
+    await TestSupport.eventually { owner.models.backlog != nil }
+    for index in 1...3 { _ = try await fixture.store(TestImages.png(index)) }
+    #expect(owner.models.backlog?.imagesToRecode == 2)
+    owner.uploads.end()
+    await TestSupport.eventually { owner.models.backlog?.imagesToRecode == 1 }
+    owner.stop()
+    await fixture.stop()
+  }
+
+  @Test func inputsVanishWithRemovalPurgeAndTheSetting() async throws {
+    let all = try await ids + [fixture.store(TestImages.png(1)).imageID]
+    let entries = all.map(cache.read)
+    func kept() throws -> [Int] { try entries.map { try folder.files(containing: $0).count } }
+    #expect(try kept() == [1, 1, 1])
+    // The removal overtakes a fetch.
+    cache.expect(ids[0])
+    _ = try await fixture.ask(ImageOwnerMethods.removeImage, .init(imageID: ids[0]))
+    await cache.write(entries[0], of: ids[0])
+    #expect(try kept() == [0, 1, 1])
+    // As with an erasure, only the masters know of it.
+    _ = try await owner.ask(MasterCloudMethods.deleteImage, .init(imageID: ids[1]), .background())
+    _ = try await owner.purge(through: 0)
+    #expect(try kept() == [0, 0, 1])
+    try await InputCache(folder: folder.path("inputs"), isOn: false).sweep { $0.map { _ in true } }
+    let full = InputCache(folder: folder.path("inputs"), isOn: true, reserveBytes: .max)
+    full.expect(ids[0])
+    await full.write(entries[0], of: ids[0])
+    #expect(try kept() == [0, 0, 0])
+    await fixture.stop()
+  }
+}

@@ -1,0 +1,92 @@
+"""Compares campaigns with training in one process."""
+
+import json
+import os
+import pathlib
+import time
+
+from campaign import TERMS, Campaign, fraction_bits, short_terms
+from figures import at_most, exactly, figure, text
+from peers import Failure
+from programs import evaluate, of_type, read_model, say, train
+
+STAGES = ("clean", "adversarial")
+ROUND_SECONDS = 3600
+
+
+def equality(consortium):
+    """one round against 'model train --clients 5 --hold-out 0.1'"""
+    # The closing order attacks each held-out picture, which takes longer than the round.
+    consortium.give_pictures(held_out=8)
+    consortium.start()
+    terms = short_terms("equality", {"rounds": 1, "local_epochs": 1}, norm_bound=1024)
+    campaign = Campaign(consortium, terms)
+    first = campaign.run_through(2)[0]
+    pictures, out = consortium.pictures, consortium.folder / "clients"
+    train(pictures.folder, out, "--clients", 5, "--epochs", 1, "--adversarial-epochs", 0)
+    real, simulated = read_model(campaign.export())[1], read_model(out / "clean-16.safetensors")[1]
+    difference = max(abs(one - other) for name in simulated
+                     for one, other in zip(real[name][1], simulated[name][1], strict=True))
+    weight = sum(map(len, pictures.training))
+    error = 5 * terms["weight_cap"] / (2 ** (fraction_bits(terms) + 1) * weight)
+    yield exactly("pictures in the sum", first["weight"], weight)
+    yield exactly("clipped updates", first["clipped"], 0)
+    yield figure("mean norm of an update", first["norm"])
+    # Both sides also round to float32. That matters: if only weight decay moves a parameter, all
+    # members have the same error, and it reaches the bound.
+    spacing = 2**-23 * max(max(map(abs, values)) for _, values in simulated.values())
+    yield figure("error of the encoding, and of float32", [error, spacing])
+    yield at_most("largest difference of a parameter", difference, error + spacing)
+
+
+def follow(campaign):
+    """Reports each round until the campaign has finished."""
+    shown, since = 0, time.monotonic()
+    if campaign.call("status")[0]["state"] in ("paused", "halted"):
+        campaign.call("resume")
+    while True:
+        lines = campaign.call("status")
+        for one in of_type("round", lines):
+            if one["round"] > shown:
+                shown, since = one["round"], time.monotonic()
+                say(f"round {shown} {one['outcome']}: {len(one['counted'])} members, held-out "
+                    f"mAP@100 {text(one['map_at_100'])}, loss {text(one['loss'])}, norm "
+                    f"{text(one['norm'])}, {one['clipped']} clipped {one['reason']}")
+        if lines[0]["state"] == "finished":
+            return of_type("round", lines)
+        if lines[0]["state"] in ("halted", "stopped"):
+            raise Failure(f"the campaign is {lines[0]['state']}: {lines[0]['reason']}")
+        if time.monotonic() > since + ROUND_SECONDS:
+            raise Failure(f"no round has ended for {ROUND_SECONDS} s")
+        time.sleep(15)
+
+
+def accuracy(consortium):
+    """the schedule of federated.sh against pooled training"""
+    terms = json.loads(pathlib.Path(os.environ.get("SFMEDIR_TERMS") or TERMS).read_text())
+    consortium.give_pictures()
+    consortium.start()
+    campaign = Campaign(consortium, terms)
+    rounds = follow(campaign)
+    exported = {stage: campaign.export(stage) for stage in STAGES}
+    lost = sum(one["outcome"] in ("failed", "rolled back") for one in rounds)
+    yield figure("rounds applied", sum(one["outcome"] == "applied" for one in rounds))
+    yield figure("rounds failed or rolled back", lost)
+    yield figure("objections", sum(len(one["objectors"]) for one in rounds))
+
+    data, out = consortium.pictures.folder, consortium.folder.parent / "pooled"
+    pooled = {stage: out / f"{stage}-16.safetensors" for stage in STAGES}
+    if not all(path.exists() for path in pooled.values()):
+        say(f"training on pooled pictures; {out}/log.jsonl shows the progress")
+        train(data, out, "--epochs", 60, "--adversarial-epochs", 80, "--adversarial-rate", 1.5e-3,
+              "--average-decay", 0.999, "--resume")
+    for stage in STAGES:
+        say(f"evaluating the {stage} models")
+        pair = evaluate(data, pooled[stage], exported[stage], attacks=stage == "adversarial")
+        (consortium.folder / f"eval-{stage}.json").write_text(json.dumps(pair))
+        goals = [("mAP@100", "map_at_100", 0.02)]
+        if stage == "adversarial":
+            goals.append(("under attack", "adversarial_map_at_100", 0.03))
+        for name, key, limit in goals:
+            yield figure(f"{stage} stage, {name}: pooled, five sites", [one[key] for one in pair])
+            yield at_most("  loss", pair[0][key] - pair[1][key], limit)
