@@ -130,8 +130,7 @@ let package = Package(
       name: "ImagePipeline",
       dependencies: [
         "Base", "DeepHash", "Dicom", "Enrollment", "ImageCipher", "Imaging", "Messages", "RPC",
-        "Similarity",
-        logging,
+        "Similarity", logging,
       ],
       swiftSettings: house),
     .target(
@@ -300,8 +299,7 @@ let package = Package(
         "RPC", "RPCTesting", "SegmentStore", "Similarity", "SlaveCloud", "TestSupport", logging,
       ],
       path: "Tests/ImageSupport", swiftSettings: house),
-    .testTarget(
-      name: "BaseTests", dependencies: ["Base", "TestSupport"], swiftSettings: house),
+    .testTarget(name: "BaseTests", dependencies: ["Base", "TestSupport"], swiftSettings: house),
     .testTarget(
       name: "MessagesTests", dependencies: ["Base", "CWire", "Messages", "TestSupport"],
       swiftSettings: house),
@@ -372,9 +370,7 @@ let package = Package(
       swiftSettings: house),
     .testTarget(
       name: "EnrollmentTests",
-      dependencies: [
-        "Base", "CWire", "Enrollment", "Messages", "RPC", "TestSupport", logging,
-      ],
+      dependencies: ["Base", "CWire", "Enrollment", "Messages", "RPC", "TestSupport", logging],
       swiftSettings: house),
     .testTarget(
       name: "DaemonSupportTests",
@@ -448,9 +444,8 @@ let package = Package(
       name: "CommandLineToolTests",
       dependencies: [
         "Base", "Benchmarks", "Campaigns", "ClusterClient", "CommandLineTool", "DaemonSupport",
-        "DeepHash",
-        "DevCluster", "HashTraining", "Messages", "ModelCommands", "RPC", "Terminal", "TestSupport",
-        argumentParser, logging,
+        "DeepHash", "DevCluster", "HashTraining", "Messages", "ModelCommands", "RPC", "Terminal",
+        "TestSupport", argumentParser, logging,
       ],
       swiftSettings: house),
     .testTarget(
@@ -465,36 +460,27 @@ let package = Package(
 )
 
 // SFMEDIR_PART keeps what one part and its tests need: sanitizer and fuzz builds take minutes less.
-let parts: [String: Set<String>] = [
+let parts = [
   "rpc": [
-    "Base", "COpenSSL", "CSystem", "CWire", "Enrollment", "InteropTests", "Messages",
-    "MessagesTests", "Monitoring", "MonitoringTests", "RPC", "RPCTesting", "RPCTests",
-    "TestSupport", "Transport", "TransportTests",
-    "wiregen",
+    "InteropTests", "MessagesTests", "MonitoringTests", "RPCTests", "TransportTests", "wiregen",
   ],
-  "deephash": [
-    "Base", "CAllocationCount", "CDicom", "CImage", "CKernels", "COpenBLAS", "COpenSSL", "CSystem",
-    "CZlib", "Campaigns", "DeepHash", "Dicom",
-    "DeepHashTests", "HashTraining", "HashTrainingTests", "Imaging", "ImagingTests", "Similarity",
-    "SimilarityTests",
-  ],
+  "deephash": ["DeepHashTests", "HashTrainingTests", "ImagingTests", "SimilarityTests"],
   "masters": [
-    "Base", "CISAL", "CKernels", "COpenSSL", "CSQLite", "CSystem", "CWire", "Consensus",
-    "ConsensusTests", "DaemonSupport", "Enrollment", "EnrollmentTests", "HammingIndex",
-    "KeyControl", "KeyControlTests", "MasterCloud", "MasterCloudTests", "Messages", "MessagesTests",
-    "Monitoring", "RPC", "RPCTesting", "Raft", "Replication", "SegmentStore", "Shadows",
-    "SlaveCloud",
-    "SlaveCloudTests", "TestSupport", "Transport", "sfmedir-kce", "sfmedir-mcs",
-    "Campaigns", "Federation", "Simulator",
+    "ConsensusTests", "EnrollmentTests", "KeyControlTests", "MasterCloudTests", "MessagesTests",
+    "SlaveCloudTests", "sfmedir-kce", "sfmedir-mcs",
   ],
-  "raft": ["Raft", "RaftTests"],
+  "raft": ["RaftTests"],
   "simulator": [
-    "Base", "CISAL", "CKernels", "COpenSSL", "CSystem", "Federation", "FederationTests", "Raft",
-    "RaftTests", "Replication", "ReplicationTests", "Shadows",
-    "SegmentStore", "SegmentStoreTests", "Simulator", "SimulatorTests", "sfmedir-simulate",
+    "RaftTests", "ReplicationTests", "SegmentStoreTests", "SimulatorTests", "sfmedir-simulate",
   ],
 ]
-if let part = Context.environment["SFMEDIR_PART"], let needed = parts[part] {
+if let part = Context.environment["SFMEDIR_PART"], var pending = parts[part] {
+  var needed: Set<String> = []
+  while let name = pending.popLast() {
+    guard needed.insert(name).inserted else { continue }
+    let dependencies = package.targets.first { $0.name == name }?.dependencies ?? []
+    for case .byNameItem(let name, _) in dependencies { pending.append(name) }
+  }
   package.targets.removeAll { !needed.contains($0.name) }
 }
 
