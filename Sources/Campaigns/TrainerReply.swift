@@ -6,7 +6,7 @@ public enum TrainerReply: TrainerMessage {
   case ready(missing: [String])
   /// Sent about once a second while a job works.
   case progress(TrainerProgress)
-  /// The job has halted. A requested checkpoint is on disk.
+  /// The job has halted. The checkpoint of a training is on disk.
   case paused
   case scanned([PictureIdentity])
   case checked(PictureReport)

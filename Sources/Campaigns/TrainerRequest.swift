@@ -21,9 +21,9 @@ public enum TrainerRequest: TrainerMessage {
   case train(TrainerRound)
   /// A job that measures a model. The bulk is the model file. Answered by `evaluated`.
   case evaluate
-  /// Halts this and later jobs within a batch, until `resume`. With `checkpoint`, a training saves
-  /// its state first. A job that halts sends `paused`.
-  case pause(checkpoint: Bool)
+  /// Halts this and later jobs within a batch, until `resume`. A training writes a checkpoint
+  /// first. A job that halts sends `paused`.
+  case pause
   case resume
 
   public static let maximumHeaderBytes = 16 << 20

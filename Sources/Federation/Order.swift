@@ -87,7 +87,18 @@ public struct Order: Equatable, Sendable {
   /// The length of the message that carries an upload.
   public var uploadBytes: Int { SumMessage.headerBytes + vectorBytes }
 
-  /// Returns the value for ``modelDigest``.
+  /// Returns the value for ``modelDigest``, from the SHA-256 of the parameters.
+  ///
+  /// Stage and position set the learning rate. If they could differ between the members of a sum,
+  /// a coordinator could make all updates but one nearly zero.
+  public static func digest(model: [UInt8], stage: UInt32, position: UInt32) -> [UInt8] {
+    var bytes = model
+    bytes.append(bigEndian: stage)
+    bytes.append(bigEndian: position)
+    return sha256(bytes)
+  }
+
+  /// Returns the SHA-256 of parameters.
   public static func digest(of parameters: [Float]) -> [UInt8] {
     var hasher = SHA256Hasher()
     parameters.withUnsafeBytes { hasher.update($0) }

@@ -69,7 +69,7 @@ public struct TrainingPlan: Sendable {
     return random.next()
   }
 
-  /// Distributes pictures to the clients. Each part is sorted, as the pictures of a real member are.
+  /// Distributes pictures to the clients. Each part is sorted, like a real member's pictures.
   /// - Parameters:
   ///   - images: indices of the pictures.
   ///   - labels: labels of all pictures of the set.

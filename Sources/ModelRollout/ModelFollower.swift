@@ -98,6 +98,9 @@ public final class ModelFollower: Sendable {
       problem = (error as? RPCError)?.message ?? "\(error)"
       state.withLock { $0.retryAt = .now + Self.retryInterval }
     }
+    if problem == nil, models.set.retiredSpaces.contains(models.set.current.codeSpace) {
+      problem = "its code space is retired; the site must accept the current model"
+    }
     let before = state.withLock { Swift.exchange(&$0.problem, with: problem ?? "") }
     if let problem, problem != before, !Task.isCancelled {
       logger.warning("cannot follow the model registry", metadata: ["reason": "\(problem)"])

@@ -75,7 +75,7 @@ import Testing
     control.withLock { $0 = halting }
     site.control = halting
     _ = try site.train(1, at: 0)
-    halting.handle(.pause(checkpoint: true))
+    halting.handle(.pause)
     let update = try site.train(2, at: 1)
     #expect(pauses.withLock { $0 } == 1)
     #expect(try SystemDisk().listDirectory(work + "/t").sorted() == ["moments-1", "moments-2"])

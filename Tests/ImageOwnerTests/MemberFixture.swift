@@ -225,7 +225,9 @@ final class MemberFixture {
     try Order(
       mode: mode, minimumMembers: 3, invited: 3, campaign: Self.campaign, round: round,
       parameters: parameters, riders: Riders.count(classes: classes), weightCap: cap, normBound: 16,
-      modelDigest: Order.digest(of: model), termsDigest: sha256(terms))
+      modelDigest: Order.digest(
+        model: Order.digest(of: model), stage: 0, position: parameters == 0 ? 2 : 0),
+      termsDigest: sha256(terms))
   }
 
   func offer(_ order: Order, stage: UInt32 = 0, position: UInt32 = 0) {

@@ -85,8 +85,9 @@ import Testing
       try await expect("no such round", site.order(7), at: 2)
       try await expect("no such round", site.order(8), at: 3)
       try await expect("digest", site.order(9, model: [0, 0, 0, 0]))
+      try await expect("digest", site.order(10), at: 1)
       site.coordinator.change { $0.model += [0] }
-      try await expect("16 bytes", site.order(10))
+      try await expect("16 bytes", site.order(11))
       site.coordinator.change { $0.view.order = CampaignOrder(order: [1]) }
       #expect(await site.decline() == "BadOrder")
       #expect(site.trainer.seen.trainings == 0 && site.coordinator.seen.verdicts.isEmpty)

@@ -63,7 +63,9 @@ import Testing
       expected.apply(mean: [0.5, -0.25], steps: 3, momentum: 0.5, averageDecay: 0.9)
     }
     #expect(sites.campaign.model.values == expected)
-    #expect(sites.campaign.round?.order.modelDigest == Order.digest(of: expected.average))
+    let digest = Order.digest(
+      model: Order.digest(of: expected.average), stage: 0, position: UInt32(expected.rounds))
+    #expect(sites.campaign.round?.order.modelDigest == digest)
     #expect(sites.campaign.round?.order.normBound == 4)
     try sites.play()
     #expect(sites.results == [0: expected.average])

@@ -119,7 +119,10 @@ def page(program, section, date):
             lines += [escape(command.get("abstract", "")), ".PP"]
             lines += prose(command.get("discussion", "")) + options(own)
     lines += [".SH OPTIONS" if len(commands) == 1 else ".SH COMMON OPTIONS", *options(common)]
-    if section == "8":
+    if name == "sfmedir-trainer":
+        # It has no configuration and no state of its own.
+        lines += [".SH SEE ALSO", "\\fBsfmedir\\-mo\\fR(8)"]
+    elif section == "8":
         role = name.removeprefix("sfmedir-")
         lines += [".SH FILES", ".TP", f"\\fI/etc/sfmedir/{role}.toml\\fR", "The configuration."]
         lines += [".TP", f"\\fI/usr/share/doc/{escape(name)}/examples\\fR",

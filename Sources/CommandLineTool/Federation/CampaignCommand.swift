@@ -80,6 +80,12 @@ struct CampaignStartCommand: ToolCommand {
     } catch {
       throw CommandFailure(error, during: "starting \(terms.name)")
     }
+    let minimum = terms.minimumMembers(accepted: 0)
+    if !terms.members.isEmpty, terms.members.count < minimum {
+      output.remark(
+        "warning: a round needs \(minimum) members, but the terms name \(terms.members.count);"
+          + " each site must list enough owners with 'federation accept --member'")
+    }
     output.print("each site now runs 'sfmedir federation show \(terms.name)'")
     return .success
   }

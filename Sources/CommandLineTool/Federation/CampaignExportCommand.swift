@@ -29,6 +29,7 @@ struct CampaignExportCommand: ToolCommand {
   @Option(help: ArgumentHelp("The folder to write.", valueName: "folder")) var out: String
   @Option(help: ArgumentHelp("A stage (default: the last finished one).", valueName: "name"))
   var stage: String?
+  @Flag(help: "Replace an existing model file.") var force = false
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let calls = try await connection.trustCalls(output)
@@ -54,7 +55,7 @@ struct CampaignExportCommand: ToolCommand {
     let (path, record) = ("\(out)/model.safetensors", "\(out)/\(ModelOrigin.fileName)")
     let draft = try origin.encoded()
     try Files.createDirectories(out, mode: 0o700)
-    try Files.write(file, to: path, replacing: false)
+    try Files.write(file, to: path, replacing: force)
     try Files.write(draft, to: record)
     output.emit([
       "type": "export", "path": .string(path), "record": .string(record),

@@ -50,7 +50,10 @@ struct CampaignStatusCommand: ToolCommand {
     var members = Table([.init("member"), .init("state")])
     for owner in campaign.owners {
       output.emit(owner.line)
-      members.add([owner.name, owner.state(among: campaign.owners)].map(printable))
+      let isExpected =
+        owner.hasConsented || terms.members.isEmpty || terms.members.contains(owner.name)
+      let state = isExpected ? owner.state(among: campaign.owners) : "is not named in the terms"
+      members.add([owner.name, state].map(printable))
     }
     for name in terms.members where !campaign.owners.contains(where: { $0.name == name }) {
       output.emit(CampaignOwner(name: name).line)

@@ -51,7 +51,9 @@ struct FederationShowCommand: ToolCommand {
     commandName: "show",
     abstract: "Show the terms of campaigns, and the fingerprints of the owners.",
     discussion: """
-      Prints a code for 'federation accept'. The code stands for exactly these terms and keys.
+      Prints a code for 'federation accept'. The code stands for exactly these terms and keys. \
+      In the table, 'accepted' means that this site has accepted the owner, and 'consented' that \
+      the owner has accepted the terms.
 
       EXAMPLE
         sfmedir federation show brain-1
@@ -108,6 +110,7 @@ struct FederationShowCommand: ToolCommand {
     }
     // Without a width, because a fingerprint must never be cut.
     for line in table.lines() { output.print(line) }
+    if shown.state == .finished || shown.state == .stopped { return }
     output.print(
       """
 
@@ -256,6 +259,9 @@ extension SitePictures {
     output.print("duplicates: \(duplicates)\nleft out: \(leftOut)")
     for path in firstUnreadable { output.print("  \(printable(path))") }
     guard obstacle.isEmpty else {
+      if unlabelled > 0 {
+        output.remark("subfolders or labels must have the names of the classes in the terms")
+      }
       return output.remark("this site cannot train yet: \(printable(obstacle))")
     }
     let speeds = epochsPerHour.map { Units.fixed($0, digits: $0 < 10 ? 1 : 0) }

@@ -5,7 +5,7 @@ import Campaigns
 public final class JobControl: Sendable {
   private enum State: Equatable {
     case running
-    case asked(checkpoint: Bool)
+    case asked
     case halted
   }
 
@@ -18,10 +18,7 @@ public final class JobControl: Sendable {
   /// Takes `pause` and `resume`. Returns false for other requests.
   @discardableResult public func handle(_ request: TrainerRequest) -> Bool {
     switch request {
-    case .pause(let checkpoint):
-      state.withLockSignalling {
-        $0 = .asked(checkpoint: checkpoint || $0 == .asked(checkpoint: true))
-      }
+    case .pause: state.withLockSignalling { $0 = .asked }
     case .resume: state.withLockSignalling { $0 = .running }
     default: return false
     }
@@ -38,8 +35,8 @@ public final class JobControl: Sendable {
       return true
     }
     if isDue { send(.progress(progress)) }
-    while case .asked(let checkpoint) = state.wait(for: Self.take) {
-      if checkpoint { try save() }
+    while case .asked = state.wait(for: Self.take) {
+      try save()
       send(.paused)
     }
   }

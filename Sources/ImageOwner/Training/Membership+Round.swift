@@ -164,8 +164,11 @@ extension Membership {
       work.model = try await link.model(
         CommonModelRequest(campaign: consent.campaign, round: work.round), sizeBytes: modelBytes)
     }
-    guard let model = work.model, sha256(model) == order.modelDigest else {
-      throw TrainingError.badOrder("the model has another digest")
+    let model = work.model ?? []
+    let digest = Order.digest(
+      model: sha256(model), stage: offered.stage, position: offered.position)
+    guard digest == order.modelDigest else {
+      throw TrainingError.badOrder("its digest is for another model, stage or position")
     }
     let round = TrainerRound(
       terms: terms.bytes, seed: seed, number: order.round, stage: Int(offered.stage),

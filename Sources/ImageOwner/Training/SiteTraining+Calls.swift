@@ -41,8 +41,8 @@ extension SiteTraining {
     var names = [name]
     if name.isEmpty {
       let all = try await link.call(FederationMethods.listCampaigns, Empty()).campaigns
-      // More might not fit into the reply.
-      names = all.filter { !$0.state.isOver }.prefix(8).map(\.name)
+      // More might not fit into the reply. A campaign with damaged files has no id.
+      names = all.filter { !$0.state.isOver && !$0.id.isEmpty }.prefix(8).map(\.name)
     }
     var reply = ShowCampaignsReply(node: site.name)
     for name in names {
@@ -79,6 +79,8 @@ extension SiteTraining {
         "\(site.name) has accepted other terms, named \(active.terms.name);"
           + " run 'sfmedir federation leave' first", "OtherCampaign")
     }
+    // A leave that the coordinator has not received would not be sent after the new consent.
+    if await active == nil { try await current?.leave() }
     await current?.stop()
     do {
       try await link.call(FederationMethods.consent, consent)
@@ -100,12 +102,15 @@ extension SiteTraining {
   {
     let earlier = try records()
     var status = new
-    status.rounds = earlier.last { $0.consent?.campaign == consent.campaign }?.status?.rounds ?? []
+    let former = earlier.last { $0.consent?.campaign == consent.campaign }
+    status.rounds = former?.status?.rounds ?? []
     // The newest record is the current one, even if the clock was set back.
     status.acceptedAtMilliseconds = max(
       site.clock.wallMilliseconds(), (earlier.last?.acceptedAt ?? 0) + 1)
     let runningSeed = await active?.seed
-    let seed = runningSeed ?? site.settings.seed ?? site.owner.entropy.uniform(below: .max)
+    // Leaving wipes the trainer's files, so the same seed would repeat an earlier update.
+    let configuredSeed: UInt64? = former == nil ? site.settings.seed : nil
+    let seed = runningSeed ?? configuredSeed ?? site.owner.entropy.uniform(below: .max)
     let member = try Membership(
       StoredMembership(status: status, terms: terms.bytes, consent: consent, seed: seed), site)
     if runningSeed == nil { try await member.trainer.wipe() }

@@ -117,7 +117,7 @@ final class TrainerProcess: TrainerConnection {
   private func change(from old: Pace, to new: Pace) {
     guard old != new else { return }
     if old == .outsideHours { send(.resume) }
-    if new == .outsideHours { send(.pause(checkpoint: true)) }
+    if new == .outsideHours { send(.pause) }
     state.withLock {
       if case .running(let pid) = $0.life {
         kill(pid, new == .yieldingToUploads ? SIGSTOP : SIGCONT)

@@ -7,7 +7,7 @@ public struct TrainingSettings: Sendable {
   /// Its work folder is that of the campaign's trainer.
   let setup: TrainerSetup
   let hours: TrainingHours
-  /// Nil: each consent draws a seed.
+  /// The seed of the first consent to a campaign. Nil: a random one.
   let seed: UInt64?
   /// Has a folder for each accepted campaign, and those of the trainers.
   let folder: String

@@ -69,13 +69,16 @@ extension Campaign {
     change(to: .running)
     summary.round += 1
     members.invited = names
+    let digest = Order.digest(
+      model: Order.digest(of: orderedParameters), stage: summary.stage,
+      position: model.facts.position)
     let order = try Order(
       mode: aggregation.mode, minimumMembers: terms.minimumMembers(accepted: names.count),
       invited: names.count, campaign: summary.id, round: Int(summary.round),
       parameters: isClosing ? 0 : Int(summary.parameterCount),
       riders: Riders.count(classes: terms.classes.count), weightCap: terms.weightCap,
       normBound: Float(bitPattern: model.facts.normBound),
-      modelDigest: Order.digest(of: orderedParameters), termsDigest: terms.digest)
+      modelDigest: digest, termsDigest: terms.digest)
     let keys = names.reduce(into: NodeKeys()) { $0[$1] = members.key(of: $1) }
     round = try Round(
       order: order, invited: keys, aggregation: aggregation, mayRollBack: previous != nil)

@@ -175,10 +175,10 @@ actor Coordinator {
 
   func commonModel(_ request: CommonModelRequest, for name: String) throws -> Download {
     let entry = try entry(request.campaign)
-    let digest = try entry.campaign.round(request.round, of: name).order.modelDigest
-    if let download = entry.download, download.digest == digest { return download }
+    try entry.campaign.round(request.round, of: name)
+    if let download = entry.download { return download }
     let bytes = ParameterBytes.encode(entry.campaign.orderedParameters)
-    let download = Download(bytes: bytes, digest: digest)
+    let download = Download(bytes: bytes, digest: sha256(bytes))
     entry.download = download
     return download
   }
@@ -231,9 +231,9 @@ actor Coordinator {
     defer { publish(entry) }
     if actions.contains(.save) { try save(changed, after: actions, entry) }
     let before = entry.campaign.summary.state
+    if changed.round?.order != entry.campaign.round?.order { entry.download = nil }
     entry.campaign = changed
     if actions.contains(.startTimer) || changed.round == nil { startTimer(entry) }
-    if changed.round == nil { entry.download = nil }
     log(actions, changed.summary, before: before)
     for (name, follower) in entry.followers
     where view(entry, for: name).sequence != follower.sequence {
