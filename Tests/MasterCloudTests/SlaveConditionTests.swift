@@ -42,21 +42,27 @@ extension RepairTests {
   @Test func theReplacementGetsTheShadowsOfALostSlave() async throws {
     let harness = try await Self.harness(slaves: 6, sharing: Sharing(threshold: 2, shadowCount: 3))
     let images = try await Self.put(12, on: harness)
+    // Placement is random, so the first image selects both slaves.
+    let first = try #require(try await harness.master.state.image(images[0].record.imageID))
+    let holds = (1...6).map { number in first.placements.contains { $0.slave == "scs-\(number)" } }
+    let victim = try #require(holds.firstIndex(of: true))
+    let spare = try #require(holds.firstIndex(of: false))
+    let (lost, replacement) = ("scs-\(victim + 1)", "scs-\(spare + 1)")
     var had: Set<[UInt8]> = []
     for image in images {
       let stored = try #require(try await harness.master.state.image(image.record.imageID))
       let holders = stored.placements.map(\.slave)
-      if holders.contains("scs-1"), !holders.contains("scs-6") { had.insert(image.record.imageID) }
+      if holders.contains(lost), !holders.contains(replacement) { had.insert(image.record.imageID) }
     }
     #expect(!had.isEmpty)
-    await harness.slaves[0].kill()
-    try await Self.set("scs-1", .lost, replacement: "scs-6", on: harness)
+    await harness.slaves[victim].kill()
+    try await Self.set(lost, .lost, replacement: replacement, on: harness)
     await harness.master.pollSlaves()
     await harness.repairRound()
     try await Self.expectWhole(images, on: harness, shadows: 3)
     for id in had {
       let stored = try #require(try await harness.master.state.image(id))
-      #expect(stored.placements.contains { $0.slave == "scs-6" })
+      #expect(stored.placements.contains { $0.slave == replacement })
     }
     await harness.stopAll()
   }
