@@ -93,7 +93,7 @@ public struct Aggregate: Equatable, Sendable {
   public let counted: [String]
   package let riderSums: [UInt32]
 
-  /// Members state these figures themselves, and nobody can check them.
+  /// Members state these figures themselves, and the coordinator cannot check them.
   public var riders: Riders { Riders(sums: riderSums, members: counted.count) }
 
   /// The mean norm of the updates before clipping.

@@ -225,7 +225,7 @@ public struct Round: Sendable {
         return false
       }
       try entry.checkSignature(order: order, session: session, cryptography)
-      // A key to which nobody can seal would end the session for all.
+      // An invalid KEM key would end the session for all.
       _ = try cryptography.seal([0], to: entry.kemKey, info: order.digest)
       joins[name] = entry.join
       state = .joining(joins)

@@ -74,6 +74,7 @@ final class FakeCoordinator: Sendable {
     var declines: [String] = []
     var messages: [[UInt8]] = []
     var refusesLeave = false
+    var leaves = 0
   }
 
   private let state = Locked(State())
@@ -101,7 +102,10 @@ final class FakeCoordinator: Sendable {
     }
     router.unary(FederationMethods.leave) { _, _ in
       if self.seen.refusesLeave { throw RPCError(.internalError, "stay") }
-      return self.change { $0.view.consentSignature = [] }
+      return self.change {
+        $0.view.consentSignature = []
+        $0.leaves += 1
+      }
     }
     router.unary(FederationMethods.follow) { request, _ in
       await TestSupport.eventually { self.seen.view.sequence != request.sequence }
@@ -185,7 +189,7 @@ final class MemberFixture {
   func restart(hours: String = "always") async throws {
     await training?.stop()
     let file = try ConfigurationFile(
-      path: "c", text: "[training]\npictures = '/p'\nhours = '\(hours)'")
+      path: "c", text: "[training]\npictures = '/p'\nseed = '7'\nhours = '\(hours)'")
     let site = try TrainingSite(
       settings: TrainingSettings(file, stateDirectory: folder.path)!, owner: owner.owner,
       uploads: uploads,

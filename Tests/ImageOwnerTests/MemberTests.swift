@@ -173,6 +173,20 @@ import Testing
     }
   }
 
+  @Test func aNewConsentSendsThePendingLeaveAndGetsAnotherSeed() async throws {
+    try await MemberFixture.run { site in
+      #expect(try await site.training.records().map(\.seed) == [7])
+      site.coordinator.change { $0.refusesLeave = true }
+      _ = try await site.ask(MemberMethods.leaveCampaign)
+      // Stop the retries, so that only the new consent can send the leave.
+      await site.training.current?.stop()
+      site.coordinator.change { $0.refusesLeave = false }
+      try await site.accept()
+      #expect(site.coordinator.seen.leaves > 0)
+      #expect(try await site.training.records().map(\.seed) != [7])
+    }
+  }
+
   @Test func trainingStopsWhenTheOrderIsWithdrawnOrTheTermsEnd() async throws {
     try await MemberFixture.run { site in
       site.trainer.state.withLock { $0.holds = true }

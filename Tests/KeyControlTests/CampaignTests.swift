@@ -101,7 +101,7 @@ import Testing
     try sites.step(.expired)
     #expect(sites.state == .halted)
     try sites.step(.resume)
-    // Nobody had judged the model, so it can still be rolled back.
+    // The members had not judged the model, so it can still be rolled back.
     try sites.judge("ab", objects: true)
     #expect(sites.outcomes == [.failed, .rolledBack, .failed, .failed, .cancelled])
   }

@@ -85,6 +85,23 @@ import Testing
     #expect(reports.confirmVoters(of: leader, by: master, rules.contents))
   }
 
+  @Test func aNewMasterThatLeadsAtOnceIsBelievedIfTheKnownVotersNameIt() throws {
+    for name in ["gone", "new", "standby"] { try rules.admit(.master, name) }
+    try rules.admit(.witness, "witness")
+    rules.contents.state.voters = ["gone", "mcs", "witness"]
+    let leader = LeaderReport(voters: ["mcs", "new", "witness"])
+    var reports = NodeReports()
+    func believed() throws -> [String] {
+      try ["new", "standby", "witness"].filter {
+        reports.believes(leader, from: try rules.identity($0), rules.contents)
+      }
+    }
+    for node in ["new", "witness"] { reports.take(NodeReport(voters: leader.voters), from: node) }
+    #expect(try believed().isEmpty)
+    reports.take(NodeReport(voters: leader.voters), from: "mcs")
+    #expect(try believed() == ["new"])
+  }
+
   @Test func erasingAnOwnerRevokesItAndDestroysOnlyItsKeys() throws {
     try rules.admit(.imageOwner, "mo-10")
     try rules.change { try $0.order(ErasureOrder(owner: "mo-1"), Decision(), at: $1) }

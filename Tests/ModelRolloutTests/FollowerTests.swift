@@ -184,6 +184,16 @@ import Testing
     #expect(!PrivateFile.exists(folder.filePath(first)))
   }
 
+  @Test func aDaemonInARetiredSpaceReportsAProblem() async throws {
+    let (follower, new) = try await (start(), publish("second", space: "new"))
+    activate([new], retiring: ["old"])
+    await follower.follow()
+    #expect(follower.report.problem.contains("retired"))
+    try await follower.accept(new)
+    await follower.follow()
+    #expect(follower.report.problem.isEmpty)
+  }
+
   @Test func theSiteMeasuresOfferedFilesOnly() async throws {
     let (follower, second) = try await (start(), publish("second"))
     let (server, site) = try network.serve(.imageOwner, "mo-1") { router in

@@ -473,7 +473,7 @@ struct  Sfmedir__V1__JudgeRequest
 
 
 /*
- * The member takes no further part in this round, so nobody waits for it.
+ * The member takes no further part in this round, so the round does not wait for it.
  */
 struct  Sfmedir__V1__DeclineRequest
 {

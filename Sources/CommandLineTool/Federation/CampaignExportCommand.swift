@@ -97,7 +97,7 @@ extension ModelOrigin {
     var records = campaign.rounds.filter {
       $0.stage <= stage && [.applied, .rolledBack, .checked].contains($0.result)
     }
-    // Nobody has judged this round, so the model lacks it.
+    // The members have not judged this round, so the model lacks it.
     if records.last?.result == .applied { records.removeLast() }
     let closing = records.last { $0.stage == stage && $0.result == .checked }
     let rounds = records.filter { $0.result == .applied }.map {

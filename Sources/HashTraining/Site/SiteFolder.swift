@@ -100,7 +100,7 @@ struct SiteFolder {
     var facts = Facts(
       stamp: stamp, identity: PictureIdentity(file: sha256(bytes).hex, patients: [], instance: ""))
     guard format == .dicom else { return facts }
-    // Without its attributes, nobody could know whether the patient is withheld.
+    // The check for withheld patients needs the attributes.
     guard let attributes = try? DicomObject(bytes).dataSet else { return nil }
     facts.identity.patients = attributes.string(.patientID).map { [$0] } ?? []
     facts.identity.instance = attributes.string(.instanceUID) ?? ""

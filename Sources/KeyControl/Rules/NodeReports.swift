@@ -59,6 +59,15 @@ struct NodeReports: Sendable {
       >= known.count
   }
 
+  /// Whether the caller's report as leader counts. A new master can be elected before its
+  /// predecessor has reported it, so the known voters may confirm it instead.
+  func believes(_ leader: LeaderReport, from caller: Identity, _ contents: KeyStoreContents) -> Bool
+  {
+    if contents.mayLead(caller) { return true }
+    return caller.role == .master && leader.voters.contains(caller.node)
+      && confirmVoters(of: leader, by: caller, contents)
+  }
+
   /// The open orders take turns, so that one that waits for a slave does not hold up the others.
   func nextErasure(_ contents: KeyStoreContents) -> ErasureOrder? {
     let open = contents.state.erasures.filter { $0.outcome == nil }.compactMap(\.order)

@@ -33,7 +33,7 @@ extension KeyControlService {
       if store.contents.member(named: caller.node) == nil || !report.lostRevocations.isEmpty {
         try await restore(from: report, context)
       }
-      if let leader = report.leader, store.contents.mayLead(caller) {
+      if let leader = report.leader, reports.believes(leader, from: caller, store.contents) {
         try await follow(leader, context)
         reply.erasure = reports.nextErasure(store.contents)
       }

@@ -3,7 +3,7 @@ import Federation
 /// A hostile coordinator. It runs several sessions with the same updates, invites a member that it
 /// made up, proposes different counted sets, and replays and alters its requests.
 extension SumSimulation {
-  /// The site that nobody has accepted.
+  /// The site that the members have not accepted.
   var stranger: Int? { isHostile ? sites.count - 1 : nil }
 
   func attack() throws {
