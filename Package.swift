@@ -254,9 +254,9 @@ let package = Package(
     .target(
       name: "Benchmarks",
       dependencies: [
-        "Base", "ClusterClient", "DeepHash", "DevCluster", "HashTraining", "ImageCipher", "Imaging",
-        "Messages", "ModelCommands", "RPC", "SegmentStore", "Shadows", "Similarity", "Terminal",
-        argumentParser, histogram,
+        "Base", "CKernels", "ClusterClient", "DeepHash", "DevCluster", "Federation", "HashTraining",
+        "ImageCipher", "Imaging", "Messages", "ModelCommands", "RPC", "SegmentStore", "Shadows",
+        "Similarity", "Terminal", argumentParser, histogram,
       ],
       swiftSettings: house),
     .target(

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Base
+import ClusterClient
 import ImageCipher
 import Terminal
 
@@ -19,10 +20,18 @@ struct BenchCipherCommand: ToolCommand {
       JSON: one line with mb_per_second_1_core (the slower of the two directions at 64 MiB), \
       encrypt_mb_per_second, decrypt_mb_per_second (at 64 MiB), sizes (for each size bytes, \
       encrypt_mb_per_second, decrypt_mb_per_second), build, version, date, machine. MB are 10^6 \
-      bytes; rates are those of the median run by wall-clock time.
+      bytes; rates are those of the median run by wall-clock time. With --bytes, all rates are \
+      for that size.
       """)
 
   @OptionGroup var outputOptions: OutputOptions
+
+  @Option(help: ArgumentHelp("Measure only this size.", valueName: "count"))
+  var bytes: Int?
+
+  func validate() throws {
+    try (1...(256 << 20)).check(bytes, of: "--bytes")
+  }
 
   func execute(_ output: Output) async throws -> ExitStatus {
     output.warnOfDebugBuild()
@@ -31,7 +40,7 @@ struct BenchCipherCommand: ToolCommand {
     ])
     var sizes: [JSONValue] = []
     var rates = (encrypt: 0.0, decrypt: 0.0)
-    for byteCount in kernelSizes {
+    for byteCount in bytes.map({ [$0] }) ?? kernelSizes {
       rates = try measure(byteCount)
       table.add([
         Units.bytes(UInt64(byteCount)), Units.fixed(rates.encrypt, digits: 1),

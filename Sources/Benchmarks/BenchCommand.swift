@@ -20,6 +20,7 @@ package struct BenchCommand: AsyncParsableCommand {
       BenchShadowsCommand.self,
       BenchSegmentsCommand.self, BenchMetadataCommand.self, BenchFailoverCommand.self,
       BenchModelCommand.self, BenchSearchCommand.self, BenchAuditCommand.self,
+      BenchTheoremsCommand.self,
     ])
 
   package init() {}

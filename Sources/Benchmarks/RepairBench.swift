@@ -101,7 +101,7 @@ struct RepairBench: Sendable {
     var figures = RepairFigures()
     figures.slaves = cluster.plan.nodes(.slave).count
     figures.sharing = "random per image, s - r at least 3, s at most \(figures.slaves - 4)"
-    let ids = try await upload(over: connection)
+    let ids = try await Self.upload(items, over: connection, output)
     figures.images = ids.count
     let before = try await shadowCounts(ids, master, verify: false)
     output.remark("querying before the failures")
@@ -160,11 +160,13 @@ struct RepairBench: Sendable {
     output.remark("reading all shadows and originals")
     let after = try await shadowCounts(ids, master, verify: true)
     figures.notWhole = ids.filter { after[$0] != before[$0] }.count
-    for id in ids where try await !isReadable(id, user) { figures.lost += 1 }
+    for id in ids where (try? await Self.original(of: id, over: user)) == nil { figures.lost += 1 }
     return figures
   }
 
-  private func upload(over connection: ClusterConnection) async throws -> [[UInt8]] {
+  static func upload(
+    _ items: [UploadItem], over connection: ClusterConnection, _ output: Output
+  ) async throws -> [[UInt8]] {
     output.remark("uploading \(Units.count(items.count, "image"))")
     let uploader = Uploader(
       target: ImageOwnerTarget(channel: try connection.imageOwner(), timeouts: CallTimeouts()),
@@ -239,17 +241,13 @@ struct RepairBench: Sendable {
     return counts
   }
 
-  private func isReadable(_ id: [UInt8], _ user: Channel) async throws -> Bool {
-    let request = GetImageRequest(imageID: id)
-    do throws(RPCError) {
-      let call = try await user.open(
-        ImageUserMethods.getImage, CallOptions(timeout: .seconds(120)))
-      try await call.sendLast(request)
-      guard let header = try await call.receiveMessage() else { return false }
-      return try await call.receiveBulk(count: header.fileBytes, maximum: 1 << 30).count > 0
-    } catch {
-      return false
+  static func original(of id: [UInt8], over user: Channel) async throws(RPCError) -> [UInt8] {
+    let call = try await user.open(ImageUserMethods.getImage, CallOptions(timeout: .seconds(120)))
+    try await call.sendLast(GetImageRequest(imageID: id))
+    guard let header = try await call.receiveMessage() else {
+      throw RPCError(.dataLoss, "the user's daemon sent no header")
     }
+    return try await call.receiveBulk(count: header.fileBytes, maximum: 1 << 30)
   }
 
   private func query(

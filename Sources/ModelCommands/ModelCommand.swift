@@ -15,10 +15,10 @@ package enum LocalModelCommands {
   }
 }
 
-enum NetworkThreads {
+package enum NetworkThreads {
   static let accepted = 1...64
   /// - Parameter asked: Nil for one thread per core.
-  static func count(_ asked: Int? = nil) -> Int {
+  package static func count(_ asked: Int? = nil) -> Int {
     asked ?? min(accepted.upperBound, max(1, sysconf(Int32(_SC_NPROCESSORS_ONLN))))
   }
 }
@@ -42,7 +42,7 @@ extension ModelFile {
   }
 
   /// The head with this code length; without `bits`, the only head.
-  static func read(_ path: String, bits: Int?) throws -> ModelFile {
+  package static func read(_ path: String, bits: Int?) throws -> ModelFile {
     let model = try read(path).model
     if let bits { return try model.only(bits: bits, path) }
     guard model.heads.count == 1 else {

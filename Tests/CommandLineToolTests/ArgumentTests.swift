@@ -148,6 +148,7 @@ import Testing
     #expect(try parse("phantom --out p --seed 9", PhantomCommand.self).seed == 9)
     #expect(try parse("bench e2e --images d --slaves 6", BenchEndToEndCommand.self).slaves == 6)
     #expect(try parse("bench cipher --json", BenchCipherCommand.self).outputOptions.json)
+    #expect(try parse("bench cipher --bytes 9000", BenchCipherCommand.self).bytes == 9000)
     _ = try parse("status --json", StatusCommand.self)
     _ = try parse("version", VersionCommand.self)
   }
@@ -180,7 +181,7 @@ import Testing
     "model train --data d --out o --label-skew 0.5", "model train --data d --out o --proximity 0.1",
     "model compact m --data d", "audit --image 12", "audit --since 2026-02-30",
     "model eval --data d", "model attack i --data d",
-    "bench model --net tiny", "dev logs mcs-1 -n 0",
+    "bench theorems 6", "bench theorems 1", "bench model --net tiny", "dev logs mcs-1 -n 0",
   ]) func usageErrorsExitWith64(_ line: String) { #expect(exitCode(line) == 64) }
 
   @Test(arguments: [
@@ -204,7 +205,7 @@ import Testing
 
   @Test func allCommandsHaveJSONAndAnExample() {
     let all = commands(below: SFMedIR.self)
-    #expect(all.count == 108)
+    #expect(all.count == 109)
     for command in all {
       let help = command.helpMessage(columns: 100)
       #expect(help.contains("--json"), "\(command)")

@@ -1,0 +1,93 @@
+import Base
+import ImageCipher
+import Shadows
+
+/// A secret that the masters' code has split, and the parts of it that attackers get.
+struct SharedSecret {
+  /// The paper's cluster of ten slaves, with the masters' default limits for (r, s).
+  static let policy = ThresholdPolicy(liveSlaveCount: 10)
+  /// With this size, the first shadow has the remainder of the attacked block for every r.
+  static let pictureBytes = 8192
+
+  let sharing: Sharing
+  private(set) var shadows: [Shadow]
+  /// Rd = S - P of the attacked block, as the paper's Algorithm 2 returns it: without a mask.
+  let remainder: FieldBlock
+
+  /// Splits the secret with a random (r, s).
+  init(_ secret: [UInt8], using random: inout SplitMix64) throws {
+    try self.init(secret, Self.policy.allowed.randomElement(using: &random)!)
+  }
+
+  init(_ secret: [UInt8], _ sharing: Sharing) throws {
+    self.sharing = sharing
+    let splitter = try BaiScheme().splitter(
+      secret: secret, sharing: sharing, imageID: ImageID(SystemEntropy().bytes(ImageID.byteCount))!,
+      epoch: 1, entropy: SystemEntropy(), tagKey: nil)
+    var bodies = [[UInt8]](repeating: [], count: sharing.shadowCount)
+    while let pieces = try splitter.next() { bodies = zip(bodies, pieces).map { $0 + $1 } }
+    shadows = zip(splitter.headers, bodies).map { Shadow(header: $0, body: $1) }
+    // Use the last shadows, so that an attacker with the first ones does not repeat this sum.
+    remainder = FieldBlock(in: secret) - .projection(onto: shadows.reversed().map(\.vector))
+  }
+
+  /// Returns a copy whose first shadow has no mask (docs/formats/shadow-bai1.md, steps 3 and 4).
+  ///
+  /// It finds the shard from the end of the body, so that it does not repeat an error of `shard`.
+  func unmasked() -> SharedSecret {
+    let first = shadows[0]
+    let words = (0..<first.blockCount).flatMap { block in
+      FieldBlock.projection(onto: shadows.map { $0.vector(ofBlock: block) }).upperTriangle
+    }
+    let digest = words.map { UInt32($0).littleEndian }.withUnsafeBytes { sha256([UInt8]($0)) }
+    let key = HKDF.derive(
+      salt: first.header.imageID.bytes, inputKeyMaterial: digest, info: "SFMedIR/bai1/Rd",
+      byteCount: 32)
+    let remainderBytes = first.blockCount * FieldBlock.byteCount
+    var shard = Array(first.body.suffix((remainderBytes - 1) / sharing.threshold + 1))
+    shard.withUnsafeMutableBytes {
+      AES256CTR.apply(inPlace: $0, key: key, counter: [UInt8](repeating: 0, count: 16))
+    }
+    var copy = self
+    copy.shadows[0] = Shadow(
+      header: first.header, body: Array(first.body.dropLast(shard.count)) + shard)
+    return copy
+  }
+
+  /// Encrypts a picture of one grey value under a new key, as an owner does.
+  static func encryptedPicture(grey: UInt8) -> [UInt8] {
+    QMS1.encrypt(
+      plaintext: [UInt8](repeating: grey, count: pictureBytes),
+      key: SecretBytes(randomCount: QMS1.keyBytes, entropy: SystemEntropy()), width: 0, height: 0,
+      channels: 1, bitsPerSample: 8, entropy: SystemEntropy(), cores: 1)
+  }
+
+  /// Joins shadows by trying each r. Returns nil if they are too few.
+  ///
+  /// The recorded tags do not stop an attacker, who computes new ones under any key.
+  static func join(_ shadows: [Shadow]) -> [UInt8]? {
+    let key = SecretBytes([UInt8](repeating: 0, count: ShadowTags.keyByteCount))
+    let tagged = shadows.map { $0.tagged(key) }
+    var tags = ShadowTags(key: key, tags: [:])
+    for shadow in tagged { tags[shadow.index] = shadow.tag(key) }
+    for threshold in stride(from: 2, through: shadows.count, by: 1) {
+      let secret = try? BaiScheme().join(shadows: tagged, threshold: threshold, expectedTags: tags)
+      if let secret { return secret }
+    }
+    return nil
+  }
+}
+
+extension Shadow {
+  /// The vector v_i of the attacked block.
+  var vector: [Int] { vector(ofBlock: FieldBlock.attacked) }
+
+  /// The part of the masked remainder, which follows the vectors (docs/formats/shadow-bai1.md).
+  var shard: [UInt8] { Array(body[(blockCount * 2 * FieldBlock.order)...]) }
+
+  fileprivate var blockCount: Int { (header.secretByteCount - 1) / FieldBlock.byteCount + 1 }
+
+  fileprivate func vector(ofBlock block: Int) -> [Int] {
+    FieldBlock.words(in: body, block: block, perBlock: FieldBlock.order)
+  }
+}
