@@ -4,7 +4,7 @@
   bench-repair bench-metadata bench-failover bench-restart bench-model eval sim chaos chaos-ci \
   soak fuzz sanitize check-monitoring check-alerts check-ec2 check-containers deb machines \
   machines-ci machines-ec2 check-versions check-pacs check-trust check-federation \
-  documentation clean
+  documentation paper check-paper clean
 
 # The main file of each daemon is Daemon.swift, in a folder with the daemon's name.
 DAEMONS = $(notdir $(patsubst %/Daemon.swift,%,$(wildcard Sources/*/Daemon.swift)))
@@ -94,7 +94,7 @@ bench-metadata: build ## compare the masters' reads and writes with etcd; ARGUME
 	@cluster/bench/masters/metadata.py $(ARGUMENTS)
 
 bench-model: build ## compare the hash network with PyTorch and ONNX; ARGUMENTS='--threads 2'
-	@cluster/bench/model/setup.sh
+	@cluster/python-environment.sh cluster/bench/model/.build-python cluster/bench/model/requirements.txt
 	@cluster/bench/model/run.py $(ARGUMENTS)
 
 bench-failover: build ## measure the failover of masters and of etcd; ARGUMENTS='--kills 50'
@@ -107,6 +107,22 @@ bench-restart: build ## measure a master's start with a million images; ARGUMENT
 
 eval: build ## evaluate the models; DATA=folder with tmri, amri and kct, OUT=folder
 	@cluster/eval/run.sh '$(DATA)' $(OUT)
+
+PEERS = cluster/eval/peers
+PAPER_OPTIONS = --data '$(DATA)' --out '$(OUT)' --only '$(ONLY)' --train '$(TRAIN)'
+paper check-paper: export PYTHONPATH = $(CURDIR)/cluster/eval:$(CURDIR)/cluster
+
+paper: ## write the paper's tables beside ours; DATA=folder with tmri, ONLY=part, TRAIN=1
+	@cluster/install-dependencies.sh gcc python3-dev
+	@python3 -m paper --check $(PAPER_OPTIONS)
+	@$(MAKE) --no-print-directory check-paper
+	@cluster/python-environment.sh $(PEERS)/.build-tahoe $(PEERS)/requirements-tahoe.txt
+	@$(CHAOS_PROGRAMS)
+	@exec $(PEERS)/.build-python/bin/python -m paper $(PAPER_OPTIONS)
+
+check-paper: ## test the programs of 'make paper'; installs PyTorch (6 GB)
+	@cluster/python-environment.sh $(PEERS)/.build-python $(PEERS)/requirements.txt
+	@$(PEERS)/.build-python/bin/python -m unittest discover --buffer -s cluster/eval/tests
 
 sim: ## simulate faults of consensus and federation; SEEDS=2000 ARGUMENTS='--from 4711'
 	@cluster/install-dependencies.sh
@@ -204,5 +220,5 @@ machines-ec2: deb ## run the user data for EC2 with cloud-init on booted machine
 clean: ## delete all builds
 	rm -rf .build .build-asan .build-containers .build-coverage .build-deb .build-deb-debug \
 	  .build-fuzz .build-machines .build-simulator .build-tsan .build-versions .build-docs \
-	  .build-federation cluster/bench/masters/.build-etcd-load \
+	  .build-federation cluster/bench/masters/.build-etcd-load $(PEERS)/.build-* \
 	  cluster/bench/rpc/.build-grpc-cpp cluster/bench/rpc/grpc-swift/.build cluster/ec2/.build-tools

@@ -1,0 +1,1 @@
+"""Measures what the paper claims, and writes the page of `make paper`."""

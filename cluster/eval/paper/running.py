@@ -1,0 +1,60 @@
+"""What all parts of the page need while they measure."""
+
+import dataclasses
+import datetime
+import json
+import os
+import pathlib
+import sys
+
+from bench import machine
+
+ROOT = pathlib.Path(__file__).resolve().parents[3]
+RELEASED_MODEL = "Models/tmri-group-adversarial.safetensors"
+# The rows in cluster/eval/results, the longest first. A third part of a name is another seed.
+TRAININGS = [
+    f"{backbone}-{split}"
+    for backbone in ("vgg16", "densenet201", "densenet121", "convnext", "alexnet", "sfmedir")
+    for split in ("random", "group")
+] + ["alexnet-random-2", "alexnet-group-2"]
+
+
+class Failure(Exception):
+    """A measurement failed. The message says what happened and what to do."""
+
+
+@dataclasses.dataclass(frozen=True)
+class Run:
+    """The folders of one part's measurement."""
+
+    # The tumour pictures. The other sets are beside them, if the user has them.
+    data: pathlib.Path
+    bin: pathlib.Path
+    out: pathlib.Path
+    # Empty at the start, and deleted afterwards.
+    scratch: pathlib.Path
+    root: pathlib.Path = ROOT
+    # The names of the trainings to repeat.
+    train: tuple = ()
+
+    @staticmethod
+    def say(text):
+        print(f"paper: {text}", file=sys.stderr, flush=True)
+
+
+def source(command):
+    """Returns date, command and machine for figures that are measured now."""
+    facts = machine.facts(os.sched_getaffinity(0))
+    return {
+        "date": datetime.date.today().isoformat(),
+        "command": command,
+        "machine": f"{facts['processor']}, {facts['cores']} cores",
+    }
+
+
+def save(result, path):
+    """Writes JSON under a new name first, so that an interruption leaves no partial file."""
+    path.parent.mkdir(parents=True, exist_ok=True)
+    partial = path.with_suffix(".partial")
+    partial.write_text(json.dumps(result) + "\n")
+    partial.replace(path)

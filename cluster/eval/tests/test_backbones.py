@@ -1,0 +1,123 @@
+"""Tests of the backbones' training, their scores and the verdicts of Tables 5 to 10."""
+
+import math
+import pathlib
+import tempfile
+import unittest
+from unittest import mock
+
+import torch
+
+from paper import backbone_row, backbone_sections, backbones, running
+from peers import networks, pictures, scoring, training
+
+
+def stripes(count):
+    """Returns noisy pictures of two classes: horizontal and vertical stripes."""
+    pattern = (torch.arange(64) // 8 % 2).expand(64, 64) * 0.5
+    labels = torch.arange(count) % 2
+    noise = torch.rand(count, 1, 64, 64, generator=torch.Generator().manual_seed(count)) * 0.3
+    return pictures.Pictures(torch.stack([pattern, pattern.T])[labels, None] + noise, labels)
+
+
+def row(name, maps):
+    """Returns the result of a training. `maps` has the mAP by backbone; the default is 0.5."""
+    plan = backbone_row.plan(name)
+
+    def score():
+        value = maps.get(plan["backbone"], 0.5)
+        return {"map": {str(k): value for k in scoring.CUTS}, "error": {"100": 0.01}}
+
+    scores = {stage: {"normal": score(), "attacked": score()} for stage in backbone_row.STAGES}
+    return plan | {"scores": scores}
+
+
+class Training(unittest.TestCase):
+    def setUp(self):
+        torch.set_num_threads(1)
+
+    def train(self, folder):
+        settings = backbone_row.plan("alexnet-group") | {"width": 0.125}
+        settings["recipe"] |= {"epochs": 5, "adversarial_epochs": 2, "batch": 8}
+        path = pathlib.Path(folder)
+        return backbone_row.train_peer("test", settings, stripes(32), stripes(8), path)
+
+    def test_a_training_learns_and_an_interruption_changes_no_figure(self):
+        with tempfile.TemporaryDirectory() as first, tempfile.TemporaryDirectory() as second:
+            whole = self.train(first)
+            with mock.patch.object(running.Run, "say", side_effect=[None, InterruptedError]):
+                self.assertRaises(InterruptedError, self.train, second)
+            with mock.patch.object(running.Run, "say") as epochs:
+                resumed = self.train(second)
+        self.assertEqual(epochs.call_count, 5)
+        self.assertEqual(whole | {"seconds": 0}, resumed | {"seconds": 0})
+        self.assertLess(whole["losses"]["clean"][-1], whole["losses"]["clean"][0] / 2)
+
+    def test_the_peers_keep_all_published_convolutions(self):
+        published = {"alexnet": 5, "vgg16": 13, "densenet121": 120, "densenet201": 200}
+        for name, count in published.items():
+            layers = networks.create(name, backbone_row.WIDTHS[name]).modules()
+            self.assertEqual(sum(isinstance(layer, torch.nn.Conv2d) for layer in layers), count)
+
+    def test_class_codes_are_repeated_rows_of_a_hadamard_matrix(self):
+        rows = [[1, 1, 1], [-1, 1, -1], [1, -1, -1], [-1, -1, 1]]
+        self.assertEqual(training.class_codes(4).tolist(), [(row * 6)[:16] for row in rows])
+
+    def test_the_loss_has_all_four_terms(self):
+        ones, recipe = torch.ones(2, 16), training.Recipe(phi=0.5)
+        expected = math.log1p(math.exp(-2)) + math.log(2) + 0.5 + 0.1 * math.tanh(1) ** 2
+        loss = training.total_loss(ones, 0 * ones, ones, recipe)
+        self.assertAlmostEqual(loss.item(), expected, 5)
+
+    def test_an_attack_climbs_to_the_radius_and_keeps_pixels_valid(self):
+        pixels, slopes = torch.tensor([0.5, 0.5, 1, 0]), torch.tensor([1.0, -1, 1, -1])
+        moved = training.attack(torch.nn.Identity(), pixels, lambda x, _: x @ slopes, 20, 2, 8)
+        torch.testing.assert_close(moved, torch.tensor([0.5 + 8 / 255, 0.5 - 8 / 255, 1, 0]))
+
+
+class Scores(unittest.TestCase):
+    def test_average_precision_divides_by_the_hits(self):
+        stored = torch.ones(6, 6).triu() * 2 - 1
+        labels = torch.tensor([0, 1, 0, 1, 1, 0])
+        scores = scoring.scores(torch.ones(2, 6), torch.zeros(2), stored, labels)
+        self.assertAlmostEqual(scores["map"]["5"], (1 + 2 / 3) / 2, 3)
+        self.assertAlmostEqual(scores["precision"]["5"], 0.4)
+
+    def test_equal_codes_score_as_chance_in_a_sorted_database(self):
+        codes = torch.ones(400, 16)
+        scores = scoring.scores(codes, torch.zeros(400), codes, torch.arange(400) // 100)
+        self.assertAlmostEqual(scores["precision"]["100"], 0.25, delta=0.02)
+
+
+class Verdicts(unittest.TestCase):
+    def test_results_with_other_settings_are_not_used(self):
+        with mock.patch.dict(scoring.ATTACK, steps=1):
+            self.assertEqual(backbones.committed_rows(), {})
+
+    def test_convnext_is_best_only_with_a_lead_beyond_queries_and_seeds(self):
+        for ours, twin, ahead, behind in [
+            (0.9, 0.9, True, 0),
+            (0.81, 0.81, False, 0),
+            (0.9, 0.75, False, 0),
+            (0.7, 0.7, False, 2),
+        ]:
+            maps = {"convnext": ours, "sfmedir": twin, "vgg16": 0.8}
+            rows = {name: row(name, maps) for name in running.TRAININGS}
+            checks, sentence = backbone_sections.ranking_verdict(rows, ["clean"], "normal")
+            self.assertEqual(checks, [ahead, ahead])
+            self.assertRegex(sentence, f"behind in {behind} .* 0.800 of VGG16")
+
+    def test_each_split_is_compared_with_the_paper(self):
+        table = (
+            "**tmri, {} split: mAP@100\n\n| queries | adversarial training | 8 bits | 16 bits |\n"
+            "|---|\n| normal | yes | 1 | 1 |\n| adversary | yes | 0.1 | {} |\n\n"
+        )
+        text = table.format("random", 0.899) + table.format("group", 0.89)
+        figures = backbones.parse_evaluation(text)
+        checks, _ = backbone_sections.level_verdict(figures, "tmri", 9, ["adversarial"], "attacked")
+        self.assertEqual(checks, [True, False])
+
+    def test_a_repeated_training_is_judged_by_its_worst_figure(self):
+        first, second = (row("alexnet-random", {}) for _ in range(2))
+        second["scores"]["adversarial"]["attacked"]["map"]["500"] += 0.03
+        self.assertAlmostEqual(backbone_sections.largest_difference(first, second), 0.03)
