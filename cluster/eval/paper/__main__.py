@@ -26,6 +26,7 @@ PARTS = {
     "recovery": "Tables 13 and 14",
     "theorems": "Theorems 1 to 5",
 }
+TIMED_PARTS = ("retrieval", "recovery")
 USAGE = "make paper DATA=DIR [OUT=DIR] [ONLY='PART ...'] [TRAIN=1 | TRAIN='NAME ...']"
 PART_DEADLINE_SECONDS = 3600
 CLEANUP_SECONDS = 90
@@ -101,12 +102,16 @@ def measure(part, run):
     """The main function of a part's process."""
     os.setsid()
     try:
+        if was_busy := part in TIMED_PARTS and running.is_busy():
+            say("WARNING: other programs keep this machine busy, so times will be too long")
         result = importlib.import_module(f"paper.{part}").measure(run)
     except running.Failure as failure:
         sys.exit(f"paper: {part} FAILED: {failure}")
     except KeyboardInterrupt:
         sys.exit(130)
     result["source"] = running.source(f"make paper DATA=DIR ONLY={part}")
+    if was_busy:
+        result["source"]["machine"] += ", busy with other programs"
     running.save(result, run.out / f"{part}.json")
 
 

@@ -60,8 +60,8 @@ twice, by the peers' code and by `sfmedir model train`, as a check of the peers'
   normalization.
 - The attack of the evaluation has {steps} steps of {step_size}/255, not 100 steps of 1/255.
 
-So the ranking is that of small networks after a short training. Large pretrained networks may
-rank differently."""
+So the ranking is that of small networks after a short training. Longer trainings, equal processor
+time or large pretrained networks may give another one."""
 
 
 def sections(result):

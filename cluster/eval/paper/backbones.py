@@ -99,6 +99,8 @@ def _remarks(result, digest):
 def _control(run, released):
     """Evaluates a model of the product with the peers' code, to compare both evaluations."""
     run.say(f"evaluating {running.RELEASED_MODEL} as the peers are evaluated")
+    # Several threads wait for each other, which takes minutes on a busy machine.
+    torch.set_num_threads(1)
     network = networks.load_convnext(run.root / running.RELEASED_MODEL, networks.BITS)
     scores = scoring.evaluate(network, *pictures.read(run.data, "group"))
     product = [released["figures"][f"tmri group adversarial {kind} 100 16"] for kind in scores]

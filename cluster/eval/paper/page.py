@@ -134,7 +134,7 @@ class _MarkdownPage:
 
     def run(self, source):
         if isinstance(source, list):
-            return ", ".join(map(self.run, source))
+            return ",&nbsp;".join(map(self.run, source))
         if source not in self.sources:
             self.sources.append(source)
         return self.run_link(self.sources.index(source) + 1, source)
@@ -199,8 +199,8 @@ def _inline(text, converter=markdown.Markdown()):
 def _number_columns(header, rows):
     """Returns whether each column holds mostly figures. Raises ValueError if a row does not fit."""
     columns = (list(filter(None, cells)) for _, *cells in zip(header, *rows, strict=True))
-    figure = re.compile(r"[-+*<> ]*\d.{0,24}|-")
-    return [2 * sum(bool(figure.fullmatch(c)) for c in cells) > len(cells) for cells in columns]
+    figure = re.compile(r"[-+*<>\[ ]*\d(?!\d* [a-z]{3}|\d{3}-).{0,24}|-")
+    return [2 * sum(bool(figure.fullmatch(c)) for c in cells) >= len(cells) for cells in columns]
 
 
 # A fixed salt and no date: the same figures give the same file.
@@ -223,6 +223,6 @@ def _draw(curves, path):
             colour, dash = styles[label]
             marker = "." if len(xs) < 20 else None
             (labels[label],) = axes.plot(xs, ys, color=colour, linestyle=dash, marker=marker)
-            axes.locator_params("x", integer=max(xs, default=0) > 3)
+            axes.locator_params("x", integer=max(xs, default=0) > 1)
     figure.legend(labels.values(), labels, loc="outside lower center", ncols=3, frameon=False)
     figure.savefig(path, metadata={"Date": None, "Creator": None})

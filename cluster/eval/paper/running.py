@@ -6,6 +6,7 @@ import json
 import os
 import pathlib
 import sys
+import time
 
 from bench import machine
 
@@ -50,6 +51,14 @@ def source(command):
         "command": command,
         "machine": f"{facts['processor']}, {facts['cores']} cores",
     }
+
+
+def is_busy():
+    """Returns whether other programs use more than a quarter of our cores. Takes two seconds."""
+    cores, seconds = os.sched_getaffinity(0), 2
+    before = machine.busy_seconds(cores)
+    time.sleep(seconds)
+    return machine.busy_seconds(cores) - before > seconds * len(cores) / 4
 
 
 def save(result, path):
