@@ -64,7 +64,7 @@ package struct DevCluster: Sendable {
   package static func up(
     _ folder: DevFolder, settings: DevSettings, waitSeconds: Int, logger: Logger,
     remark: @escaping @Sendable (String) -> Void
-  ) async throws -> (cluster: DevCluster, started: [DevNode]) {
+  ) async throws -> (cluster: DevCluster, started: [DevNode], health: [(DevNode, DevHealth)]) {
     let processes = DevProcesses(
       folder: folder, executableDirectory: try Spawn.executableDirectory())
     var plan = try plan(for: folder, settings, processes)
@@ -95,13 +95,13 @@ package struct DevCluster: Sendable {
     let cluster = DevCluster(folder: folder, plan: plan, processes: processes, logger: logger)
     let stopped = plan.nodes.filter { processes.running($0) == nil }
     do {
-      try await cluster.start(stopped, waitSeconds: waitSeconds, remark: remark)
+      let health = try await cluster.start(stopped, waitSeconds: waitSeconds, remark: remark)
+      return (cluster, stopped, health)
     } catch {
       // Use a separate task, so that the daemons are stopped even if this task is cancelled.
       await Task.detached { _ = try? cluster.stop(stopped) }.value
       throw error
     }
-    return (cluster, stopped)
   }
 
   /// Runs the body with a cluster in a temporary folder, and always removes the cluster.
@@ -111,7 +111,7 @@ package struct DevCluster: Sendable {
   ) async throws -> Figures {
     let folder = DevFolder(try Files.makeTemporaryDirectory(prefix: "sfmedir-bench"))
     defer { try? Files.removeTree(folder.path) }
-    let (cluster, _) = try await up(
+    let (cluster, _, _) = try await up(
       folder, settings: settings, waitSeconds: 60,
       logger: WarningLog.logger(output: output, verbose: verbose)
     ) { output.remark($0) }
@@ -208,9 +208,11 @@ package struct DevCluster: Sendable {
     }
   }
 
+  /// Starts the nodes, and returns the health of all nodes of the cluster.
+  @discardableResult
   package func start(
     _ nodes: [DevNode], waitSeconds: Int, remark: (String) -> Void
-  ) async throws {
+  ) async throws -> [(DevNode, DevHealth)] {
     let deadline =
       SystemClock().monotonicNanoseconds() + UInt64(waitSeconds) * 1_000_000_000
     for node in nodes where node.role == .keyControl {
@@ -227,7 +229,7 @@ package struct DevCluster: Sendable {
       try Task.checkCancellation()
       _ = try processes.start(node)
     }
-    try await readiness().waitUntilReady(
+    return try await readiness().waitUntilReady(
       plan.nodes, processes: processes, deadlineNanoseconds: deadline)
   }
 

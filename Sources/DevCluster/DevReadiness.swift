@@ -78,47 +78,56 @@ package struct DevReadiness: Sendable {
     }
   }
 
-  /// Long enough for an election and the first contact with the slaves on a busy machine.
-  private static let problemPatienceNanoseconds: UInt64 = 15_000_000_000
-
-  /// Returns when every node is healthy, or has reported a problem for 15 seconds. Such a problem
-  /// needs a person.
+  /// Waits until each node has been healthy once, or has reported a problem for 15 seconds.
+  ///
+  /// Returns these states. A second check could meet an election, and report a false problem.
   ///
   /// - Throws: At the deadline, or as soon as a process has exited. The error names the node and
   ///   contains the last lines of its log.
   package func waitUntilReady(
     _ nodes: [DevNode], processes: DevProcesses, deadlineNanoseconds: UInt64
-  ) async throws {
-    try await withThrowingTaskGroup(of: Void.self) { group in
-      for node in nodes {
+  ) async throws -> [(DevNode, DevHealth)] {
+    try await withThrowingTaskGroup(of: (Int, DevHealth).self) { group in
+      for (index, node) in nodes.enumerated() {
         group.addTask {
-          try await waitUntilReady(node, processes, deadlineNanoseconds)
+          let health = try await Self.waitUntilReady(node, processes, deadlineNanoseconds) {
+            await self.health(of: node, timeout: .seconds(2))
+          }
+          return (index, health)
         }
       }
-      try await group.waitForAll()
+      var rows = nodes.map { ($0, DevHealth.stopped) }
+      for try await (index, health) in group { rows[index].1 = health }
+      // A daemon may have exited while others were still starting.
+      return rows.map { node, health in (node, processes.running(node) == nil ? .stopped : health) }
     }
   }
 
-  private func waitUntilReady(
-    _ node: DevNode, _ processes: DevProcesses, _ deadlineNanoseconds: UInt64
-  ) async throws {
-    var end: UInt64?
+  /// Long enough for an election and the first contact with the slaves on a busy machine.
+  private static let problemPatienceNanoseconds: UInt64 = 15_000_000_000
+
+  static func waitUntilReady(
+    _ node: DevNode, _ processes: DevProcesses, _ deadlineNanoseconds: UInt64,
+    clock: any Clock = SystemClock(), check: () async -> DevHealth
+  ) async throws -> DevHealth {
+    var firstProblem: UInt64?
     while true {
-      let health = await health(of: node, timeout: .seconds(2))
-      if health == .ok { return }
+      let health = await check()
+      if health == .ok { return health }
+      let now = clock.monotonicNanoseconds()
       if case .problem = health {
-        let now = SystemClock().monotonicNanoseconds()
-        end = end ?? now + Self.problemPatienceNanoseconds
-        if now > end! { return }
+        let since = firstProblem ?? now
+        if now - since > problemPatienceNanoseconds { return health }
+        firstProblem = since
       }
       if processes.running(node) == nil {
-        throw Self.failure("\(node.name) exited during its start", node, processes)
+        throw failure("\(node.name) exited during its start", node, processes)
       }
-      if SystemClock().monotonicNanoseconds() > deadlineNanoseconds {
+      if now > deadlineNanoseconds {
         switch health {
         case .silent(let reason):
-          throw Self.failure("\(node.name) does not reply: \(reason)", node, processes)
-        default: throw Self.failure("\(node.name): \(health.text)", node, processes)
+          throw failure("\(node.name) does not reply: \(reason)", node, processes)
+        default: throw failure("\(node.name): \(health.text)", node, processes)
         }
       }
       try await Task.sleep(for: .milliseconds(50))

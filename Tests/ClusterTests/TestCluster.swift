@@ -92,7 +92,8 @@ final class TestCluster: Sendable {
     of arguments: [String], environment: [String: String] = [:]
   ) async throws -> [[String: JSONScalar]] {
     let outcome = try await run(arguments, environment: environment)
-    #expect(outcome.status == 0, "\(arguments): \(outcome.errors)")
+    let problems = outcome.lines.compactMap { $0["problem"]?.text }
+    #expect(outcome.status == 0, "\(arguments): \(outcome.errors) \(problems)")
     return outcome.lines
   }
 

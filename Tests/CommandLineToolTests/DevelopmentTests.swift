@@ -204,6 +204,23 @@ import Testing
     }
   }
 
+  @Test(arguments: [(3, DevHealth.ok), (30, .problem("no master leads"))])
+  func aStartReportsOnlyAProblemThatLasts(seconds: Int, expected: DevHealth) async throws {
+    let (folder, clock) = (DevFolder(scratch.path), ManualClock())
+    let node = DevNode(name: "mcs-1", role: .master, port: 20_000)
+    try folder.create()
+    let own = try #require(ProcessTable.identity(of: getpid()))
+    try Files.write(Array(own.json.line.utf8), to: folder.processFile(node.name))
+    let processes = DevProcesses(folder: folder, executableDirectory: scratch.path)
+    var elapsed = 0
+    let health = try await DevReadiness.waitUntilReady(node, processes, .max, clock: clock) {
+      clock.advance(seconds: 1)
+      elapsed += 1
+      return elapsed > seconds ? .ok : .problem("no master leads")
+    }
+    #expect(health == expected)
+  }
+
   @Test func programsAreStartedStoppedAndReaped() throws {
     #expect(try Spawn.run("/bin/sh", ["-c", "echo out; echo err >&2; exit 7"], log: log) == 7)
     #expect(try scratch.text("log") == "out\nerr\n")

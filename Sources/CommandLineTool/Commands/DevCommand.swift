@@ -161,11 +161,10 @@ struct DevUpCommand: ToolCommand {
       slaves: slaves, owners: owners, users: users, masters: masters, sharing: try sharing(),
       repair: repairSettings, model: model)
     settings.wantsGateway = pacs
-    let (cluster, started) = try await DevCluster.up(
+    let (cluster, started, rows) = try await DevCluster.up(
       folder, settings: settings, waitSeconds: wait,
       logger: WarningLog.logger(output: output, verbose: dev.verbose)
     ) { output.remark($0) }
-    let rows = await DevTable.examine(cluster)
     DevTable.show(rows, cluster, to: output)
     output.emit([
       "type": "cluster", "dir": .string(folder.path), "config": .string(folder.client(1)),
@@ -309,9 +308,9 @@ struct DevRestartCommand: ToolCommand {
     try cluster.stop([node])
     _ = try cluster.processes.start(node)
     let deadline = SystemClock().monotonicNanoseconds() + UInt64(wait) * 1_000_000_000
-    try await cluster.readiness().waitUntilReady(
+    let rows = try await cluster.readiness().waitUntilReady(
       [node], processes: cluster.processes, deadlineNanoseconds: deadline)
-    DevTable.show([(node, .ok)], cluster, to: output)
+    DevTable.show(rows, cluster, to: output)
     return .success
   }
 }
