@@ -24,6 +24,7 @@ public final class KeySource: Sendable {
     /// Numbers of refreshes, so that a slow one does not undo a later one.
     var started = 0
     var applied = 0
+    var refused = 0
   }
 
   private enum Step {
@@ -104,14 +105,17 @@ public final class KeySource: Sendable {
     do { fetched = try await fetch(ring.knowing(inventory)) } catch {
       let refusal = RPCError(answering: error)
       if ["KeyStoreBehind", "OtherKey"].contains(refusal.reason) {
-        state.withLock { $0.storeProblem = refusal.message }
+        state.withLock { state in
+          guard number > max(state.applied, state.refused) else { return }
+          (state.refused, state.storeProblem) = (number, refusal.message)
+        }
       }
       throw error
     }
     state.withLock { state in
       guard number > state.applied else { return }
       state.applied = number
-      state.storeProblem = ""
+      if number > state.refused { state.storeProblem = "" }
       (state.ring, state.contradictions) = state.ring.merged(with: fetched)
     }
   }

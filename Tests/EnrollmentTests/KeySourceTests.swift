@@ -109,6 +109,27 @@ import Testing
     #expect(asked.withLock { $0 } == 1)
   }
 
+  @Test(arguments: [true, false])
+  func theNewerOfTwoRefreshesDecidesTheAlarm(isNewerRefused: Bool) async throws {
+    let (asked, answer) = (Gate(), Gate())
+    let isFirst = Locked(true)
+    let source = KeySource(Self.ring(versions: 1)) { known in
+      let isOlder = isFirst.withLock { exchange(&$0, with: false) }
+      if isOlder {
+        await asked.open()
+        await answer.wait()
+      }
+      if isOlder == isNewerRefused { return known }
+      throw RPCError(.failedPrecondition, "an older copy", reason: "KeyStoreBehind")
+    }
+    async let older: Void? = try? source.refresh()
+    await asked.wait()
+    try? await source.refresh()
+    await answer.open()
+    await older
+    #expect(source.alarm == (isNewerRefused ? "an older copy" : ""))
+  }
+
   /// The key store may be an older copy or have another key of the same version.
   @Test func aDeliveryNeverRemovesKeysThatTheStoreHasLost() async throws {
     let control = KeyControl(Self.ring(versions: 1))
