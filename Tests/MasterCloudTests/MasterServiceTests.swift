@@ -136,6 +136,26 @@ import Testing
     while slow.asked.withLock({ $0 }) == 0 { #expect(try await harness.returns(image)) }
   }
 
+  @Test func readsAskALateSlaveLastForAWhile() async throws {
+    let (authority, clock) = (try TestAuthority(), ManualClock())
+    let harness = try await MasterHarness(
+      slaves: 3, extra: [SlowSlave("scs-9", authority)],
+      sharing: Sharing(threshold: 3, shadowCount: 4), authority: authority, clock: clock)
+    let image = try await harness.store(TestImage(seed: 1, bytes: 1000))
+    let (master, id) = (harness.master, image.record.imageID)
+    let placements = try #require(try await master.state.image(id)).placements
+    func lastSlaves() -> Set<String?> {
+      Set((0..<100).map { _ in master.reader.order(placements).last?.slave })
+    }
+    // Each read asks three of the four slaves at random.
+    for _ in 0..<50 where !master.slaves.isLate("scs-9") {
+      #expect(try await harness.returns(image))
+    }
+    #expect(lastSlaves() == ["scs-9"])
+    clock.advance(seconds: 20)
+    #expect(lastSlaves().count == 4)
+  }
+
   static var quietLogger: Logger {
     var logger = Logger(label: "quiet")
     logger.logLevel = .critical

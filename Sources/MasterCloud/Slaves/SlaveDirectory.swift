@@ -42,6 +42,8 @@ final class SlaveDirectory: Sendable {
     var restsUntilNanoseconds: UInt64 = 0
     /// Why the last write failed.
     var writeFailure = ""
+    /// Reads prefer other slaves before this time on the monotonic clock.
+    var lateUntilNanoseconds: UInt64 = 0
   }
 
   private struct State {
@@ -312,6 +314,24 @@ final class SlaveDirectory: Sendable {
       logger.warning(
         "slave does not answer", metadata: ["slave": "\(node)", "reason": "\(error)"])
     }
+  }
+
+  // MARK: Reads of shadows
+
+  /// Longer than the three status calls that it takes to declare a silent slave unreachable.
+  private static let lateNanoseconds: UInt64 = 20_000_000_000
+
+  /// Records that a hedged read got its shadows from slaves that it asked after these.
+  func reportLate(_ nodes: [String]) {
+    for node in nodes {
+      let until = clock.monotonicNanoseconds() + Self.lateNanoseconds
+      state.withLock { $0.health[node]?.lateUntilNanoseconds = until }
+    }
+  }
+
+  func isLate(_ node: String) -> Bool {
+    let now = clock.monotonicNanoseconds()
+    return state.withLock { now < $0.health[node]?.lateUntilNanoseconds ?? 0 }
   }
 
   // MARK: Writes of shadows

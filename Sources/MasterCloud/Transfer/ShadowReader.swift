@@ -33,49 +33,55 @@ struct ShadowReader: Sendable {
   ) async throws -> [Shadow] {
     let order = order(image.placements.filter { !excluded.contains($0.index) })
     let threshold = sharing.threshold
-    return try await withThrowingTaskGroup(of: Arrival.self) { group in
-      var remaining = order[...]
+    return try await withThrowingTaskGroup(of: (position: Int?, Arrival).self) { group in
+      // Positions in `order`.
+      var remaining = order.indices
+      var awaited: Set<Int> = []
+      var lastDelivered = 0
       var shadows: [Shadow] = []
       var problems: [String] = []
       var corrupt = 0
-      var running = 0
       func askNext() {
-        guard let placement = remaining.popFirst() else { return }
-        running += 1
+        guard let position = remaining.popFirst() else { return }
+        awaited.insert(position)
         group.addTask {
-          await read(placement, of: image, sharing, recordsFaults: recordsFaults, within: context)
+          let arrival = await read(
+            order[position], of: image, sharing, recordsFaults: recordsFaults, within: context)
+          return (position, arrival)
         }
       }
       func watch() {
         let delay = hedgeAfter
         group.addTask {
           try? await Task.sleep(for: delay)
-          return .slow
+          return (nil, .slow)
         }
       }
       for _ in 0..<threshold { askNext() }
       watch()
-      while shadows.count < threshold, running > 0 {
-        switch try await group.next() {
-        case .shadow(let shadow)?:
-          running -= 1
+      while shadows.count < threshold, !awaited.isEmpty,
+        let (position, arrival) = try await group.next()
+      {
+        if let position { awaited.remove(position) }
+        switch arrival {
+        case .shadow(let shadow):
           shadows.append(shadow)
-        case .failed(let placement, let error)?:
-          running -= 1
+          lastDelivered = max(lastDelivered, position ?? 0)
+        case .failed(let placement, let error):
           problems.append("\(placement.slave): \(error.message)")
           askNext()
-        case .corrupt(let placement)?:
-          running -= 1
+        case .corrupt(let placement):
           corrupt += 1
           problems.append("\(placement.slave): corrupt shadow \(placement.index)")
           askNext()
-        case .slow?:
+        case .slow:
           askNext()
           if !remaining.isEmpty { watch() }
-        case nil: break
         }
       }
       group.cancelAll()
+      // Only an overtaken slave is late: with a large image, all slaves exceed `hedgeAfter`.
+      slaves.reportLate(awaited.filter { $0 < lastDelivered }.map { order[$0].slave })
       guard shadows.count == threshold else {
         if context.remaining == .zero {
           throw RPCError(.deadlineExceeded, "the deadline passed while shadows were collected")
@@ -92,15 +98,16 @@ struct ShadowReader: Sendable {
     }
   }
 
-  /// Puts reachable slaves with good shadows first. The order among equals is random, which spreads
-  /// the load.
-  private func order(_ placements: [ShadowPlacement]) -> [ShadowPlacement] {
+  /// Puts reachable slaves with good shadows first, and among them those that answer in time. The
+  /// order among equals is random, which spreads the load.
+  func order(_ placements: [ShadowPlacement]) -> [ShadowPlacement] {
     func rank(_ placement: ShadowPlacement) -> Int {
-      if !slaves.isReachable(placement.slave) { return 2 }
-      return bad.contains(placement.name, on: placement.slave) ? 1 : 0
+      if !slaves.isReachable(placement.slave) { return 3 }
+      if bad.contains(placement.name, on: placement.slave) { return 2 }
+      return slaves.isLate(placement.slave) ? 1 : 0
     }
     let ranked = placements.shuffled().map { (rank: rank($0), placement: $0) }
-    return (0...2).flatMap { rank in ranked.filter { $0.rank == rank }.map(\.placement) }
+    return (0...3).flatMap { rank in ranked.filter { $0.rank == rank }.map(\.placement) }
   }
 
   /// Reads one shadow. A corrupt one is recorded for repair.
