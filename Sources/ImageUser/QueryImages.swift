@@ -38,7 +38,7 @@ extension ImageUser {
       throw RPCError(.invalidArgument, "a search by codes cannot compare regions")
     }
     let query = try await receiveQuery(header.fileBytes, of: call) { [self] in
-      try analyse(ImageDecoder.picture(of: $0).image, region: header.region)
+      try analyse(ImageDecoder.picture(of: $0).image, region: header.region, byCode: header.byCode)
     }
     let ranking = try await ranking(for: query, header, call.context)
     call.context.audit(
@@ -67,9 +67,13 @@ extension ImageUser {
     return try await offload { try read(bytes) }
   }
 
-  func analyse(_ picture: GrayImage, region: PictureRegion?) throws -> AnalysedQuery {
+  /// - Parameter byCode: Omit the changed views, which only a comparison of descriptors needs.
+  func analyse(
+    _ picture: GrayImage, region: PictureRegion?, byCode: Bool = false
+  ) throws -> AnalysedQuery {
     let set = models.set
-    let (first, views) = set.current.query(for: picture)
+    let first = set.current.description(of: picture)
+    let views = byCode ? DescriptorQuery(first.descriptor) : DescriptorQuery(first)
     var query = AnalysedQuery(
       views: views, region: try region.map { try RegionQuery($0, of: picture) },
       remarks: first.remarks, kind: first.kind)

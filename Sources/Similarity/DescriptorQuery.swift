@@ -40,6 +40,13 @@ public struct DescriptorQuery: Sendable {
     self.views = views
   }
 
+  /// Creates a query with all views of the picture.
+  public init(_ description: PictureDescription) {
+    self.init(
+      canvas: description.canvas.fractions,
+      content: Array(description.descriptor.values[Descriptor.appearanceBytes...]))
+  }
+
   /// The distance of the view that fits best.
   public func distance(to other: Descriptor) -> Int {
     (0..<viewCount).reduce(.max) { least, view in

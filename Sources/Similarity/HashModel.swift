@@ -132,10 +132,7 @@ public struct HashModel: Sendable {
   /// Computes the same, and the query for a search.
   public func query(for image: GrayImage) -> (PictureDescription, DescriptorQuery) {
     let description = description(of: image)
-    let query = DescriptorQuery(
-      canvas: description.canvas.fractions,
-      content: Array(description.descriptor.values[Descriptor.appearanceBytes...]))
-    return (description, query)
+    return (description, DescriptorQuery(description))
   }
 
   /// The outputs of the network before sign: [l].
