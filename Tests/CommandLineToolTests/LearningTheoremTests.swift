@@ -103,6 +103,7 @@ import Testing
     #expect(verdict(95, 90) == .holds)
     #expect(verdict(95, 78) == .holdsInPart)
     #expect(verdict(95, 50) == .holdsInPart)
+    #expect(verdict(78, 78) == .holdsInPart)
     #expect(verdict(74, 50) == .doesNotHold)
     #expect(verdict(60, 50) == .doesNotHold)
   }

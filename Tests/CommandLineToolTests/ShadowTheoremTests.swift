@@ -37,6 +37,7 @@ import Testing
     }
     #expect(try finding(winning: []).verdict == .holdsInPart)
     #expect(try finding(winning: [.withRemainder]).verdict == .holdsInPart)
+    #expect(try finding(winning: [.withRemainder]).reason.contains("refuted unless"))
     #expect(try finding(winning: [.vectors]).verdict == .doesNotHold)
     #expect(try finding(winning: [.stored]).sentence.contains("attacker an advantage"))
     games.attackers[games.attackers.count - 1].wins = Self.chance

@@ -96,6 +96,7 @@ extension AttackDistances {
     let judged = rows.filter { $0.model.training == .adversarial && $0.queries.attack != .absent }
     let groups = Dictionary(grouping: judged) { Position($0.queries) }
     let positions = Position.allCases.filter { groups[$0] != nil }
+    let isRefuted = groups[.above] == nil && groups[.below] != nil
     let parts = positions.map { position in
       let cases = groups[position, default: []].map { model, queries in
         "\(model.split) split, \(queries.attack): \(Self.percent(queries.relevant)) %"
@@ -108,7 +109,7 @@ extension AttackDistances {
         An attack shifts the distances to relevant pictures only slightly, so they stay within a \
         threshold tau and the accuracy of retrieval stays above 75 %.
         """,
-      verdict: positions == [.above] ? .holds : groups[.above] == nil ? .doesNotHold : .holdsInPart,
+      verdict: positions == [.above] ? .holds : isRefuted ? .doesNotHold : .holdsInPart,
       reason: """
         on the data set '\(dataset)', after adversarial training and an attack of only \
         \(Self.steps) steps, the share of relevant pictures within \(Self.tau) bits of the query \
@@ -119,7 +120,7 @@ extension AttackDistances {
         Test pictures query the training pictures with codes of \(LearningOptions.bits) bits. \
         Pictures of the query's class are relevant. The paper gives no tau. Here it is \
         \(Self.tau): if the codes of the classes differ in 9 bits or more, no query is that near \
-        to two of them. The random split has slices of one patient on both sides.
+        to two of them. The random split has near duplicates on both sides.
         """,
         """
         The attacker knows the model and changes a random sample of the queries by at most 8/255, \

@@ -122,14 +122,20 @@ extension ShadowGames {
       uniqueKeysWithValues: attackers.filter { $0.stolen == .one }.map { ($0.scheme, $0) })
     let (alone, informed) = (single[.vectors]!, single[.withRemainder]!)
     let storedLeaks = attackers.contains { $0.scheme == .stored && !$0.isControl && $0.learns }
+    let scope =
+      switch (alone.learns, informed.learns) {
+      case (true, _): "it is refuted even if the remainder is secret"
+      case (false, true): "it is refuted unless the remainder is secret"
+      case (false, false): "it is not refuted"
+      }
     return Finding(
       theorem: 2, title: "what fewer than r shadows reveal",
       claim: "With one shadow, the advantage in rebuilding an encrypted image or in distinguishing "
         + "two is at most 1 / p^r (Eq. 9).",
       verdict: alone.learns ? .doesNotHold : .holdsInPart,
       reason: """
-        an attacker with one shadow picks the right one of two encrypted images in \
-        \(alone.wins.percent) of the games without the paper's remainder and in \
+        \(scope); an attacker with one shadow picks the right one of two encrypted images in \
+        \(alone.wins.percent) of the games without the remainder and in \
         \(informed.wins.percent) with it; fewer than r of this system's shadows give the same \
         attacker \(storedLeaks ? "an advantage" : "no measurable advantage"); games cannot \
         confirm a bound as small as Eq. 9

@@ -46,7 +46,8 @@ METHOD = """\
 All get the same pictures, head (mean, layer normalization, linear layer), losses, optimizer and
 learning rates. These settings were chosen for ConvNeXt, and were not tuned for any other backbone.
 The losses are the product's (`--loss central --adversarial-loss central`). ConvNeXt is trained
-twice, by the peers' code and by `sfmedir model train`, as a check of the peers' code.
+twice, by the peers' code and by `sfmedir model train`, as a check of the peers' code. The two use
+different random numbers, and their mAP@100 differs by up to {twins:.3f}.
 
 **What was cut**, so that all trainings fit into {hours:.1f} hours of one core:
 
@@ -143,7 +144,7 @@ def _section(result, name, queries):
     blocks += _released(result["models"], name, table, queries)
     if name == "tmri":
         ahead, ranking = ranking_verdict(result["rows"], stages, queries)
-        checks, sentence = ahead, f"{ranking}; {sentence}"
+        checks, sentence = checks + ahead, f"{ranking}; {sentence}"
         blocks += _normal_blocks(result) if queries == "normal" else _attacked_blocks(result)
     else:
         checks.append(False)
@@ -159,10 +160,14 @@ def _claim(table, queries):
     before, after = figures("convnext")
     others = "; ".join(f"{title} {' and '.join(figures(name))}" for name, title in PEERS.items())
     quality = "best" if queries == "normal" else "most robust"
-    return (
+    claim = (
         f"ConvNeXt is the {quality} backbone, with a mAP@100 at 16 bits of {before} before and"
         f" {after} after adversarial training ({others})."
     )
+    ahead = [title for name, title in PEERS.items() if figures(name)[1] > after]
+    if ahead:
+        claim += f" The paper's own table has {' and '.join(ahead)} ahead after that training."
+    return claim
 
 
 def _columns(table):
@@ -245,6 +250,11 @@ def _normal_blocks(result):
     )
     first = rows["convnext-random"]
     trained = [[rows[f"{name}-{split}"] for split in SPLITS] for name in BACKBONES]
+    twins = max(
+        abs(_map(rows[f"convnext-{split}"], *cell) - _map(rows[f"sfmedir-{split}"], *cell))
+        for split in SPLITS
+        for cell in itertools.product(STAGES, QUERIES)
+    )
     hours = sum(row["seconds"] for pair in trained for row in pair) / 3600
 
     def recall(row, stage):
@@ -260,7 +270,7 @@ def _normal_blocks(result):
         _comparison(rows, 6, caption),
         _precision_curves(rows, "normal", "Figs. 10 and 11, e"),
         _curves(rows, "precision-recall", recall_caption, ("recall", "precision"), recall),
-        METHOD.format(hours=hours, **first["recipe"], **first["attack"]),
+        METHOD.format(hours=hours, twins=twins, **first["recipe"], **first["attack"]),
         _sizes(trained),
         _curves(rows, "losses", loss_caption, ("epoch", "loss"), losses, [*PEERS, "convnext"]),
         *_repetitions(result),

@@ -3,6 +3,7 @@
 import contextlib
 import random
 import statistics
+import time
 import typing
 
 from paper import outages
@@ -17,6 +18,8 @@ TRIAL_PICTURES = 16
 REPETITIONS = 3
 THRESHOLD, SHADOWS = 6, 10
 TOLERANCE = SHADOWS - THRESHOLD
+# A master avoids a late slave for this time (SlaveDirectory.swift).
+LATE_SECONDS = 20
 OURS, PEER = outages.Store.name, tahoe.Grid.name
 # Table 13: the percentage of restored pictures by the number of missing shadows.
 PAPER_PERCENT = {1: 100, 2: 100, 3: 100, 4: 100, 5: 0}
@@ -108,6 +111,7 @@ def _prepare(run, grid, paths):
 def _alternate(run, stores, generator):
     """Returns the readings by store and loss. Each one starts with all servers in use."""
     readings = {store.name: {} for store in stores}
+    forgotten = 0
     for repetition in range(REPETITIONS):
         for loss in (NO_LOSS, *LOSSES):
             for store in stores[:: -1 if repetition % 2 else 1]:
@@ -116,7 +120,11 @@ def _alternate(run, stores, generator):
                 nodes = generator.sample(store.servers, loss.servers)
                 nodes += [store.leader()] if loss.hits_leader else []
                 killed, silenced = ([], nodes) if loss.is_silent else (nodes, [])
+                if store.name == OURS:
+                    time.sleep(max(0, forgotten - time.monotonic()))
                 reading = outages.read_all(store, killed, silenced)
+                if store.name == OURS and loss.is_silent and loss.servers:
+                    forgotten = time.monotonic() + LATE_SECONDS
                 readings[store.name].setdefault(loss.name, []).append(reading)
                 run.say(f"{repetition + 1}/{REPETITIONS} {store.name}, {loss.name}: "
                         f"{reading['read']} pictures in {reading['seconds']:.2f} s")
