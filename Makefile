@@ -4,7 +4,7 @@
   bench-repair bench-metadata bench-failover bench-restart bench-model eval sim chaos chaos-ci \
   soak fuzz sanitize check-monitoring check-alerts check-ec2 check-containers deb machines \
   machines-ci machines-ec2 check-versions check-pacs check-trust check-federation \
-  documentation paper check-paper clean
+  documentation paper paper-data check-paper clean
 
 # The main file of each daemon is Daemon.swift, in a folder with the daemon's name.
 DAEMONS = $(notdir $(patsubst %/Daemon.swift,%,$(wildcard Sources/*/Daemon.swift)))
@@ -110,15 +110,19 @@ eval: build ## evaluate the models; DATA=folder with tmri, amri and kct, OUT=fol
 
 PEERS = cluster/eval/peers
 PAPER_OPTIONS = --data '$(DATA)' --out '$(OUT)' --only '$(ONLY)' --train '$(TRAIN)'
-paper check-paper: export PYTHONPATH = $(CURDIR)/cluster/eval:$(CURDIR)/cluster
+paper paper-data check-paper: export PYTHONPATH = $(CURDIR)/cluster/eval:$(CURDIR)/cluster
 
-paper: ## write the paper's tables beside ours; DATA=folder with tmri, ONLY=part, TRAIN=1
+paper: ## write the paper's tables beside ours; installs PyTorch (6 GB); DATA=folder with tmri
 	@cluster/install-dependencies.sh gcc python3-dev
 	@python3 -m paper --check $(PAPER_OPTIONS)
 	@$(MAKE) --no-print-directory check-paper
 	@cluster/python-environment.sh $(PEERS)/.build-tahoe $(PEERS)/requirements-tahoe.txt
 	@$(CHAOS_PROGRAMS)
 	@exec $(PEERS)/.build-python/bin/python -m paper $(PAPER_OPTIONS)
+
+paper-data: ## make DATA/tmri for 'make paper'; FROM=the downloaded tumour pictures
+	@cluster/python-environment.sh $(PEERS)/.build-python $(PEERS)/requirements.txt
+	@$(PEERS)/.build-python/bin/python -m paper.prepare '$(FROM)' '$(DATA)'
 
 check-paper: ## test the programs of 'make paper'; installs PyTorch (6 GB)
 	@cluster/python-environment.sh $(PEERS)/.build-python $(PEERS)/requirements.txt

@@ -7,7 +7,7 @@ folder=$1 requirements=$2
 
 cmp -s "$requirements" "$folder/requirements.txt" && exit 0
 "$(dirname "$0")/install-dependencies.sh" python3-venv
-printf 'installing the Python packages of %s\n' "$requirements" >&2
+printf 'installing the Python packages of %s; this can take ten minutes\n' "$requirements" >&2
 [ ! -e "$folder/pyvenv.cfg" ] || rm -rf "$folder"
 python3 -m venv "$folder"
 "$folder/bin/pip" install --quiet --no-cache-dir --no-compile --disable-pip-version-check \

@@ -56,7 +56,8 @@ import Testing
   @Test func theVerdictOnUpdatesFollowsTheLeaksAndNeedsBothControls() throws {
     let tiny = try finding(leaking: [.bestCase, .sum, .trained])
     #expect(tiny.verdict == .doesNotHold)
-    #expect(tiny.reason.contains("even in a sum"))
+    #expect(tiny.reason.contains("in 3 of 9 settings, even in a sum"))
+    #expect(tiny.tables[0].rows.prefix(3).map(\.last) == ["yes", "yes", "no"])
     #expect(try finding(leaking: [.bestCase]).reason.contains("without a sum"))
     #expect(throws: CommandFailure.self) { try finding(leaking: []) }
     #expect(throws: CommandFailure.self) { try finding(leaking: [.bestCase, .masked]) }

@@ -68,15 +68,15 @@ struct Leaks: Sendable {
   private var reason: String {
     let realistic = LeakScenario.realistic.map { self[$0] }
     let (attack, baseline) = (realistic.flatMap(\.attack), realistic.flatMap(\.baseline))
-    let tiny = leaks(.sum) ? "even in a sum" : "without a sum"
     let outcome = leaksRealisticUpdates ? "also reconstructs" : "does not reconstruct"
     return """
-      it is refuted for batches of one picture, \(tiny) (reconstructions identify \
-      \(count(.bestCase)) pictures from a client's gradient, \(count(.sum)) from a secure sum of \
-      three and \(count(.trained)) with the trained model); from more realistic updates (several \
-      steps of AdamW) this attack \(outcome) pictures (correlation \
+      gradient inversion reconstructs pictures in \(rows.count { leaks($0.scenario) }) of \
+      \(rows.count) settings, \(leaks(.sum) ? "even in a sum" : "without a sum") (with batches of \
+      one it identifies \(count(.bestCase)) pictures from a client, \(count(.sum)) from a secure \
+      sum of three, and \(count(.trained)) from a client with the trained model); from the most \
+      realistic updates (the last \(realistic.count) rows) it \(outcome) pictures (correlation \
       \(Units.fixed(attack.correlation, digits: 2)), without the update \
-      \(Units.fixed(baseline.correlation, digits: 2))), and it identifies \(attack.identifiedText)
+      \(Units.fixed(baseline.correlation, digits: 2))), and identifies \(attack.identifiedText)
       """
   }
 
@@ -109,8 +109,12 @@ struct Leaks: Sendable {
         Means over the victims. In brackets: the first guess, which uses no update. "AdamW, 4 x 8" \
         means that each client makes 4 steps with 8 pictures each.
         """,
-      header: ["row", "model", "attacker sees", "update", "PSNR, dB", "correlation", "identified"],
-      rows: rows.enumerated().map { ["\($0 + 1)"] + $1.cells })
+      header: [
+        "row", "model", "attacker sees", "update", "PSNR, dB", "correlation", "identified",
+        "reconstructed",
+      ],
+      rows: rows.enumerated().map { ["\($0 + 1)"] + $1.cells + [leaks($1.scenario) ? "yes" : "no"] }
+    )
   }
 
   private var picture: Finding.Picture {

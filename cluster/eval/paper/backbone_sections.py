@@ -96,8 +96,9 @@ def ranking_verdict(rows, stages, queries):
     ahead = [lead > noise for lead, noise, _ in cases]
     behind = sum(-lead > noise for lead, noise, _ in cases)
     return ahead, (
-        f"after the same short training, ConvNeXt is clearly the best in {sum(ahead)} of"
-        f" {len(cases)} settings and clearly behind in {behind} (at worst {min(cases)[2]})"
+        f"the ranking {grade(ahead).lower()} after the same short training, since ConvNeXt clearly"
+        f" leads in {sum(ahead)} of {len(cases)} comparisons and is clearly behind in {behind} (at"
+        f" worst {min(cases)[2]})"
     )
 
 
@@ -109,6 +110,9 @@ def level_verdict(figures, name, table, stages, queries):
         ours = [figures[f"{name} {split} {stage} {queries} 100 16"] for stage in stages]
         reached.append(all(value >= goal - ROUNDING for value, goal in zip(ours, goals)))
         values = " and ".join(f"{value:.3f}" for value in ours)
+        pixels = figures.get(f"{name} {split} pixels {queries} 100 16", 0)
+        if max(ours) < pixels:
+            values += f", less than the {pixels:.3f} of raw pixels"
         words.append(("reaches" if reached[-1] else "misses", f"on the {split} split ({values})"))
     (verb, random), (other_verb, group) = words
     link = "and" if verb == other_verb else f"but {other_verb} that"
@@ -144,7 +148,7 @@ def _section(result, name, queries):
     blocks += _released(result["models"], name, table, queries)
     if name == "tmri":
         ahead, ranking = ranking_verdict(result["rows"], stages, queries)
-        checks, sentence = checks + ahead, f"{ranking}; {sentence}"
+        checks, sentence = checks + ahead, f"{sentence}; {ranking}"
         blocks += _normal_blocks(result) if queries == "normal" else _attacked_blocks(result)
     else:
         checks.append(False)
@@ -200,6 +204,8 @@ def _released(models, name, table, queries):
                 keys = [f"{name} {split} {baseline} normal {k} 16" for split in SPLITS]
                 cells += ["", *(f"{figures[key]:.3f}" for key in keys)]
             rows.append(Row(cells, models["source"]))
+    if len(lengths) > 1:
+        caption += " The code lengths are heads of one network, so they differ little."
     return [Table(caption, _header("code", table), rows)]
 
 
@@ -246,7 +252,8 @@ def _normal_blocks(result):
         "All backbones with the same short training, 16 bits: mAP@k. Bold is the best. The standard"
         f" error over the queries is at most {_largest_error(rows, 'normal'):.3f}. The verdict says"
         ' "clearly" if a difference exceeds two of its standard errors, and also all differences'
-        " between two trainings of one backbone. It compares the five trainings in PyTorch."
+        " between two trainings of one backbone. It compares the five trainings in PyTorch, for"
+        " each split and stage."
     )
     first = rows["convnext-random"]
     trained = [[rows[f"{name}-{split}"] for split in SPLITS] for name in BACKBONES]

@@ -17,7 +17,12 @@ INTRODUCTION = """\
 This page sets the tables and theorems of the SFMedIR paper beside measurements of this system.
 Columns named "paper" quote the paper, which used other machines and other splits of the pictures.
 The last column of a row leads to the date, the command and the machine of its figures.
-`make paper DATA=DIR` writes the page, and computes each verdict from the figures."""
+`make paper DATA=DIR` writes the page, and computes each verdict from the figures. It reads Tables 5
+to 10 from committed trainings unless `TRAIN` is set, and measures the rest.
+
+The *random split* divides pictures into training and test as the paper does. The stricter *group
+split* keeps related pictures on one side. The *released* networks are the fully trained ones in
+`Models/`. The *search by code* is the paper's search, which compares hash codes."""
 VERDICT = re.compile("^(Holds in part|Holds|Does not hold)")
 # The palette of Okabe and Ito. Lines also differ in their dashes, for print.
 COLOURS = ("#0072b2", "#e69f00", "#009e73", "#cc79a7", "#d55e00", "#000000", "#56b4e9")
@@ -90,6 +95,7 @@ def write(sections, folder, missing):
         _draw(block, folder / f"{block.name}.svg")
     (folder / "README.md").write_text(_MarkdownPage(sections, folder).text(missing))
     body = markdown.markdown(_HTMLPage(sections, folder).text(missing), extensions=["toc"])
+    body = re.sub(r"(?<=\d) %", "&nbsp;%", body)
     style = pathlib.Path(__file__).with_suffix(".css").read_text()
     (folder / "index.html").write_text(
         '<!doctype html>\n<html lang="en">\n<meta charset="utf-8">\n'

@@ -231,10 +231,12 @@ def _recovery_verdict(result):
         [ONE_KILLED not in late, SEVERAL_KILLED not in late, not (late or slower or delayed)])
     paper = f"is exceeded {_cases(late)}" if late else "is met in every case"
     total = f"is faster {_cases(slower)}" if slower else "is never faster"
-    added = f"is delayed less {_cases(delayed)}" if delayed else "is never clearly delayed less"
+    added = "and it is never clearly delayed less"
+    if delayed:
+        added = f"but it is delayed less {_cases(delayed)}"
     return (f"{verdict}: the slowest picture takes {slowest[ONE_KILLED]:.2f} s with "
             f"{ONE_KILLED.name} and {slowest[SEVERAL_KILLED]:.2f} s with {TOLERANCE}, and the "
-            f"paper's time {paper}; {PEER} (in place of a blockchain) {total}, and it {added}.")
+            f"paper's time {paper}; {PEER} (in place of a blockchain) {total}, {added}.")
 
 
 def _cases(cases):
@@ -291,9 +293,10 @@ def _method(result):
         f"moment of the loss, retry for up to {result['deadline_seconds']} s, and compare each "
         "picture with its original. With all servers killed, neither system returned a picture, "
         f"so no cache hides the loss. The peer is {result['tahoe']['version']} with the faster of "
-        f"its protocols in a short trial ({protocols}). The totals grow with the number of "
-        "pictures and include the ordinary cost of reading, so the verdict also compares the "
+        f"its protocols in a trial with {TRIAL_PICTURES} pictures ({protocols}).\n\n"
+        "The totals include the ordinary cost of reading, so the verdict also compares the "
         "delay that a loss adds. Two delays differ clearly if their ranges do not overlap. "
+        "A delay can be negative, because a lost server leaves its share of the cores to the rest. "
         "The paper does not say how many pictures it read or how many servers failed; its "
         "equation 18 is the time of one picture, so the verdict compares it with our slowest.")
 

@@ -75,15 +75,15 @@ def latency_verdict(systems):
         sets = [(own[f"set_{size}"], systems[peer][f"set_{size}"]) for size in SET_SIZES]
         wins += [_is_below(*pair, "total_ms") for pair in sets]
         wins.append(any(_is_below(*pair, "total_ms", 1 / (1 - saving)) for pair in sets))
-    claimed = " and ".join(f"{1 - saving:.2f}" for saving in CLAIMED_SAVING.values())
+    claimed = " and ".join(f"{PAPER_MS['by_code'][-1] / PAPER_MS[peer][-1]:.2f}" for peer in PEERS)
     texture, hashing = (
         _median(own[LARGEST_SET], "total_ms") / _median(systems[peer][LARGEST_SET], "total_ms")
         for peer in PEERS
     )
     return (
         f"{grade(wins)}: for {SET_SIZES[-1]:,} queries the cluster's search by code takes "
-        f"{texture:.2f} times as long as colour and texture, and {hashing:.2f} times as long as "
-        f"deep hashing on one server (the paper: {claimed})."
+        f"{_number(texture)} times as long as colour and texture, and {_number(hashing)} times as "
+        f"long as deep hashing on one server (the paper: {claimed})."
     )
 
 
@@ -115,11 +115,14 @@ def single_server_summary(systems):
     jobs = {
         "with pictures": (LARGEST_SET, "p50_ms"),
         "without pictures": ("without_files", "p50_ms"),
-        f"at {LOADS[-1]} queries a second": (f"load_{LOADS[-1]}", "p50_ms"),
+        f"at {LOADS[-1]} offered queries a second": (f"load_{LOADS[-1]}", "p50_ms"),
         "at saturation": ("saturation", "ms_per_answer"),
     }
     own = systems["by_code"]
-    sentences = ["**Where one server is faster** than the cluster's search by code."]
+    sentences = [
+        "**Where one server is faster** than the cluster's search by code. The factors compare the "
+        "median time of a query, and at saturation the rate."
+    ]
     for peer in PEERS:
         gains = [
             f"{_median(own[job], key) / _median(systems[peer][job], key):.1f} times {label}"

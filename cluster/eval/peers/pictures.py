@@ -27,7 +27,7 @@ def read(folder, split):
     classes = sorted({name for side in sides for name in side.values()})
 
     def load(side):
-        pixels = numpy.stack([_fitted(path) for path in side])
+        pixels = numpy.stack([fitted(path) for path in side])
         labels = [classes.index(name) for name in side.values()]
         canvases = torch.from_numpy(pixels)[:, None] / 255
         return Pictures(functional.avg_pool2d(canvases, CANVAS // SIDE), torch.tensor(labels))
@@ -35,6 +35,7 @@ def read(folder, split):
     return [load(side) for side in sides]
 
 
-def _fitted(path):
+def fitted(path):
+    """Returns grey bytes [CANVAS, CANVAS], with black borders if the picture is no square."""
     with Image.open(path) as image:
         return numpy.asarray(ImageOps.pad(image.convert("L"), (CANVAS, CANVAS), Image.LANCZOS))

@@ -117,6 +117,12 @@ class Verdicts(unittest.TestCase):
         checks, _ = backbone_sections.level_verdict(figures, "tmri", 9, ["adversarial"], "attacked")
         self.assertEqual(checks, [True, False])
 
+    def test_a_network_below_raw_pixels_is_named(self):
+        keys = [f"amri {split} clean normal 100 16" for split in ("random", "group")]
+        figures = dict(zip(keys, (0.99, 0.45))) | {"amri group pixels normal 100 16": 0.48}
+        _, sentence = backbone_sections.level_verdict(figures, "amri", 5, ["clean"], "normal")
+        self.assertRegex(sentence, r"\(0.990\).*\(0.450, less than the 0.480 of raw pixels\)")
+
     def test_a_repeated_training_is_judged_by_its_worst_figure(self):
         first, second = (row("alexnet-random", {}) for _ in range(2))
         second["scores"]["adversarial"]["attacked"]["map"]["500"] += 0.03
