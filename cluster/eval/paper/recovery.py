@@ -296,7 +296,7 @@ def _method(result):
         f"its protocols in a trial with {TRIAL_PICTURES} pictures ({protocols}).\n\n"
         "The totals include the ordinary cost of reading, so the verdict also compares the "
         "delay that a loss adds. Two delays differ clearly if their ranges do not overlap. "
-        "A delay can be negative, because a lost server leaves its share of the cores to the rest. "
+        "A delay can be negative: times vary, and a lost server no longer uses the shared cores. "
         "The paper does not say how many pictures it read or how many servers failed; its "
         "equation 18 is the time of one picture, so the verdict compares it with our slowest.")
 
