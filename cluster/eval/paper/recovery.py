@@ -141,7 +141,10 @@ def _repair(run, store):
         run.say(f"{store.name}, {loss.name}: repaired in {result[loss.name]:.2f} s")
     oldest, others = store.servers[:TOLERANCE], store.servers[TOLERANCE:]
     reading = outages.read_all(store, oldest)
-    result["read_from_rebuilt"] = _require_all(store, reading, "from its rebuilt servers")
+    result["read_from_rebuilt"] = reading["read"]
+    # The peer can report a repair that this control does not confirm. The page shows that.
+    if store.name != PEER:
+        _require_all(store, reading, "from its rebuilt servers")
     if cached := outages.read_all(store, others, retries=False)["read"]:
         raise Failure(f"{store.name} read {cached} pictures without servers; turn off its cache")
     return result
@@ -303,8 +306,13 @@ def _method(result):
 
 def _repair_blocks(result):
     cases = [ONE_KILLED.name, SEVERAL_KILLED.name]
+
+    def seconds(figures, name):
+        is_confirmed = figures["read_from_rebuilt"] == result["pictures"]
+        return f"{figures[name]:.2f}" if is_confirmed else "not confirmed"
+
     rows = [
-        Row([store, *(f"{figures[name]:.2f}" for name in cases),
+        Row([store, *(seconds(figures, name) for name in cases),
              f"{figures['read_from_rebuilt']} of {result['pictures']}"], result["source"])
         for store, figures in result["repair"].items()
     ]

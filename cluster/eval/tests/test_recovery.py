@@ -98,6 +98,15 @@ class ReadingTests(unittest.TestCase):
         with self.assertRaisesRegex(Failure, "0 of 1 pictures from its rebuilt"):
             recovery._repair(mock.Mock(), grid)
 
+    def test_an_unconfirmed_repair_of_the_peer_shows_no_time(self):
+        grid = store()
+        grid.name, grid.servers = PEER, list(range(10))
+        self.enterContext(mock.patch.object(outages, "read_all", return_value={"read": 0}))
+        self.enterContext(mock.patch.object(outages, "repair", return_value=1))
+        result = {"repair": {PEER: recovery._repair(mock.Mock(), grid)}, "pictures": 1}
+        [row] = recovery._repair_blocks(result | {"source": {}})[0].rows
+        self.assertEqual(row.cells, [PEER, "not confirmed", "not confirmed", "0 of 1"])
+
     def test_retries_end_at_the_deadline(self):
         with mock.patch.object(outages, "DEADLINE_SECONDS", 0.01):
             self.assertEqual(outages.read_all(store(None, b"picture"))["read"], 0)
