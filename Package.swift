@@ -469,6 +469,7 @@ let parts = [
     "ConsensusTests", "EnrollmentTests", "KeyControlTests", "MasterCloudTests", "MessagesTests",
     "SlaveCloudTests", "sfmedir-kce", "sfmedir-mcs",
   ],
+  "pictures": ["DicomTests", "ImagingTests"],
   "raft": ["RaftTests"],
   "simulator": [
     "RaftTests", "ReplicationTests", "SegmentStoreTests", "SimulatorTests", "sfmedir-simulate",

@@ -1,0 +1,70 @@
+/// A picture for people: grey or colour, with square pixels.
+public struct ShownImage: Sendable, Equatable {
+  /// In pixels, at least 1.
+  public let width: Int
+  public let height: Int
+  /// 1 for grey, 3 for red, green and blue.
+  public let channels: Int
+  /// 8 or 16.
+  public let bitsPerSample: Int
+  /// The channels of each pixel, row by row from the top.
+  public let samples: [UInt16]
+
+  public init(width: Int, height: Int, channels: Int, bitsPerSample: Int, samples: [UInt16]) {
+    precondition(width > 0 && height > 0, "a picture has pixels: \(width) x \(height)")
+    precondition(channels == 1 || channels == 3, "1 or 3 channels, not \(channels)")
+    precondition(bitsPerSample == 8 || bitsPerSample == 16, "8 or 16 bits, not \(bitsPerSample)")
+    precondition(
+      samples.count == width * height * channels,
+      "\(samples.count) samples for \(width) x \(height) x \(channels)")
+    precondition(bitsPerSample == 16 || samples.reduce(0, |) <= 255, "a sample exceeds 8 bits")
+    (self.width, self.height, self.channels) = (width, height, channels)
+    (self.bitsPerSample, self.samples) = (bitsPerSample, samples)
+  }
+
+  public init(_ gray: GrayImage) { self.init(planes: [gray]) }
+
+  /// Joins one or three pictures of the same size and depth.
+  init(planes: [GrayImage]) {
+    let first = planes[0]
+    var samples = first.samples
+    if planes.count > 1 {
+      samples = [UInt16](repeating: 0, count: first.samples.count * planes.count)
+      for (channel, plane) in planes.enumerated() {
+        for (at, sample) in plane.samples.enumerated() { samples[3 * at + channel] = sample }
+      }
+    }
+    self.init(
+      width: first.width, height: first.height, channels: planes.count,
+      bitsPerSample: first.bitsPerSample, samples: samples)
+  }
+
+  /// One grey picture for each channel.
+  var planes: [GrayImage] {
+    if channels == 1 { return [gray] }
+    return (0..<3).map { channel in plane((0..<width * height).map { samples[3 * $0 + channel] }) }
+  }
+
+  /// The ITU-R BT.601 luma.
+  public var gray: GrayImage { plane(channels == 1 ? samples : Self.luma(of: samples)) }
+
+  /// The picture scaled down to fit into a square. A smaller picture stays as it is.
+  public func limited(to side: Int) -> ShownImage {
+    max(width, height) <= side ? self : ShownImage(planes: planes.map { $0.limited(to: side) })
+  }
+
+  /// The weights sum to 65,536, so grey pixels keep their value.
+  static func luma(of rgb: [UInt16]) -> [UInt16] {
+    rgb.withUnsafeBufferPointer { rgb in
+      (0..<rgb.count / 3).map { at in
+        let (red, green) = (UInt32(rgb[3 * at]), UInt32(rgb[3 * at + 1]))
+        let sum = 19_595 &* red &+ 38_470 &* green &+ 7_471 &* UInt32(rgb[3 * at + 2])
+        return UInt16(truncatingIfNeeded: (sum &+ 32_768) >> 16)
+      }
+    }
+  }
+
+  private func plane(_ samples: [UInt16]) -> GrayImage {
+    GrayImage(width: width, height: height, bitsPerSample: bitsPerSample, samples: samples)
+  }
+}
