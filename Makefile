@@ -3,19 +3,19 @@
 .PHONY: help demo test coverage build protos lint bench bench-rpc bench-shadows bench-segments \
   bench-repair bench-metadata bench-failover bench-restart bench-model eval sim chaos chaos-ci \
   soak fuzz sanitize check-monitoring check-alerts check-ec2 check-containers deb machines \
-  machines-ci machines-ec2 check-versions check-pacs check-trust check-federation \
+  machines-ci machines-ec2 check-versions check-pacs check-reader check-trust check-federation \
   documentation paper paper-data check-paper clean
 
 # The main file of each daemon is Daemon.swift, in a folder with the daemon's name.
 DAEMONS = $(notdir $(patsubst %/Daemon.swift,%,$(wildcard Sources/*/Daemon.swift)))
 # Chaos tests run the programs of SFMEDIR_BIN, or build them.
 CHAOS_PROGRAMS = [ -n "$$SFMEDIR_BIN" ] || \
-  for product in sfmedir sfmedir-simulate sfmedir-trainer $(DAEMONS); do \
+  for product in sfmedir sfmedir-simulate sfmedir-trainer sfmedir-reader $(DAEMONS); do \
   swift build -c release --product $$product || exit; done
 
 # Calls between daemons have deadlines. Simulations and arithmetic take all cores, so they run apart
 # from the tests that make such calls, and of those only a few run at the same time.
-CALL_TESTS = GatewayTests|DicomNetworkTests|AuditTests|KeyControlTests|SlaveCloudTests|EnrollmentTests|MasterCloudTests|MonitoringTests|ImageOwnerTests|ImageUserTests|ClusterTests|InteropTests
+CALL_TESTS = GatewayTests|DicomNetworkTests|AuditTests|KeyControlTests|SlaveCloudTests|EnrollmentTests|MasterCloudTests|MonitoringTests|PictureReadingTests|ImageOwnerTests|ImageUserTests|ClusterTests|InteropTests
 FEW_TESTS = SWT_EXPERIMENTAL_MAXIMUM_PARALLELIZATION_WIDTH=6
 # Tests of the audit export need a receiver. Debian starts it at once, so only tests install it.
 TEST_PACKAGES = rsyslog rsyslog-openssl
@@ -152,6 +152,11 @@ check-pacs: ## test the gateway with real DICOM peers; DATA=folder with dicom, S
 	@cluster/install-dependencies.sh
 	@$(CHAOS_PROGRAMS)
 	@cluster/pacs/check.py '$(DATA)' $(STEPS)
+
+check-reader: ## measure uploads while bombs and crashing files arrive; FILES=more such files
+	@cluster/install-dependencies.sh dcmtk
+	@$(CHAOS_PROGRAMS)
+	@cluster/pacs/bombs.py $(FILES)
 
 check-federation: ## train with five real owners, and attack them; DATA=folder with tmri, STEPS=faults
 	@cluster/train/federation.sh '$(DATA)' '$(or $(OUT),.build-federation)' $(STEPS)

@@ -79,6 +79,7 @@ let package = Package(
       swiftSettings: onLoops),
     .target(name: "SegmentStore", dependencies: ["Base", metrics], swiftSettings: fast),
     .target(name: "Dicom", dependencies: ["Base", "CZlib"], swiftSettings: fast),
+    .target(name: "Processes", dependencies: ["Base"], swiftSettings: house),
     .target(name: "Raft", swiftSettings: fast),
     .target(name: "Campaigns", dependencies: ["Base"], swiftSettings: fast),
     .target(
@@ -127,10 +128,16 @@ let package = Package(
       ],
       swiftSettings: fast),
     .target(
+      name: "PictureReading",
+      dependencies: [
+        "Base", "Imaging", "Messages", "Monitoring", "Processes", "RPC", "Similarity", logging,
+      ],
+      swiftSettings: fast),
+    .target(
       name: "ImagePipeline",
       dependencies: [
-        "Base", "DeepHash", "Dicom", "Enrollment", "ImageCipher", "Imaging", "Messages", "RPC",
-        "Similarity", logging,
+        "Base", "DeepHash", "Dicom", "Enrollment", "ImageCipher", "Imaging", "Messages",
+        "PictureReading", "RPC", "Similarity", logging,
       ],
       swiftSettings: house),
     .target(
@@ -164,14 +171,14 @@ let package = Package(
       name: "ImageOwner",
       dependencies: [
         "Base", "Campaigns", "DaemonSupport", "Enrollment", "Federation", "ImagePipeline",
-        "Messages", "Monitoring", "RPC", "Similarity", logging,
+        "Messages", "Monitoring", "PictureReading", "Processes", "RPC", "Similarity", logging,
       ],
       swiftSettings: house),
     .target(
       name: "ImageUser",
       dependencies: [
         "Base", "Dicom", "Enrollment", "ImageCipher", "ImagePipeline", "Imaging", "Messages",
-        "Monitoring", "RPC", "Similarity", logging,
+        "Monitoring", "PictureReading", "RPC", "Similarity", logging,
       ],
       resources: ["ohif.js", "page.css", "page.html", "page.js", "viewport.js"].map {
         .embedInCode("Page/\($0)")
@@ -208,16 +215,20 @@ let package = Package(
     .executableTarget(
       name: "sfmedir-mo",
       dependencies: [
-        "Base", "DaemonSupport", "ImageOwner", "ImagePipeline", "ModelRollout", "Monitoring", "RPC",
-        "Similarity", argumentParser, logging,
+        "Base", "DaemonSupport", "ImageOwner", "ImagePipeline", "ModelRollout", "Monitoring",
+        "PictureReading", "RPC", "Similarity", argumentParser, logging,
       ],
       swiftSettings: house),
     .executableTarget(
       name: "sfmedir-mu",
       dependencies: [
-        "Base", "DaemonSupport", "ImageUser", "Messages", "ModelRollout", "ImagePipeline", "RPC",
-        "Similarity", argumentParser, logging,
+        "Base", "DaemonSupport", "ImagePipeline", "ImageUser", "Messages", "ModelRollout",
+        "Monitoring", "PictureReading", "RPC", "Similarity", argumentParser, logging,
       ],
+      swiftSettings: house),
+    .executableTarget(
+      name: "sfmedir-reader",
+      dependencies: ["Base", "CSandbox", "CSystem", "PictureReading", argumentParser],
       swiftSettings: house),
     .executableTarget(
       name: "sfmedir-pacs",
@@ -236,7 +247,8 @@ let package = Package(
     .target(
       name: "DevCluster",
       dependencies: [
-        "Base", "ClusterClient", "Enrollment", "Messages", "RPC", "Similarity", "Terminal", logging,
+        "Base", "ClusterClient", "Enrollment", "Messages", "Processes", "RPC", "Similarity",
+        "Terminal", logging,
       ],
       swiftSettings: cold),
     .target(
@@ -255,8 +267,8 @@ let package = Package(
       name: "Benchmarks",
       dependencies: [
         "Base", "CKernels", "ClusterClient", "DeepHash", "DevCluster", "Federation", "HashTraining",
-        "ImageCipher", "Imaging", "Messages", "ModelCommands", "RPC", "SegmentStore", "Shadows",
-        "Similarity", "Terminal", argumentParser, histogram,
+        "ImageCipher", "Imaging", "Messages", "ModelCommands", "Processes", "RPC", "SegmentStore",
+        "Shadows", "Similarity", "Terminal", argumentParser, histogram,
       ],
       swiftSettings: house),
     .target(
@@ -264,7 +276,7 @@ let package = Package(
       dependencies: [
         "Audit", "Base", "Benchmarks", "Campaigns", "ClusterClient", "DevCluster", "Dicom",
         "Enrollment", "ImagePipeline", "Imaging", "Messages", "ModelCommands", "ModelRollout",
-        "RPC", "SegmentStore", "Terminal", argumentParser, logging,
+        "Processes", "RPC", "SegmentStore", "Terminal", argumentParser, logging,
       ],
       swiftSettings: cold),
     .executableTarget(
@@ -295,8 +307,9 @@ let package = Package(
     .target(
       name: "ImageTestSupport",
       dependencies: [
-        "Base", "DeepHash", "Enrollment", "ImagePipeline", "Imaging", "MasterCloud", "Messages",
-        "RPC", "RPCTesting", "SegmentStore", "Similarity", "SlaveCloud", "TestSupport", logging,
+        "Base", "DeepHash", "Dicom", "Enrollment", "ImagePipeline", "Imaging", "MasterCloud",
+        "Messages", "PictureReading", "RPC", "RPCTesting", "SegmentStore", "Similarity",
+        "SlaveCloud", "TestSupport", logging,
       ],
       path: "Tests/ImageSupport", swiftSettings: house),
     .testTarget(name: "BaseTests", dependencies: ["Base", "TestSupport"], swiftSettings: house),
@@ -394,10 +407,17 @@ let package = Package(
       ],
       swiftSettings: house),
     .testTarget(
+      name: "PictureReadingTests",
+      dependencies: [
+        "ImageTestSupport", "Imaging", "Messages", "PictureReading", "RPC", "Similarity",
+        "TestSupport",
+      ],
+      swiftSettings: house),
+    .testTarget(
       name: "ImagePipelineTests",
       dependencies: [
-        "Base", "DeepHash", "Enrollment", "ImageCipher", "ImagePipeline", "ImageTestSupport",
-        "Imaging", "Messages", "RPC", "Similarity", "TestSupport",
+        "Base", "DeepHash", "Dicom", "Enrollment", "ImageCipher", "ImagePipeline",
+        "ImageTestSupport", "Imaging", "Messages", "RPC", "Similarity", "TestSupport",
       ],
       swiftSettings: house),
     .testTarget(
@@ -451,8 +471,8 @@ let package = Package(
     .testTarget(
       name: "ClusterTests",
       dependencies: [
-        "Base", "Enrollment", "ImageCipher", "ImagePipeline", "Imaging", "KeyControl", "Messages",
-        "RPC", "Similarity", "TestSupport", logging,
+        "Base", "Dicom", "Enrollment", "ImageCipher", "ImagePipeline", "ImageTestSupport",
+        "Imaging", "KeyControl", "Messages", "RPC", "Similarity", "TestSupport", logging,
       ],
       swiftSettings: house),
   ],

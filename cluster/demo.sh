@@ -58,6 +58,7 @@ build() {
     step 'Building (release)'
     swift build --package-path "$root" -c release --product sfmedir
     swift build --package-path "$root" -c release --product sfmedir-trainer
+    swift build --package-path "$root" -c release --product sfmedir-reader
     local daemon
     # The main file of each daemon is Daemon.swift, in a folder with the daemon's name.
     for daemon in "$root"/Sources/*/Daemon.swift; do

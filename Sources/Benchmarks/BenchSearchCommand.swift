@@ -3,6 +3,7 @@ import Base
 import DevCluster
 import HashTraining
 import ModelCommands
+import Processes
 import Similarity
 import Terminal
 
@@ -59,7 +60,7 @@ struct BenchSearchCommand: ToolCommand {
 
   private func measure(_ output: Output) throws -> ExitStatus {
     let path = try DefaultModel.find(
-      option: model, executableDirectory: try Spawn.executableDirectory())
+      option: model, executableDirectory: ChildProcess.programFolder)
     let codeSpace = try CodeSpace(path: classes ?? "\(Files.parent(of: path))/classes.json")
     let network = try HashModel(path: path)
     let folder = try PictureFolder(directory: data, split: .group, seed: 1, codeSpace: codeSpace)

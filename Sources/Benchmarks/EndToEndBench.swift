@@ -127,11 +127,11 @@ struct EndToEndBench: Sendable {
     return stored
   }
 
-  /// The processor time that all daemons have used since their start.
+  /// The processor time that all daemons and their readers have used since their start.
   private func processorSeconds() -> Double {
     cluster.plan.nodes.reduce(0) { sum, node in
       let process = cluster.processes.running(node)
-      return sum + (process.flatMap { ProcessTable.processorSeconds(of: $0.pid) } ?? 0)
+      return sum + (process.map { ProcessTable.processorSeconds(of: $0.pid) } ?? 0)
     }
   }
 

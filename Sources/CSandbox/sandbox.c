@@ -8,8 +8,10 @@
 #include <linux/landlock.h>
 #include <linux/sched.h>
 #include <linux/seccomp.h>
+#include <malloc.h>
 #include <signal.h>
 #include <stddef.h>
+#include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
@@ -53,6 +55,18 @@ int sfm_sandbox_limit_memory(uint64_t bytes) {
   return code_of(prctl(PR_SET_DUMPABLE, 0, 0, 0, 0));
 }
 
+int sfm_sandbox_limit_address_space(uint64_t bytes) {
+  struct rlimit limit;
+  if (getrlimit(RLIMIT_AS, &limit) != 0) return errno;
+  limit.rlim_max = limit.rlim_cur = bytes < limit.rlim_cur ? bytes : limit.rlim_cur;
+  return code_of(setrlimit(RLIMIT_AS, &limit));
+}
+
+void sfm_sandbox_keep_freed_memory(void) {
+  mallopt(M_MMAP_THRESHOLD, 16 << 20);
+  mallopt(M_TRIM_THRESHOLD, 32 << 20);
+}
+
 // If a folder cannot be opened, it gets no rule and stays forbidden.
 static void allow_folder(int rules, const char *path, uint64_t access) {
   struct landlock_path_beneath_attr rule = {access, open(path, O_DIRECTORY | O_CLOEXEC)};
@@ -87,8 +101,10 @@ int sfm_sandbox_limit_files(const char *readable, const char *writable) {
   // DCMTK loads its dictionary, and libdispatch reads the state of its threads. Landlock refuses
   // the memory, the environment and the descriptors of other processes in /proc.
   const char *folders[] = {readable, "/usr/share", "/proc", "/sys/devices/system/cpu"};
-  for (size_t at = 0; at < COUNT(folders); at++) allow_folder(rules, folders[at], reading);
-  allow_folder(rules, writable, reading | writing);
+  for (size_t at = 0; readable && at < COUNT(folders); at++) {
+    allow_folder(rules, folders[at], reading);
+  }
+  if (writable) allow_folder(rules, writable, reading | writing);
   int code = code_of(prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0));
   if (code == 0) code = code_of(syscall(SYS_landlock_restrict_self, rules, 0));
   close(rules);
@@ -113,6 +129,30 @@ int sfm_sandbox_limit_files(const char *readable, const char *writable) {
 // Tests the lower 32 bits of an argument.
 #define DECIDE(call, argument, test, value, yes, no) \
   JUMP(BPF_JEQ, SYS_##call, 0, 4), LOAD(args[argument]), JUMP(test, value, 0, 1), yes, no
+
+static int install(struct sock_filter *filter, unsigned short count) {
+  struct sock_fprog program = {count, filter};
+  if (prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) != 0) return errno;
+  long result = syscall(SYS_seccomp, SECCOMP_SET_MODE_FILTER, SECCOMP_FILTER_FLAG_TSYNC, &program);
+  return result > 0 ? EBUSY : code_of(result);
+}
+
+int sfm_sandbox_allow_only_computing(void) {
+  struct sock_filter filter[] = {
+      LOAD(arch), JUMP(BPF_JEQ, ARCHITECTURE, 1, 0), FAIL(EPERM), LOAD(nr),
+      // The descriptors that it has. A connected stream ignores the address of sendto.
+      ALLOW(read), ALLOW(write), ALLOW(sendto),
+      // Memory, but no new code.
+      DECIDE(mmap, 2, BPF_JSET, PROT_EXEC, FAIL(EPERM), PASS),
+      DECIDE(mprotect, 2, BPF_JSET, PROT_EXEC, FAIL(EPERM), PASS),
+      ALLOW(munmap), ALLOW(mremap), ALLOW(brk),
+      // The runtime, and abort().
+      ALLOW(futex), ALLOW(clock_gettime), ALLOW(getrandom), ALLOW(getpid), ALLOW(gettid),
+      DECIDE(tgkill, 0, BPF_JEQ, (uint32_t)getpid(), PASS, FAIL(EPERM)),
+      ALLOW(rt_sigprocmask), ALLOW(rt_sigreturn), ALLOW(restart_syscall), ALLOW(exit),
+      ALLOW(exit_group), FAIL(EPERM)};
+  return install(filter, COUNT(filter));
+}
 
 int sfm_sandbox_limit_calls(void) {
   struct sock_filter filter[] = {
@@ -144,8 +184,5 @@ int sfm_sandbox_limit_calls(void) {
       ALLOW(timerfd_create), ALLOW(timerfd_settime),
       JUMP(BPF_JEQ, SYS_setpriority, 0, 1), FAIL(0),
       FAIL(EPERM)};
-  struct sock_fprog program = {COUNT(filter), filter};
-  if (prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) != 0) return errno;
-  long result = syscall(SYS_seccomp, SECCOMP_SET_MODE_FILTER, SECCOMP_FILTER_FLAG_TSYNC, &program);
-  return result > 0 ? EBUSY : code_of(result);
+  return install(filter, COUNT(filter));
 }

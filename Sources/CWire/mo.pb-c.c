@@ -1358,7 +1358,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__case_outcome__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__case_outcome__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors[13] =
+static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors[14] =
 {
   {
     "file_name",
@@ -1516,6 +1516,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "no_case",
+    14,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ImageTags, no_case),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__image_tags__field_indices_by_name[] = {
   12,   /* field[12] = burnt_in_text */
@@ -1526,6 +1538,7 @@ static const unsigned sfmedir__v1__image_tags__field_indices_by_name[] = {
   1,   /* field[1] = format */
   4,   /* field[4] = frames */
   3,   /* field[3] = height */
+  13,   /* field[13] = no_case */
   9,   /* field[9] = outcome */
   10,   /* field[10] = pseudonymised */
   11,   /* field[11] = stays_at_site */
@@ -1535,7 +1548,7 @@ static const unsigned sfmedir__v1__image_tags__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__image_tags__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 13 }
+  { 0, 14 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__image_tags__descriptor =
 {
@@ -1545,7 +1558,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__image_tags__descriptor =
   "Sfmedir__V1__ImageTags",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ImageTags),
-  13,
+  14,
   sfmedir__v1__image_tags__field_descriptors,
   sfmedir__v1__image_tags__field_indices_by_name,
   1,  sfmedir__v1__image_tags__number_ranges,

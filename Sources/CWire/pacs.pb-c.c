@@ -7,49 +7,49 @@
 #endif
 
 #include "pacs.pb-c.h"
-void   sfmedir__v1__refused_object__init
-                     (Sfmedir__V1__RefusedObject         *message)
+void   sfmedir__v1__spooled_object__init
+                     (Sfmedir__V1__SpooledObject         *message)
 {
-  static const Sfmedir__V1__RefusedObject init_value = SFMEDIR__V1__REFUSED_OBJECT__INIT;
+  static const Sfmedir__V1__SpooledObject init_value = SFMEDIR__V1__SPOOLED_OBJECT__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__refused_object__get_packed_size
-                     (const Sfmedir__V1__RefusedObject *message)
+size_t sfmedir__v1__spooled_object__get_packed_size
+                     (const Sfmedir__V1__SpooledObject *message)
 {
-  assert(message->base.descriptor == &sfmedir__v1__refused_object__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__spooled_object__descriptor);
   return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
 }
-size_t sfmedir__v1__refused_object__pack
-                     (const Sfmedir__V1__RefusedObject *message,
+size_t sfmedir__v1__spooled_object__pack
+                     (const Sfmedir__V1__SpooledObject *message,
                       uint8_t       *out)
 {
-  assert(message->base.descriptor == &sfmedir__v1__refused_object__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__spooled_object__descriptor);
   return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
 }
-size_t sfmedir__v1__refused_object__pack_to_buffer
-                     (const Sfmedir__V1__RefusedObject *message,
+size_t sfmedir__v1__spooled_object__pack_to_buffer
+                     (const Sfmedir__V1__SpooledObject *message,
                       ProtobufCBuffer *buffer)
 {
-  assert(message->base.descriptor == &sfmedir__v1__refused_object__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__spooled_object__descriptor);
   return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
 }
-Sfmedir__V1__RefusedObject *
-       sfmedir__v1__refused_object__unpack
+Sfmedir__V1__SpooledObject *
+       sfmedir__v1__spooled_object__unpack
                      (ProtobufCAllocator  *allocator,
                       size_t               len,
                       const uint8_t       *data)
 {
-  return (Sfmedir__V1__RefusedObject *)
-     protobuf_c_message_unpack (&sfmedir__v1__refused_object__descriptor,
+  return (Sfmedir__V1__SpooledObject *)
+     protobuf_c_message_unpack (&sfmedir__v1__spooled_object__descriptor,
                                 allocator, len, data);
 }
-void   sfmedir__v1__refused_object__free_unpacked
-                     (Sfmedir__V1__RefusedObject *message,
+void   sfmedir__v1__spooled_object__free_unpacked
+                     (Sfmedir__V1__SpooledObject *message,
                       ProtobufCAllocator *allocator)
 {
   if(!message)
     return;
-  assert(message->base.descriptor == &sfmedir__v1__refused_object__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__spooled_object__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__gateway_status_reply__init
@@ -367,7 +367,7 @@ void   sfmedir__v1__send_instance_reply__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__send_instance_reply__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
-static const ProtobufCFieldDescriptor sfmedir__v1__refused_object__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__spooled_object__field_descriptors[4] =
 {
   {
     "number",
@@ -375,7 +375,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__refused_object__field_descrip
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__RefusedObject, number),
+    offsetof(Sfmedir__V1__SpooledObject, number),
     NULL,
     NULL,
     0,             /* flags */
@@ -387,7 +387,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__refused_object__field_descrip
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__RefusedObject, calling_title),
+    offsetof(Sfmedir__V1__SpooledObject, calling_title),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -399,7 +399,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__refused_object__field_descrip
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__RefusedObject, file_bytes),
+    offsetof(Sfmedir__V1__SpooledObject, file_bytes),
     NULL,
     NULL,
     0,             /* flags */
@@ -411,40 +411,40 @@ static const ProtobufCFieldDescriptor sfmedir__v1__refused_object__field_descrip
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__RefusedObject, reason),
+    offsetof(Sfmedir__V1__SpooledObject, reason),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__refused_object__field_indices_by_name[] = {
+static const unsigned sfmedir__v1__spooled_object__field_indices_by_name[] = {
   1,   /* field[1] = calling_title */
   2,   /* field[2] = file_bytes */
   0,   /* field[0] = number */
   3,   /* field[3] = reason */
 };
-static const ProtobufCIntRange sfmedir__v1__refused_object__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__spooled_object__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 4 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__refused_object__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__spooled_object__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.RefusedObject",
-  "RefusedObject",
-  "Sfmedir__V1__RefusedObject",
+  "sfmedir.v1.SpooledObject",
+  "SpooledObject",
+  "Sfmedir__V1__SpooledObject",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__RefusedObject),
+  sizeof(Sfmedir__V1__SpooledObject),
   4,
-  sfmedir__v1__refused_object__field_descriptors,
-  sfmedir__v1__refused_object__field_indices_by_name,
-  1,  sfmedir__v1__refused_object__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__refused_object__init,
+  sfmedir__v1__spooled_object__field_descriptors,
+  sfmedir__v1__spooled_object__field_indices_by_name,
+  1,  sfmedir__v1__spooled_object__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__spooled_object__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__gateway_status_reply__field_descriptors[15] =
+static const ProtobufCFieldDescriptor sfmedir__v1__gateway_status_reply__field_descriptors[16] =
 {
   {
     "node",
@@ -573,7 +573,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__gateway_status_reply__field_d
     PROTOBUF_C_TYPE_MESSAGE,
     offsetof(Sfmedir__V1__GatewayStatusReply, n_refused),
     offsetof(Sfmedir__V1__GatewayStatusReply, refused),
-    &sfmedir__v1__refused_object__descriptor,
+    &sfmedir__v1__spooled_object__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -626,6 +626,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__gateway_status_reply__field_d
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "waiting",
+    16,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__GatewayStatusReply, n_waiting),
+    offsetof(Sfmedir__V1__GatewayStatusReply, waiting),
+    &sfmedir__v1__spooled_object__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__gateway_status_reply__field_indices_by_name[] = {
   13,   /* field[13] = answers */
@@ -641,13 +653,14 @@ static const unsigned sfmedir__v1__gateway_status_reply__field_indices_by_name[]
   7,   /* field[7] = spool_bytes */
   12,   /* field[12] = stored_objects */
   1,   /* field[1] = title */
+  15,   /* field[15] = waiting */
   4,   /* field[4] = waiting_objects */
   6,   /* field[6] = waiting_queries */
 };
 static const ProtobufCIntRange sfmedir__v1__gateway_status_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 15 }
+  { 0, 16 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__gateway_status_reply__descriptor =
 {
@@ -657,7 +670,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__gateway_status_reply__descriptor =
   "Sfmedir__V1__GatewayStatusReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__GatewayStatusReply),
-  15,
+  16,
   sfmedir__v1__gateway_status_reply__field_descriptors,
   sfmedir__v1__gateway_status_reply__field_indices_by_name,
   1,  sfmedir__v1__gateway_status_reply__number_ranges,

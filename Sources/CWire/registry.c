@@ -17,6 +17,7 @@
 #include "mo.pb-c.h"
 #include "mu.pb-c.h"
 #include "pacs.pb-c.h"
+#include "reader.pb-c.h"
 #include "raft.pb-c.h"
 #include "audit.pb-c.h"
 #include "echo.pb-c.h"
@@ -246,7 +247,7 @@ static const sfm_registered_message messages[] = {
   {"mu", &sfmedir__v1__similar_header__descriptor},
   {"mu", &sfmedir__v1__open_page_header__descriptor},
   {"mu", &sfmedir__v1__open_page_reply__descriptor},
-  {"pacs", &sfmedir__v1__refused_object__descriptor},
+  {"pacs", &sfmedir__v1__spooled_object__descriptor},
   {"pacs", &sfmedir__v1__gateway_status_reply__descriptor},
   {"pacs", &sfmedir__v1__refused_selection__descriptor},
   {"pacs", &sfmedir__v1__refused_count__descriptor},
@@ -254,6 +255,10 @@ static const sfm_registered_message messages[] = {
   {"pacs", &sfmedir__v1__synced_instances__descriptor},
   {"pacs", &sfmedir__v1__send_instance_header__descriptor},
   {"pacs", &sfmedir__v1__send_instance_reply__descriptor},
+  {"reader", &sfmedir__v1__reader_request__descriptor},
+  {"reader", &sfmedir__v1__reader_frame__descriptor},
+  {"reader", &sfmedir__v1__reader_preview__descriptor},
+  {"reader", &sfmedir__v1__reader_reply__descriptor},
   {"raft", &sfmedir__v1__shadow_placement__descriptor},
   {"raft", &sfmedir__v1__begin_upload__descriptor},
   {"raft", &sfmedir__v1__commit_upload__descriptor},

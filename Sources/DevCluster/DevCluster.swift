@@ -2,6 +2,7 @@ import Base
 import ClusterClient
 import Glibc
 import Logging
+import Processes
 import RPC
 import Terminal
 
@@ -47,7 +48,7 @@ package struct DevCluster: Sendable {
         advice: "'sfmedir dev up --dir \(folder.path)' creates one")
     }
     let processes = DevProcesses(
-      folder: folder, executableDirectory: try Spawn.executableDirectory())
+      folder: folder, executableDirectory: ChildProcess.programFolder)
     return DevCluster(folder: folder, plan: plan, processes: processes, logger: logger)
   }
 
@@ -66,7 +67,7 @@ package struct DevCluster: Sendable {
     remark: @escaping @Sendable (String) -> Void
   ) async throws -> (cluster: DevCluster, started: [DevNode], health: [(DevNode, DevHealth)]) {
     let processes = DevProcesses(
-      folder: folder, executableDirectory: try Spawn.executableDirectory())
+      folder: folder, executableDirectory: ChildProcess.programFolder)
     var plan = try plan(for: folder, settings, processes)
     if settings.wantsGateway, plan.nodes(.gateway).isEmpty {
       // Stopped daemons leave their ports free.

@@ -11,7 +11,10 @@ package struct DevProcesses: Sendable {
 
   /// Throws if a daemon's program is missing.
   package func checkExecutables(_ nodes: [DevNode]) throws {
-    let missing = Set(nodes.map(executable)).filter { access($0, X_OK) != 0 }.sorted()
+    let hasReaders = nodes.contains { [.imageOwner, .imageUser].contains($0.role) }
+    let programs =
+      nodes.map(executable) + (hasReaders ? ["\(executableDirectory)/sfmedir-reader"] : [])
+    let missing = Set(programs).filter { access($0, X_OK) != 0 }.sorted()
     guard let first = missing.first else { return }
     throw CommandFailure(
       .notFound, "\(missing.joined(separator: ", ")) missing or not executable",

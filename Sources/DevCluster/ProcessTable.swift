@@ -47,17 +47,19 @@ package enum ProcessTable {
     return (state, ticks)
   }
 
-  /// The user and system time that a process has used, in seconds; nil if it does not exist.
-  package static func processorSeconds(of pid: pid_t) -> Double? {
-    guard let line = try? text("/proc/\(pid)/stat"), let bracket = line.lastIndex(of: ")") else {
-      return nil
+  /// The user and system time that a process and its children have used, in seconds.
+  package static func processorSeconds(of pid: pid_t) -> Double {
+    let pids = ((try? Files.names(in: "/proc")) ?? []).compactMap { pid_t($0) }
+    let ticks = pids.reduce(0 as UInt64) { sum, other in
+      guard let line = try? text("/proc/\(other)/stat"), let bracket = line.lastIndex(of: ")")
+      else { return sum }
+      // `fields` starts with field 3 of the line. Field 4 is the parent. Fields 14 to 17 are the
+      // times of the process and of its ended children.
+      let fields = line[line.index(after: bracket)...].split(separator: " ")
+      guard fields.count > 14, other == pid || pid_t(fields[1]) == pid else { return sum }
+      return fields[11...14].compactMap { UInt64($0) }.reduce(sum, +)
     }
-    let fields = line[line.index(after: bracket)...].split(separator: " ")
-    // Fields 14 and 15 of the line; `fields` starts with field 3.
-    guard fields.count > 12, let user = UInt64(fields[11]), let system = UInt64(fields[12]) else {
-      return nil
-    }
-    return Double(user + system) / Double(max(1, sysconf(Int32(_SC_CLK_TCK))))
+    return Double(ticks) / Double(max(1, sysconf(Int32(_SC_CLK_TCK))))
   }
 
   package static var processorCount: Int { max(1, sysconf(Int32(_SC_NPROCESSORS_ONLN))) }

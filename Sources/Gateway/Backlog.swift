@@ -14,6 +14,11 @@ struct Backlog {
   var count: Int { waiting.count + running.count }
   var oldestSeconds: UInt64 { (running + waiting.prefix(1)).map(\.ageSeconds).max() ?? 0 }
 
+  /// The oldest objects that are not refused.
+  func pending(_ count: Int) -> [SpoolEntry] {
+    Array((running + waiting.prefix(count)).sorted { $0.number < $1.number }.prefix(count))
+  }
+
   func isPending(_ instance: String) -> Bool { copies[instance] != nil }
 
   mutating func add(_ entry: SpoolEntry) {
@@ -45,6 +50,14 @@ struct Backlog {
     running.removeAll { $0.number == entry.number }
     copies[entry.instance] = copies[entry.instance].flatMap { $0 > 1 ? $0 - 1 : nil }
     if entry.refusal != nil { add(entry) }
+  }
+
+  /// Removes objects that wait, or that run and whose task has ended.
+  mutating func takePending(where isTaken: (UInt64) -> Bool) -> [SpoolEntry] {
+    let taken = (running + waiting).filter { isTaken($0.number) }
+    waiting.removeAll { isTaken($0.number) }
+    for entry in taken { finish(entry) }
+    return taken
   }
 
   /// Removes refused objects; all if no number is given. Leaves those with a pending copy.

@@ -9,6 +9,9 @@ final class Forwarder: Sendable {
   /// The last error of each running object.
   private let problems = Locked<[UInt64: String]>([:])
 
+  /// The task of each running object. It changes only under the lock of `backlog`.
+  private let tasks = Locked<[UInt64: Task<Void, Never>]>([:])
+
   /// An object is refused after so many failures that no outage explains.
   private static let maximumFailures = 8
   /// By default, the owner takes no more.
@@ -59,9 +62,23 @@ final class Forwarder: Sendable {
     }
   }
 
+  /// Deletes refused or waiting objects; all refused ones if no number is given.
   func discard(_ numbers: [UInt64]) async throws -> Int {
-    let entries = backlog.withLock { $0.takeRefused(Set(numbers)) }
-    do { try await offload { [context] in try context.spool.remove(entries) } } catch {
+    let chosen = Set(numbers)
+    var (entries, running) = backlog.withLock { backlog in
+      let running = tasks.withLock { $0.filter { chosen.contains($0.key) } }
+      return (backlog.takePending { chosen.contains($0) && running[$0] == nil }, running)
+    }
+    for task in running.values { task.cancel() }
+    for task in running.values { await task.value }
+    entries += backlog.withLock { backlog in
+      // A cancelled task stays in the list. A retry may have started another one meanwhile.
+      let ended = running.filter { number, task in tasks.withLock { $0[number] == task } }
+      for number in ended.keys { forget(number) }
+      return backlog.takePending { ended[$0] != nil } + backlog.takeRefused(chosen)
+    }
+    defer { startMore() }
+    do { try await offload { [context, entries] in try context.spool.remove(entries) } } catch {
       for entry in entries { add(entry) }
       throw error
     }
@@ -69,24 +86,34 @@ final class Forwarder: Sendable {
   }
 
   func report(into status: inout GatewayStatusReply) {
-    let refused = backlog.withLock {
+    let (refused, pending) = backlog.withLock {
       (status.waitingObjects, status.oldestWaitingSeconds) = (UInt64($0.count), $0.oldestSeconds)
-      return Array($0.refused.values.joined())
+      return (Array($0.refused.values.joined()), $0.pending(100))
+    }
+    func described(_ entry: SpoolEntry) -> SpooledObject {
+      SpooledObject(
+        number: entry.number, callingTitle: entry.title, fileBytes: entry.sizeBytes,
+        reason: entry.refusal ?? problems.withLock { $0[entry.number] } ?? "")
     }
     status.refusedObjects = UInt64(refused.count)
-    status.refused = refused.sorted { $0.number < $1.number }.prefix(100).map {
-      RefusedObject(
-        number: $0.number, callingTitle: $0.title, fileBytes: $0.sizeBytes,
-        reason: $0.refusal ?? "")
-    }
+    status.refused = refused.sorted { $0.number < $1.number }.prefix(100).map(described)
+    status.waiting = pending.map(described)
     status.problems += problems.withLock { Set($0.values) }.sorted().map { "storing: \($0)" }
   }
 
   private func startMore() {
-    while let entry = backlog.withLock({ $0.next() }) {
-      // It fails only if the daemon stops, and then the object stays in the spool.
-      context.spawn { try? await self.forward(entry) }
+    backlog.withLock { backlog in
+      while let entry = backlog.next() {
+        // It fails only if it is cancelled, and then the object stays in the spool.
+        let task = context.spawn { try? await self.forward(entry) }
+        tasks.withLock { $0[entry.number] = task }
+      }
     }
+  }
+
+  private func forget(_ number: UInt64) {
+    tasks.withLock { $0[number] = nil }
+    problems.withLock { $0[number] = nil }
   }
 
   private func forward(_ original: SpoolEntry) async throws {
@@ -105,8 +132,10 @@ final class Forwarder: Sendable {
       return true
     }
     if entry.refusal == nil { context.counters.withLock { $0.stored += 1 } }
-    problems.withLock { $0[entry.number] = nil }
-    backlog.withLock { $0.finish(entry) }
+    backlog.withLock {
+      forget(entry.number)
+      $0.finish(entry)
+    }
     startMore()
   }
 

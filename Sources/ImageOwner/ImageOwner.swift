@@ -3,6 +3,7 @@ import Enrollment
 import ImagePipeline
 import Logging
 import Messages
+import PictureReading
 import RPC
 import Similarity
 
@@ -24,8 +25,11 @@ public final class ImageOwner: Sendable {
   let gatewayRemovals = Locked(GatewayRemovals())
   /// Limits the uploads from the first byte of a file to the master's reply.
   let imagesInWork: AdmissionGate
-  /// Limits the images that are decoded, hashed and encrypted at the same time.
-  let computing: AdmissionGate
+  /// Limits the deflated files that are sealed at the same time.
+  let inflating: AdmissionGate
+  let readers: ReaderPool
+  /// The images that re-coding does not try again.
+  let unreadable = Locked<Set<[UInt8]>>([])
   /// Counts the passes that spread an outcome, so that a concurrent upload notices them.
   let outcomePasses = Locked<UInt64>(0)
   /// Identifies this process in requests to the masters, which detect repeated requests.
@@ -39,13 +43,15 @@ public final class ImageOwner: Sendable {
 
   public init(
     identity: Identity, certificateExpiresAtMilliseconds: @escaping @Sendable () -> UInt64,
-    models: ModelSource, keys: KeySource, master: ServiceClient, anyMaster: ServiceClient? = nil,
+    models: ModelSource, readers: ReaderPool, keys: KeySource, master: ServiceClient,
+    anyMaster: ServiceClient? = nil,
     limits: ImageOwnerLimits = ImageOwnerLimits(), rules: [CollectionRule] = [],
     pseudonymises: Bool = true, inputs: InputCache? = nil, audit: (any AuditTrail)? = nil,
     entropy: any Entropy = SystemEntropy(), logger: Logger
   ) {
     self.identity = identity
     self.models = models
+    self.readers = readers
     self.inputs = inputs
     self.keys = keys
     self.master = master
@@ -60,8 +66,8 @@ public final class ImageOwner: Sendable {
       name: "images in work", places: limits.imagesInWork, bytes: limits.memoryBytes,
       queueLimit: limits.queueLimit)
     // Every waiting image already has a place in `imagesInWork`, which limits the queue.
-    computing = AdmissionGate(
-      name: "images being encrypted", places: limits.workers, bytes: limits.memoryBytes,
+    inflating = AdmissionGate(
+      name: "deflated files", places: min(limits.workers, 4) + 1, bytes: 1,
       queueLimit: limits.imagesInWork)
     status = NodeStatus(
       identity: identity, certificateExpiresAtMilliseconds: certificateExpiresAtMilliseconds,

@@ -4,7 +4,7 @@ import Glibc
 public struct ImageOwnerLimits: Sendable {
   /// Size of the largest file, in bytes.
   public var maximumImageBytes = 256 << 20
-  /// Number of images that are decoded and encrypted at the same time.
+  /// Number of images that are decoded at the same time.
   public var workers = max(1, Int(sysconf(Int32(_SC_NPROCESSORS_ONLN))))
   /// Number of uploads that may wait. Further uploads are refused.
   public var queueLimit = 256
@@ -18,8 +18,7 @@ public struct ImageOwnerLimits: Sendable {
   /// Number of uploads in progress. While some are encrypted, others are transferred.
   var imagesInWork: Int { workers * 4 }
 
-  /// Limit for files and encrypted images in memory. Decoded pictures need additional memory: one
-  /// for each worker, limited by the decoder.
+  /// Limit for files and encrypted images in memory. Decoded pictures are in the readers.
   var memoryBytes: Int { max(1 << 30, Self.memoryBytes(ofFile: maximumImageBytes)) }
 
   /// Memory for the file, its pseudonymised form and its encrypted form during an upload.

@@ -46,7 +46,7 @@ extension ImageOwner {
     let (before, after) = (old.tags?.dicom, new.tags?.dicom)
     // The content of a report includes its patient id, so a correction changes both.
     let isSameDocument =
-      stored.pictures.isEmpty && !old.lossy && before?.studyUid == after?.studyUid
+      old.tags?.width == 0 && !old.lossy && before?.studyUid == after?.studyUid
     guard isWorse || isSameDocument || before?.patientID == after?.patientID else {
       throw RPCError(
         .invalidArgument,

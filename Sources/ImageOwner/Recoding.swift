@@ -1,9 +1,9 @@
 import Base
 import Enrollment
-import Glibc
 import ImagePipeline
 import Logging
 import Messages
+import PictureReading
 import RPC
 
 /// Gives stored images the codes of the present models (docs/design/models.md).
@@ -78,7 +78,7 @@ extension ImageOwner {
   private func recode(_ records: [ImageRecord], to set: ModelSet) async throws -> Int {
     var (batches, bytes): ([SetCodesRequest], Int) = ([], Self.batchBytes)
     var failure: Logger.Metadata?
-    for record in records {
+    for record in records where !unreadable.withLock({ $0.contains(record.imageID) }) {
       try await uploads.waitUntilQuiet(for: .milliseconds(200))
       try Task.checkCancellation()
       guard models.set.codes(like: set) else { return 0 }
@@ -89,6 +89,7 @@ extension ImageOwner {
         bytes += image.encoded().count
       } catch {
         if RPCError(answering: error).reason == "NoSuchImage" { continue }
+        if error is Unreadable { unreadable.withLock { _ = $0.insert(record.imageID) } }
         failure = ["image": "\(record.imageID.hex.prefix(32))", "reason": "\(error)"]
       }
     }
@@ -104,15 +105,13 @@ extension ImageOwner {
   private func recoded(_ record: ImageRecord, to set: ModelSet) async throws -> RecodedImage {
     let recoder = try RecordRecoder(record, models: set, keys: keys.ring, entropy: entropy)
     let id = record.imageID
-    let cached = try await atLowPriority { [inputs] in
-      try recoder.recoded(fromInputs: inputs?.read(id) ?? [])
-    }
-    if let cached { return cached }
+    let kept = try await offload { [inputs] in inputs?.read(id) ?? [] }
+    if let cached = try await recoder.recoded(fromInputs: kept, by: readers) { return cached }
     try await Task.sleep(for: .seconds(1) / limits.recodePerSecond)
     inputs?.expect(id)
     defer { inputs?.stopExpecting(id) }
     let sealed = try await fetch(record)
-    let result = try await atLowPriority { try recoder.recoded(fromImage: sealed) }
+    let result = try await recoder.recoded(fromImage: sealed, by: readers)
     await inputs?.write(result.inputs, of: id)
     return result.image
   }
@@ -142,24 +141,5 @@ extension CallContext {
 extension ModelSet {
   fileprivate func codes(like other: ModelSet) -> Bool {
     stored.map(\.origin) == other.stored.map(\.origin) && retiredSpaces == other.retiredSpaces
-  }
-}
-
-/// Runs on a new thread, because a thread cannot raise its priority again.
-///
-/// The thread is not in the idle class: it shares locks with uploads, and on a busy machine it
-/// could hold one for seconds.
-private func atLowPriority<Value: Sendable>(_ body: @escaping @Sendable () throws -> Value)
-  async throws -> Value
-{
-  try await withCheckedThrowingContinuation { continuation in
-    let failure = startDetachedThread {
-      // On Linux this affects the calling thread only.
-      _ = nice(10)
-      continuation.resume(with: Result { try body() })
-    }
-    guard failure != 0 else { return }
-    continuation.resume(
-      throwing: RPCError(.resourceExhausted, "cannot start a thread (error \(failure))"))
   }
 }

@@ -1,7 +1,9 @@
+import Base
 import Enrollment
 import ImagePipeline
 import Logging
 import Messages
+import PictureReading
 import RPC
 
 extension ImageOwner {
@@ -45,7 +47,7 @@ extension ImageOwner {
     async throws -> StoreImageReply
   {
     var image = try await sealed(
-      file, into: requested.isEmpty ? CollectionName.defaultName : requested)
+      file, into: requested.isEmpty ? CollectionName.defaultName : requested, for: context.caller)
     context.audit(images: [image.record.imageID])
     let chosen = requested.isEmpty ? rules.collection(for: image.tags) : requested
     let objection = rules.objection(to: image.tags, in: chosen)
@@ -75,13 +77,24 @@ extension ImageOwner {
     return reply
   }
 
-  private func sealed(_ file: PlainImage, into collection: String) async throws -> SealedImage {
+  private func sealed(_ file: PlainImage, into collection: String, for caller: Identity?)
+    async throws -> SealedImage
+  {
     let sealer = ImageSealer(
       owner: identity.node, models: models.set, keys: try await ring(with: collection),
       pseudonymises: pseudonymises, keepsInputs: inputs?.isOn ?? false, entropy: entropy)
-    let pass = try await computing.enter()
-    defer { pass.leave() }
-    return try await offload { try sealer.seal(file, into: collection) }
+    let reading = try await readers.read(file.bytes, sealer.job, for: caller)
+    guard file.isDeflated else {
+      return try await offload { try sealer.seal(file, reading, into: collection) }
+    }
+    return try await inflating.run(for: caller) {
+      // The shared threads must stay free for other uploads.
+      let thread = SerialThread()
+      defer { thread.stop() }
+      return try await withTaskExecutorPreference(thread) {
+        try sealer.seal(file, reading, into: collection)
+      }
+    }
   }
 
   /// Sends the image, and does what the leader's refusals ask for.

@@ -1,7 +1,6 @@
 import DeepHash
 import Enrollment
 import ImageCipher
-import Imaging
 import Messages
 
 /// Masks hash codes. The masked code is the trapdoor of the paper.
@@ -56,16 +55,5 @@ public struct CodeMasker: Sendable {
       throw .keyMissing(.index, version: version)
     }
     return CodeMask(key: key, keyVersion: version, codeSpace: codeSpace, codeBits: bits)
-  }
-}
-
-extension ImageDecoder {
-  /// Like `decode`, but throws the error type of the pipeline.
-  public static func picture(of file: [UInt8]) throws(PipelineError) -> DecodedImage {
-    do throws(ImageError) {
-      return try decode(file)
-    } catch {
-      throw .undecodable(error)
-    }
   }
 }

@@ -1,8 +1,9 @@
 import Base
+import Dicom
 import Enrollment
 import ImageCipher
-import Imaging
 import Messages
+import PictureReading
 import Similarity
 
 /// A file to upload, before encryption.
@@ -10,6 +11,8 @@ public struct PlainImage: Sendable {
   public let bytes: [UInt8]
   /// SHA-256 of `bytes`.
   public let digest: [UInt8]
+  /// Whether sealing inflates the file. That may take seconds even if the file is small.
+  public let isDeflated: Bool
   /// The name without folders. May be empty.
   public let fileName: String
   public let tags: [TagEntry]
@@ -24,6 +27,7 @@ public struct PlainImage: Sendable {
     self.tags = tags
     self.bytes = bytes
     digest = sha256(bytes)
+    isDeflated = (try? DicomObject(prefix: bytes))?.transferSyntax == TransferSyntax.deflated
   }
 }
 
@@ -68,17 +72,19 @@ public struct ImageSealer: Sendable {
     self.pseudonymises = pseudonymises
   }
 
-  /// Decodes the file, computes and masks its hash code, and encrypts everything. This is
-  /// CPU-bound, so do not call it on an event loop.
-  public func seal(_ file: PlainImage, into collection: String = CollectionName.defaultName)
+  /// What a reader must find out before ``seal(_:_:into:)``.
+  public var job: ReadJob { ReadJob(.indexed, models: models.stored) }
+
+  /// Masks the hash codes and encrypts everything. This is CPU-bound, so do not call it on an event
+  /// loop.
+  public func seal(_ file: PlainImage, _ reading: Reading, into collection: String)
     throws(PipelineError) -> SealedImage
   {
     let naming = try ImageNaming(owner: owner, keys: keys)
     let imageID = naming.imageID(fileDigest: file.digest)
     let name = KeyName.image(CollectionName(owner: owner, name: collection))
     guard let current = keys.current(name) else { throw .keyMissing(name, version: 0) }
-    let pictures = try FilePictures(file.bytes)
-    var prepared = try PreparedFile(file, pictures, naming: naming, pseudonymises: pseudonymises)
+    let prepared = try PreparedFile(file, reading, naming: naming, pseudonymises: pseudonymises)
     let tokens = SubjectTokens(
       of: prepared.subject, tags: file.tags, owner: owner, imageID: imageID, naming: naming)
     let dataKey = SecretBytes(randomCount: QMS1.keyBytes, entropy: entropy)
@@ -90,27 +96,25 @@ public struct ImageSealer: Sendable {
       imageKeyVersion: current.version,
       imageKeyFingerprint: KeyRing.fingerprint(of: current.key), collection: collection,
       patientToken: tokens.withholding, aliasToken: tokens.alias, tokens: prepared.tokens)
-    var (remarks, bits): ([PictureRemark], Int) = ([], 0)
+    var remarks: [PictureRemark] = []
     var inputs = NetworkInputs()
-    for frame in pictures.indexed {
-      guard let image = try pictures.image(frame: frame) else { continue }
-      let description = models.current.description(of: image)
+    for found in reading.pictures {
+      guard let description = found.descriptions.first else { continue }
       let picture = PlainPicture(
-        frame: UInt32(frame), coded: try coded(image, description, tokens),
+        frame: found.frame, coded: try coded(found.descriptions, tokens),
         regions: PictureRegions(canvas: description.canvas).bytes)
       record.pictures.append(
         picture.sealed(in: imageID, owner: owner, under: current, entropy: entropy))
       if keepsInputs { inputs.add(description.canvas, frame: picture.frame) }
-      prepared.setSize(of: image)
-      bits = image.bitsPerSample
       // The middle frame speaks for the file.
-      if frame <= pictures.count / 2 { remarks = description.remarks }
+      if found.frame <= reading.frameCount / 2 { remarks = description.remarks }
     }
     let shared = prepared.contents.shared
     let sealed = QMS1.encrypt(
       plaintext: prepared.bytes, key: dataKey, width: shared.width, height: shared.height,
       channels: 1,
-      bitsPerSample: UInt8(bits), digest: shared.fileDigest, entropy: entropy,
+      bitsPerSample: reading.pictures.last?.bitsPerSample ?? 0, digest: shared.fileDigest,
+      entropy: entropy,
       cores: file.bytes.count > Self.parallelBytes ? QMS1.availableCores : 1)
     (record.sealedBytes, record.sealedTag) = (UInt64(sealed.count), sealed.suffix(QMS1.tagBytes))
     try prepared.contents.seal(
@@ -122,14 +126,11 @@ public struct ImageSealer: Sendable {
         ? [] : inputs.sealed(of: imageID, dataKey: dataKey, entropy: entropy))
   }
 
-  /// - Parameter first: the description by the current model.
-  private func coded(_ image: GrayImage, _ first: PictureDescription, _ tokens: SubjectTokens)
+  private func coded(_ descriptions: [PictureDescription], _ tokens: SubjectTokens)
     throws(PipelineError) -> [CodedPicture]
   {
     var coded: [CodedPicture] = []
-    for model in models.stored {
-      let description =
-        coded.isEmpty ? first : model.description(of: model.readsCanvas ? first.canvas : image)
+    for (model, description) in zip(models.stored, descriptions) {
       coded.append(
         try CodedPicture(description, by: model, tokens: tokens.patient + tokens.study, keys: keys))
     }

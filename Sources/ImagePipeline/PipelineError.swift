@@ -1,13 +1,13 @@
 import Enrollment
-import Imaging
 import Messages
+import PictureReading
 import RPC
 import Similarity
 
 /// Why a file cannot be stored, or a stored image cannot be opened.
 public enum PipelineError: Error, Equatable, Sendable, CustomStringConvertible {
   /// The file cannot be decoded. Nothing was stored.
-  case undecodable(ImageError)
+  case undecodable(Unreadable)
   /// The file or its encrypted form is larger than the limit.
   case imageTooLarge(sizeBytes: UInt64, maximumBytes: Int)
   /// A file name or a tag violates ``TagLimits``.
@@ -31,7 +31,7 @@ public enum PipelineError: Error, Equatable, Sendable, CustomStringConvertible {
 
   public var description: String {
     switch self {
-    case .undecodable(let error): "this file cannot be stored or searched: \(error)"
+    case .undecodable(let verdict): verdict.rpcError.message
     case .imageTooLarge(let size, let maximum):
       "the image has \(size) bytes; the limit is \(maximum)"
     case .unusableTags(let why): why
@@ -54,11 +54,7 @@ public enum PipelineError: Error, Equatable, Sendable, CustomStringConvertible {
 extension PipelineError: RPCErrorConvertible {
   public var rpcError: RPCError {
     switch self {
-    case .undecodable(.outOfMemory):
-      RPCError(.resourceExhausted, description, reason: "OutOfMemory")
-    case .undecodable(.unrecognisedFormat), .undecodable(.noPixels):
-      RPCError(.invalidArgument, description, reason: "NotAnImage")
-    case .undecodable: RPCError(.invalidArgument, description, reason: "UndecodableImage")
+    case .undecodable(let verdict): verdict.rpcError
     case .imageTooLarge: RPCError(.resourceExhausted, description, reason: "ImageTooLarge")
     case .unusableTags: RPCError(.invalidArgument, description, reason: "UnusableTags")
     case .otherKey: RPCError(.failedPrecondition, description, reason: "OtherKey")

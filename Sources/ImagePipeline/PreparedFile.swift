@@ -3,13 +3,14 @@ import Dicom
 import ImageCipher
 import Imaging
 import Messages
+import PictureReading
 
 /// A file before encryption, split into the part for other sites and the part for its own.
 struct PreparedFile {
   /// What the shadows will hold.
   private(set) var bytes: [UInt8]
   private(set) var contents: RecordContents
-  private(set) var subject: DicomSubject?
+  private(set) var subject: DicomSummary?
   private(set) var tokens: StudyTokens?
   private(set) var effects = StudyEffects()
 
@@ -17,17 +18,20 @@ struct PreparedFile {
   private static let maximumRejected = 10_000
 
   init(
-    _ file: PlainImage, _ pictures: FilePictures, naming: ImageNaming, pseudonymises: Bool
+    _ file: PlainImage, _ reading: Reading, naming: ImageNaming, pseudonymises: Bool
   ) throws(PipelineError) {
+    // A reader must not decide whether a file is pseudonymised, so the format is not its word.
+    guard let format = ImageFormat.sniffed(from: file.bytes),
+      format == .dicom || reading.failure == nil
+    else { throw .undecodable(reading.failure ?? .crashed) }
     bytes = file.bytes
     contents = RecordContents(
       shared: ImageTags(
-        fileName: file.fileName, format: pictures.format.rawValue,
-        frames: UInt32(clamping: pictures.count),
+        fileName: file.fileName, format: format.rawValue, frames: reading.frameCount,
         fileBytes: UInt64(bytes.count), fileDigest: file.digest, tags: file.tags))
     let id = naming.imageID(fileDigest: file.digest)
-    if pictures.format == .dicom {
-      try describeDicom(pictures, naming)
+    if format == .dicom {
+      try describeDicom(pixels: reading.pixelDigest, naming)
       if pseudonymises { pseudonymise(as: id, naming) }
     } else if pseudonymises, file.tags.contains(where: { $0.key == SubjectTokens.patientTag }) {
       contents.identity = ImageIdentity(tags: contents.shared)
@@ -35,34 +39,43 @@ struct PreparedFile {
         [SubjectTokens.patientTag, SubjectTokens.studyTag].contains($0.key)
       }
       // File names often repeat the patient's id.
-      contents.shared.fileName = "\(id).\(pictures.format.rawValue)"
+      contents.shared.fileName = "\(id).\(format.rawValue)"
       contents.shared.pseudonymised = true
+    }
+    describePictures(reading)
+    if ![.png, .jpeg, .dicom].contains(format) {
+      keepAtSite("its header may name the patient, and a volume may show a face")
     }
   }
 
-  mutating func setSize(of image: GrayImage) {
-    let (width, height) = (UInt32(image.width), UInt32(image.height))
-    (contents.shared.width, contents.shared.height) = (width, height)
-    contents.identity?.tags?.width = width
-    contents.identity?.tags?.height = height
+  private mutating func describePictures(_ reading: Reading) {
+    let size = reading.pictures.last?.storedSize ?? (0, 0)
+    let isCase = reading.pictures.contains { $0.exclusion == nil }
+    let exclusion = isCase ? "" : reading.pictures.first?.exclusion?.description
+    // A decoder's message may quote the file, so other sites do not get it.
+    let noCase = exclusion ?? "it has no usable picture"
+    (contents.shared.width, contents.shared.height, contents.shared.noCase) = (
+      size.0, size.1, noCase
+    )
+    contents.identity?.tags?.width = size.0
+    contents.identity?.tags?.height = size.1
+    contents.identity?.tags?.noCase = exclusion ?? reading.failure?.description ?? noCase
   }
 
-  private mutating func describeDicom(_ pictures: FilePictures, _ naming: ImageNaming)
+  private mutating func describeDicom(pixels: [UInt8]?, _ naming: ImageNaming)
     throws(PipelineError)
   {
-    if case .frames(let file) = pictures { subject = file.subject }
     let whole = try? DicomObject(bytes)
     guard let object = whole ?? (try? DicomObject(prefix: bytes)) else { return }
     guard !object.dataSet.isAnswer else { throw .ownAnswer }
     let summary = object.summary
-    if !summary.patientID.isEmpty || subject == nil { subject = DicomSubject(summary) }
+    subject = summary
     contents.shared.dicom = DicomTags(summary)
     contents.shared.burntInText = object.mayShowText
     guard contents.shared.encoded().count <= TagLimits.maximumDicomBytes else {
       throw .unusableTags(
         "the tags of a DICOM object may have \(TagLimits.maximumDicomBytes) bytes")
     }
-    let pixels = try pictures.pixelDigest()
     contents.identity = ImageIdentity(
       tags: contents.shared,
       contentDigest: pixels ?? sha256(Array(bytes.dropFirst(object.dataSetOffset))),
@@ -150,15 +163,6 @@ extension DataSet {
       let numbers = text.split { $0 == "\\" || $0 == " " }
       return numbers.map { Double($0)?.description ?? String($0) }.joined(separator: " ")
     }
-  }
-}
-
-extension DicomSubject {
-  fileprivate init(_ summary: DicomSummary) {
-    self.init()
-    patientID = Array(summary.patientID.utf8)
-    issuerOfPatientID = Array(summary.issuer.utf8)
-    studyInstanceUID = Array(summary.studyUID.utf8)
   }
 }
 

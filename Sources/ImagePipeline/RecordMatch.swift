@@ -2,8 +2,8 @@ import Base
 import DeepHash
 import Enrollment
 import ImageCipher
-import Imaging
 import Messages
+import PictureReading
 import Similarity
 
 /// Whether a record describes the picture in its file. Only users can check this, because masters
@@ -20,22 +20,21 @@ public enum RecordMatch: Comparable, Sendable {
 
   public var isFalse: Bool { self >= .otherCode }
 
-  /// Decodes the file and runs networks, so do not call it on an event loop.
-  public init(_ record: ImageRecord, file: [UInt8], models: ModelSet, keys: KeyRing)
+  /// What a reader must find out about the record's file. Nil if there is nothing to check.
+  public static func job(for record: ImageRecord, models: ModelSet) -> ReadJob? {
+    guard !record.pictures.isEmpty else { return nil }
+    return ReadJob(.listed, frames: record.pictures.map(\.frame), models: models.judges(of: record))
+  }
+
+  public init(_ record: ImageRecord, _ reading: Reading, models: ModelSet, keys: KeyRing)
     throws(PipelineError)
   {
     self = .matches
-    guard let id = ImageID(record.imageID), !record.pictures.isEmpty else { return }
-    let pictures: FilePictures
-    do { pictures = try FilePictures(file) } catch {
-      if case .undecodable(.outOfMemory) = error { throw error }
-      self = .otherPicture
-      return
-    }
-    let opener = DescriptorOpener(keys)
+    guard let id = ImageID(record.imageID) else { return }
+    let (opener, versions) = (DescriptorOpener(keys), models.judges(of: record).map(\.version))
     for picture in record.pictures {
-      guard let image = try pictures.image(frame: Int(picture.frame)),
-        case let actual = models.current.description(of: image),
+      guard let found = reading.pictures.first(where: { $0.frame == picture.frame })?.descriptions,
+        let actual = found.first,
         let plain = try? PlainPicture(picture, in: id, of: record.collectionName, opener: opener),
         plain.coded.allSatisfy({ $0.looks(like: actual.descriptor) })
       else {
@@ -46,10 +45,10 @@ public enum RecordMatch: Comparable, Sendable {
         let judges = models.judges(of: code)
         guard let first = judges.first else { continue }
         let claimed = try CodeMasker(codeSpace: code.codeSpace, keys: keys).plain(code)
-        let isConfirmed = judges.contains { model in
-          let own = model.version == models.current.version ? actual : model.description(of: image)
+        let isConfirmed = zip(versions, found).contains { version, own in
           // Another processor may round an output near 0 to the other side.
-          return (claimed ^ own.code.bits).nonzeroBitCount <= model.codeBits / 8
+          judges.contains { $0.version == version }
+            && (claimed ^ own.code.bits).nonzeroBitCount <= own.code.length / 8
         }
         if isConfirmed { continue }
         self = max(self, first.origin == code.origin ? .otherCode : .unconfirmedCode)
@@ -73,6 +72,14 @@ extension ModelSet {
     guard searchedSpaces.contains(code.codeSpace) else { return [] }
     let comparable = all.filter { $0.codeSpace == code.codeSpace && $0.codeBits == Int(code.bits) }
     return comparable.first { $0.origin == code.origin }.map { [$0] } ?? comparable
+  }
+
+  /// The current model, then the other judges of the record's codes.
+  fileprivate func judges(of record: ImageRecord) -> [HashModel] {
+    var seen: Set<String> = []
+    return ([current] + record.pictures.flatMap(\.codes).flatMap { judges(of: $0) }).filter {
+      seen.insert($0.version).inserted
+    }
   }
 
   /// Differs between two sets that may judge a record differently.

@@ -1,12 +1,12 @@
 import Base
 import Enrollment
 import ImageCipher
-import Imaging
 import Messages
+import PictureReading
+import RPC
 import Similarity
 
-/// Gives a stored record the codes and descriptors of the present models. Its methods run the
-/// networks, so do not call them on an event loop.
+/// Gives a stored record the codes and descriptors of the present models.
 public struct RecordRecoder: Sendable {
   private let record: ImageRecord
   private let id: ImageID
@@ -35,23 +35,39 @@ public struct RecordRecoder: Sendable {
   }
 
   /// Nil if the image itself is needed. Deleting a code needs no inputs.
-  public func recoded(fromInputs sealed: [UInt8]) throws -> RecodedImage? {
+  public func recoded(fromInputs sealed: [UInt8], by readers: ReaderPool) async throws
+    -> RecodedImage?
+  {
+    if models.isEmpty { return try recoded([]).image }
     guard models.allSatisfy(\.readsCanvas) else { return nil }
     let inputs = NetworkInputs(sealed: sealed, of: id, dataKey: opened.dataKey)
-    return try recoded { inputs.canvases[$0] }?.image
+    let frames = Set(record.pictures.map(\.frame)).sorted()
+    let canvases = frames.compactMap { inputs.canvases[$0] }
+    guard canvases.count == frames.count else { return nil }
+    let bytes = canvases.flatMap { $0.samples.map { UInt8(truncatingIfNeeded: $0) } }
+    return try await recoded(.canvases, of: bytes, by: readers).image
   }
 
-  /// Also returns the sealed inputs for the next time.
-  public func recoded(fromImage sealed: [UInt8]) throws -> (image: RecodedImage, inputs: [UInt8]) {
-    let pictures = try FilePictures(ImageOpener(keys: keys).file(from: sealed, of: opened))
-    guard let (image, inputs) = try recoded({ try pictures.image(frame: Int($0)) }) else {
-      throw PipelineError.malformedRecord("it names a frame that its file lacks")
-    }
+  /// Also returns the sealed inputs for the next time. Throws ``Unreadable`` if the file is.
+  public func recoded(fromImage sealed: [UInt8], by readers: ReaderPool) async throws
+    -> (image: RecodedImage, inputs: [UInt8])
+  {
+    let file = try await offload { try ImageOpener(keys: keys).file(from: sealed, of: opened) }
+    let (image, inputs) = try await recoded(.listed, of: file, by: readers)
     return (image, inputs.sealed(of: id, dataKey: opened.dataKey, entropy: entropy))
   }
 
-  private func recoded(_ frame: (UInt32) throws -> GrayImage?) throws
-    -> (image: RecodedImage, inputs: NetworkInputs)?
+  private func recoded(_ choice: FrameChoice, of bytes: [UInt8], by readers: ReaderPool)
+    async throws -> (image: RecodedImage, inputs: NetworkInputs)
+  {
+    let job = ReadJob(choice, frames: record.pictures.map(\.frame), models: models)
+    let reading = try await readers.read(bytes, job, for: nil, inBackground: true)
+    if let failure = reading.failure { throw failure }
+    return try recoded(reading.pictures)
+  }
+
+  private func recoded(_ found: [Reading.Picture]) throws
+    -> (image: RecodedImage, inputs: NetworkInputs)
   {
     var result = RecodedImage(imageID: record.imageID, previousDigest: record.revision)
     var inputs = NetworkInputs()
@@ -61,9 +77,8 @@ public struct RecordRecoder: Sendable {
       let tokens = Array(plain.coded[0].text.dropFirst(Descriptor.byteCount))
       if tokens.isEmpty { throw PipelineError.malformedRecord("a picture has no descriptor") }
       plain.coded.removeAll { !target.origins.contains($0.code.origin) }
-      for model in models {
-        guard let image = try frame(picture.frame) else { return nil }
-        let description = model.description(of: image)
+      let descriptions = found.first { $0.frame == picture.frame }?.descriptions ?? []
+      for (model, description) in zip(models, descriptions) {
         plain.coded.append(try CodedPicture(description, by: model, tokens: tokens, keys: keys))
         inputs.add(description.canvas, frame: picture.frame)
       }

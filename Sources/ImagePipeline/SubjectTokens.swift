@@ -1,6 +1,6 @@
 import Base
+import Dicom
 import Enrollment
-import Imaging
 import Messages
 
 /// Identifies a patient and a study without revealing them: keyed hashes that are equal for
@@ -22,33 +22,33 @@ struct SubjectTokens: Sendable, Equatable {
   /// the study. The study is identified by its UID, or else by the tag `study`. Without any of
   /// these, the picture gets tokens of its own.
   init(
-    of subject: DicomSubject?, tags: [TagEntry], owner: String, imageID: ImageID,
+    of subject: DicomSummary?, tags: [TagEntry], owner: String, imageID: ImageID,
     naming: ImageNaming
   ) {
     func tag(_ key: String) -> [UInt8] {
       tags.first { $0.key == key }.map { Array($0.value.utf8) } ?? []
     }
-    let (subject, owner) = (subject ?? DicomSubject(), Array(owner.utf8))
+    let (subject, owner) = (subject ?? DicomSummary(), Array(owner.utf8))
+    let (givenID, issuer) = (Array(subject.patientID.utf8), Array(subject.issuer.utf8))
     // Patient IDs without an issuer and tags are only unique within one owner, so the owner is
     // included in the hash.
     let studyName: [[UInt8]] =
-      if !subject.studyInstanceUID.isEmpty {
-        [[1], subject.studyInstanceUID]
+      if !subject.studyUID.isEmpty {
+        [[1], Array(subject.studyUID.utf8)]
       } else if !tag(Self.studyTag).isEmpty {
         [[2], owner, tag(Self.studyTag)]
       } else {
         [[3], imageID.bytes]
       }
     let patientName: [[UInt8]] =
-      if !subject.patientID.isEmpty {
-        subject.issuerOfPatientID.isEmpty
-          ? [[4], owner, subject.patientID] : [[5], subject.issuerOfPatientID, subject.patientID]
+      if !givenID.isEmpty {
+        issuer.isEmpty ? [[4], owner, givenID] : [[5], issuer, givenID]
       } else if !tag(Self.patientTag).isEmpty {
         [[6], owner, tag(Self.patientTag)]
       } else {
         studyName
       }
-    let patientID = subject.patientID.isEmpty ? tag(Self.patientTag) : subject.patientID
+    let patientID = givenID.isEmpty ? tag(Self.patientTag) : givenID
     withholding = patientID.isEmpty ? [] : naming.patientToken(patientID)
     alias =
       [[], patientID].contains(tag(Self.patientTag))

@@ -3,6 +3,7 @@ import Enrollment
 import ImagePipeline
 import Logging
 import Messages
+import PictureReading
 import RPC
 import Similarity
 
@@ -17,7 +18,8 @@ public final class ImageUser: Sendable {
   let reads: MasterReads
   let limits: ImageUserLimits
   let logger: Logger
-  /// Limits the queries that are decoded and hashed at the same time.
+  let readers: ReaderPool
+  /// Limits the summary pictures that are drawn at the same time.
   let computing: AdmissionGate
   /// Limits the images of all calls in memory.
   let imagesInMemory: AdmissionGate
@@ -37,25 +39,27 @@ public final class ImageUser: Sendable {
   ///   memory.
   public init(
     identity: Identity, certificateExpiresAtMilliseconds: @escaping @Sendable () -> UInt64,
-    models: ModelSource, keys: KeySource, master: ServiceClient, anyMaster: ServiceClient? = nil,
+    models: ModelSource, readers: ReaderPool, keys: KeySource, master: ServiceClient,
+    anyMaster: ServiceClient? = nil,
     limits: ImageUserLimits = ImageUserLimits(), indexPath: String? = nil,
     audit: (any AuditTrail)? = nil, logger: Logger
   ) {
     self.identity = identity
     self.models = models
+    self.readers = readers
     self.keys = keys
     self.master = master
     reads = MasterReads(leader: master, any: anyMaster)
     self.limits = limits
     self.logger = logger
     computing = AdmissionGate(
-      name: "queries being hashed", places: limits.workers, bytes: limits.memoryBytes,
+      name: "summary pictures", places: limits.workers, bytes: limits.memoryBytes,
       queueLimit: limits.queueLimit)
     imagesInMemory = AdmissionGate(
       name: "images in memory", places: limits.queueLimit, bytes: limits.memoryBytes,
       queueLimit: limits.queueLimit)
     checks = RecordChecks(
-      models: models, computing: computing, path: indexPath.map { $0.parentFolder + "/suspects" },
+      models: models, readers: readers, path: indexPath.map { $0.parentFolder + "/suspects" },
       audit: audit, logger: logger)
     interceptors = [SiteGate(identity)]
     status = NodeStatus(

@@ -2,14 +2,14 @@ import Base
 import ImagePipeline
 import Imaging
 import Messages
+import PictureReading
 import RPC
 import Similarity
 
 extension ImageUser {
   typealias QueryCall = ServerCall<QueryImagesHeader, QueryReply>
 
-  /// Everything that a search needs to know about the query picture. The picture itself is not
-  /// kept.
+  /// Everything that a search needs to know about the query picture.
   struct AnalysedQuery: Sendable {
     var codes: [MaskedCode] = []
     var translations: [Translation] = []
@@ -19,6 +19,7 @@ extension ImageUser {
     var region: RegionQuery?
     var remarks: [PictureRemark]
     var kind: KnownKind?
+    var preview: ShownImage?
 
     /// The index may still have a space that the daemon has left. Only appearance counts there.
     func descriptor(in codeSpace: String) -> DescriptorQuery {
@@ -38,7 +39,7 @@ extension ImageUser {
       throw RPCError(.invalidArgument, "a search by codes cannot compare regions")
     }
     let query = try await receiveQuery(header.fileBytes, of: call) { [self] in
-      try analyse(ImageDecoder.picture(of: $0).image, region: header.region, byCode: header.byCode)
+      try await analyse($0, region: header.region, byCode: header.byCode, for: call.context.caller)
     }
     let ranking = try await ranking(for: query, header, call.context)
     call.context.audit(
@@ -49,10 +50,10 @@ extension ImageUser {
     try await relay.run(to: call)
   }
 
-  /// Receives the file of a query, and reads it within the limits for memory and processors.
+  /// Receives the file of a query, and reads it within the limit for memory.
   func receiveQuery<Request, Reply, Query: Sendable>(
     _ fileBytes: UInt64, of call: ServerCall<Request, Reply>,
-    read: @escaping @Sendable ([UInt8]) throws -> Query
+    read: ([UInt8]) async throws -> Query
   ) async throws -> Query {
     guard fileBytes <= UInt64(limits.maximumImageBytes) else {
       throw PipelineError.imageTooLarge(
@@ -62,24 +63,32 @@ extension ImageUser {
       count: fileBytes, maximum: limits.maximumImageBytes, entering: imagesInMemory,
       workBytes: Int(fileBytes))
     defer { memory.leave() }
-    let place = try await computing.enter()
-    defer { place.leave() }
-    return try await offload { try read(bytes) }
+    return try await read(bytes)
   }
 
-  /// - Parameter byCode: Omit the changed views, which only a comparison of descriptors needs.
+  /// - Parameters:
+  ///   - frame: nil is the middle one.
+  ///   - byCode: Omit the changed views, which only a comparison of descriptors needs.
+  ///   - previewSide: 0 asks for no preview.
   func analyse(
-    _ picture: GrayImage, region: PictureRegion?, byCode: Bool = false
-  ) throws -> AnalysedQuery {
+    _ file: [UInt8], frame: Int? = nil, region: PictureRegion?, byCode: Bool = false,
+    previewSide: Int = 0, for caller: Identity?
+  ) async throws -> AnalysedQuery {
     let set = models.set
-    let first = set.current.description(of: picture)
-    let views = byCode ? DescriptorQuery(first.descriptor) : DescriptorQuery(first)
-    var query = AnalysedQuery(
-      views: views, region: try region.map { try RegionQuery($0, of: picture) },
-      remarks: first.remarks, kind: first.kind)
-    for model in set.searched {
+    let job = ReadJob(
+      frame == nil ? .middle : .listed, frames: frame.map { [UInt32(clamping: $0)] } ?? [],
+      models: set.searched, previewSide: previewSide)
+    let reading = try await readers.read(file, job, for: caller)
+    let picture = try reading.picture
+    let first = picture.descriptions[0]
+    var query = try await offload {
+      AnalysedQuery(
+        views: byCode ? DescriptorQuery(first.descriptor) : DescriptorQuery(first),
+        region: try region.map { try RegionQuery($0, of: picture.size, canvas: first.canvas) },
+        remarks: first.remarks, kind: first.kind, preview: reading.preview)
+    }
+    for (model, description) in zip(set.searched, picture.descriptions) {
       let space = model.codeSpace
-      let description = query.codes.isEmpty ? first : model.description(of: picture)
       query.codes += try CodeMasker(codeSpace: space, keys: keys.ring).all(description.code)
       query.descriptors.append((space, description.descriptor))
       guard let numbers = set.translations[space] else { continue }
@@ -93,10 +102,10 @@ extension ImageUser {
 }
 
 extension RegionQuery {
-  init(_ region: PictureRegion, of picture: GrayImage) throws {
+  init(_ region: PictureRegion, of picture: (width: Int, height: Int), canvas: GrayImage) throws {
     let area = RegionQuery.Area(
       x: Int(region.x), y: Int(region.y), width: Int(region.width), height: Int(region.height))
-    guard let query = RegionQuery(area, of: picture) else {
+    guard let query = RegionQuery(area, of: picture, canvas: canvas) else {
       throw RPCError(
         .invalidArgument,
         "the region \(region.x),\(region.y),\(region.width),\(region.height) is not inside the "

@@ -3,6 +3,7 @@ import Enrollment
 import ImagePipeline
 import Logging
 import Messages
+import PictureReading
 import RPC
 import Similarity
 
@@ -21,7 +22,7 @@ final class RecordChecks: Sendable {
   private static let maximumResults = 200_000
 
   private let models: ModelSource
-  private let computing: AdmissionGate
+  private let readers: ReaderPool
   private let audit: (any AuditTrail)?
   private let path: String?
   private let logger: Logger
@@ -29,10 +30,10 @@ final class RecordChecks: Sendable {
 
   /// - Parameter path: the file that keeps the suspects over restarts, one in each line.
   init(
-    models: ModelSource, computing: AdmissionGate, path: String?, audit: (any AuditTrail)?,
+    models: ModelSource, readers: ReaderPool, path: String?, audit: (any AuditTrail)?,
     logger: Logger
   ) {
-    (self.models, self.computing, self.audit, self.logger) = (models, computing, audit, logger)
+    (self.models, self.readers, self.audit, self.logger) = (models, readers, audit, logger)
     self.path = path
     let bytes =
       path.flatMap { try? PrivateFile.read($0, maximumBytes: 1 << 20, secret: false) } ?? []
@@ -70,8 +71,10 @@ final class RecordChecks: Sendable {
     }
     let ring = try await keys.ring(meeting: Set(needs))
     let set = models.set
-    let match = try await computing.run(for: nil) {
-      try await offload { try RecordMatch(record, file: file, models: set, keys: ring) }
+    var match = RecordMatch.matches
+    if let job = RecordMatch.job(for: record, models: set) {
+      let reading = try await readers.read(file, job, for: nil)
+      match = try RecordMatch(record, reading, models: set, keys: ring)
     }
     if match != .matches { try await report(record, match) }
     let digest = Self.digest(of: record, set)

@@ -1,5 +1,6 @@
 import Base
 import DeepHash
+import Glibc
 import Imaging
 
 /// Why a file cannot be used as the hash model.
@@ -38,6 +39,10 @@ public struct HashModel: Sendable {
   /// Codes and descriptors of one code space can be compared, even if different networks made them.
   /// A model without a code space gets one of its own.
   public let codeSpace: String
+  /// The model file, for the readers.
+  package let file: [UInt8]
+  /// The processor time of the network for one picture on this machine, roughly.
+  package let passSeconds: Double
   private let network: HashNetwork
   /// Side of the network's input in pixels.
   private let side: Int
@@ -105,9 +110,11 @@ public struct HashModel: Sendable {
       throw unsuitable("its statistics of the training pictures cannot be read")
     }
     let test = (0..<side * side).map { Float($0 % 7) / 6 }
+    let start = Self.threadSeconds
     guard let outputs = try? network.forward(batch: test, count: 1, height: side, width: side),
       outputs.allSatisfy(\.isFinite)
     else { throw unsuitable("its outputs are not finite numbers: the file is damaged") }
+    (file, passSeconds) = (bytes, Self.threadSeconds - start)
     version = sha256(bytes).hex
     codeSpace = metadata[ModelField.codeSpace] ?? "model-\(version.prefix(16))"
   }
@@ -115,8 +122,15 @@ public struct HashModel: Sendable {
   /// Computes code and descriptor. This runs the network, so do not call it on an event loop.
   public func description(of image: GrayImage) -> PictureDescription {
     let fitted = FittedPicture(image)
-    let canvas = fitted.canvas
-    let outputs = outputs(of: image, canvas: canvas)
+    return description(
+      canvas: fitted.canvas, outputs: outputs(of: image, canvas: fitted.canvas),
+      isNearlyConstant: fitted.isNearlyConstant)
+  }
+
+  /// Computes the same from a canvas and the network's outputs for it.
+  package func description(canvas: GrayImage, outputs: [Float], isNearlyConstant: Bool)
+    -> PictureDescription
+  {
     let code = HashCode(outputs: outputs)
     let statistics = Texture.statistics(of: ModelInput.pixels(canvas))
     let appearance = ThumbnailMap.format.quantized(
@@ -125,7 +139,7 @@ public struct HashModel: Sendable {
       code: code,
       descriptor: Descriptor(
         appearance: appearance[...], content: Descriptor.content(ofOutputs: outputs)),
-      isNearlyConstant: fitted.isNearlyConstant, canvas: canvas,
+      isNearlyConstant: isNearlyConstant, canvas: canvas,
       kind: known?.kind(of: statistics, code: code))
   }
 
@@ -136,7 +150,7 @@ public struct HashModel: Sendable {
   }
 
   /// The outputs of the network before sign: [l].
-  private func outputs(of image: GrayImage, canvas: GrayImage) -> [Float] {
+  package func outputs(of image: GrayImage, canvas: GrayImage) -> [Float] {
     // The default canvas is already fitted. A side that does not divide it needs its own canvas.
     let source = readsCanvas ? canvas : image
     do throws(NetworkError) {
@@ -145,6 +159,12 @@ public struct HashModel: Sendable {
     } catch {
       preconditionFailure("a \(side) x \(side) picture was refused by the network: \(error)")
     }
+  }
+
+  private static var threadSeconds: Double {
+    var time = timespec()
+    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time)
+    return Double(time.tv_sec) + Double(time.tv_nsec) / 1e9
   }
 
   private static func read(_ path: String) throws(HashModelError) -> [UInt8] {

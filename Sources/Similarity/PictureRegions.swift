@@ -144,13 +144,18 @@ public struct RegionQuery: Sendable {
 
   /// Nil if the area is empty or not inside the picture.
   public init?(_ area: Area, of picture: GrayImage) {
+    self.init(area, of: (picture.width, picture.height), canvas: ModelInput.canvas(picture))
+  }
+
+  /// The same for a picture of which only size and canvas are known.
+  public init?(_ area: Area, of picture: (width: Int, height: Int), canvas: GrayImage) {
     let (right, below) = (
       area.x.addingReportingOverflow(area.width), area.y.addingReportingOverflow(area.height)
     )
     guard area.x >= 0, area.y >= 0, area.width > 0, area.height > 0, !right.overflow,
       !below.overflow, right.partialValue <= picture.width, below.partialValue <= picture.height
     else { return nil }
-    let canvas = ModelInput.canvas(picture).fractions
+    let canvas = canvas.fractions
     let side = Double(Thumbnail.canvasSide)
     let scale = side / Double(max(picture.width, picture.height))
     // The picture is centred on its canvas.

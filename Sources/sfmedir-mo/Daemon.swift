@@ -6,6 +6,7 @@ import ImagePipeline
 import Logging
 import ModelRollout
 import Monitoring
+import PictureReading
 import RPC
 import Similarity
 
@@ -34,7 +35,7 @@ struct ImageOwnerCommand: AsyncParsableCommand {
   @Option(name: .long, help: "The configuration file, TOML.")
   var config: String
 
-  @Flag(name: .long, help: "Check the configuration and the model, and exit.")
+  @Flag(name: .long, help: "Check the configuration, the model and the reader, and exit.")
   var check = false
 
   func run() async throws {
@@ -55,17 +56,20 @@ struct ImageOwnerCommand: AsyncParsableCommand {
         .imageOwner, settings,
         loading: {
           let model = try HashModel(path: modelPath)
+          try ReaderPool.check()
           return (model, "model \(model.version), codes of \(model.codeBits) bits")
         }
       ) { node, router, model in
         let (leader, anyMaster) = node.clients(of: masters)
         let models = ModelSource(model)
         let follower = try await ModelFollower(node, models: models, configuredPath: modelPath)
+        let readers = ReaderPool(workers: limits.workers, logger: node.logger)
+        await readers.prepare(models.set.stored)
         let owner = ImageOwner(
           identity: node.identity,
           certificateExpiresAtMilliseconds: {
             node.certificates.identity.expiresAtMilliseconds
-          }, models: models, keys: try await node.keys(), master: leader,
+          }, models: models, readers: readers, keys: try await node.keys(), master: leader,
           anyMaster: anyMaster, limits: limits, rules: rules, pseudonymises: pseudonymises,
           inputs: inputs,
           audit: node.audit, logger: node.logger)
@@ -77,7 +81,7 @@ struct ImageOwnerCommand: AsyncParsableCommand {
         }
         SiteTraining.register(training, in: &router)
         follower.register(in: &router) { try await training?.evaluate(modelPath: $0) }
-        return OwnerServices(owner: owner, training: training, follower: follower)
+        return OwnerServices(owner: owner, training: training, follower: follower, readers: readers)
       }
     }
     throw ExitCode(status.rawValue)
@@ -88,6 +92,7 @@ private struct OwnerServices: NodeService {
   let owner: ImageOwner
   let training: SiteTraining?
   let follower: ModelFollower
+  let readers: ReaderPool
 
   var interceptors: [any ServerInterceptor] { owner.interceptors }
   var facts: Logger.Metadata { owner.facts }
@@ -104,7 +109,10 @@ private struct OwnerServices: NodeService {
     owner.stop()
   }
 
-  func collect(into page: inout MetricsPage) async { await training?.collect(into: &page) }
+  func collect(into page: inout MetricsPage) async {
+    readers.collect(into: &page)
+    await training?.collect(into: &page)
+  }
 
   func purge(through logIndex: UInt64) async throws -> [String] {
     try await owner.purge(through: logIndex)

@@ -4,6 +4,7 @@ import DaemonSupport
 import ImagePipeline
 import ImageUser
 import ModelRollout
+import PictureReading
 import RPC
 import Similarity
 
@@ -32,7 +33,7 @@ struct ImageUserCommand: AsyncParsableCommand {
   @Option(name: .long, help: "The configuration file, TOML.")
   var config: String
 
-  @Flag(name: .long, help: "Check the configuration and the model, and exit.")
+  @Flag(name: .long, help: "Check the configuration, the model and the reader, and exit.")
   var check = false
 
   func run() async throws {
@@ -48,17 +49,20 @@ struct ImageUserCommand: AsyncParsableCommand {
         .imageUser, settings,
         loading: {
           let model = try HashModel(path: modelPath)
+          try ReaderPool.check()
           return (model, "model \(model.version), codes of \(model.codeBits) bits")
         }
       ) { node, router, model in
         let (leader, anyMaster) = node.clients(of: masters)
         let models = ModelSource(model)
         let follower = try await ModelFollower(node, models: models, configuredPath: modelPath)
+        let readers = ReaderPool(workers: limits.workers, logger: node.logger)
+        await readers.prepare(models.set.searched)
         let user = ImageUser(
           identity: node.identity,
           certificateExpiresAtMilliseconds: {
             node.certificates.identity.expiresAtMilliseconds
-          }, models: models, keys: try await node.keys(), master: leader,
+          }, models: models, readers: readers, keys: try await node.keys(), master: leader,
           anyMaster: anyMaster, limits: limits,
           indexPath: settings.stateDirectory + "/pictures.index", audit: node.audit,
           logger: node.logger)
@@ -72,7 +76,7 @@ struct ImageUserCommand: AsyncParsableCommand {
         }
         user.register(in: &router, page: page)
         follower.register(in: &router)
-        return UserService(user: user, page: page, follower: follower)
+        return UserService(user: user, page: page, follower: follower, readers: readers)
       }
     }
     throw ExitCode(status.rawValue)

@@ -4,6 +4,8 @@ import ImageUser
 import Logging
 import Messages
 import ModelRollout
+import Monitoring
+import PictureReading
 import RPC
 
 /// The image user and its page.
@@ -11,6 +13,7 @@ struct UserService: NodeService {
   let user: ImageUser
   let page: WebPage?
   let follower: ModelFollower
+  let readers: ReaderPool
 
   var interceptors: [any ServerInterceptor] { user.interceptors }
 
@@ -32,6 +35,7 @@ struct UserService: NodeService {
     await follower.stop()
     user.stop()
   }
+  func collect(into metrics: inout MetricsPage) { readers.collect(into: &metrics) }
   func follow(_ bulletin: Bulletin) { page?.follow(bulletin) }
 
   func purge(through logIndex: UInt64) async throws -> [String] {

@@ -2,6 +2,7 @@ import Base
 import Foundation
 import ImageCipher
 import ImagePipeline
+import ImageTestSupport
 import Messages
 import RPC
 import Similarity

@@ -59,6 +59,23 @@ import Testing
     }
   }
 
+  @Test func waitingObjectsAreNamedAndCanBeDiscarded() async throws {
+    try await Hospital.run { hospital in
+      hospital.change { $0.siteError = outage }
+      try await hospital.send((1...6).map { slice($0) })
+      await eventually {
+        hospital.gateway.status.waiting.first?.reason.contains("no master") == true
+      }
+      let numbers = hospital.gateway.status.waiting.map(\.number)
+      let forwarder = hospital.gateway.services.forwarder
+      #expect(try await forwarder.discard([]) == 0)
+      #expect(try await forwarder.discard([numbers[0], numbers[5]]) == 2)
+      hospital.change { $0.siteError = nil }
+      await eventually { hospital.gateway.status.spoolBytes == 0 && forwarder.isIdle }
+      #expect(hospital.state.stored.keys.sorted() == ["3.2", "3.3", "3.4", "3.5"])
+    }
+  }
+
   @Test func onlyTheSameBytesReplaceARefusedObject() async throws {
     try await Hospital.run { hospital in
       for (error, sizes) in [(tooLarge, [8, 6, 8]), (nil, [2])] as [(RPCError?, [Int])] {

@@ -32,7 +32,7 @@ final class OwnerFixture: Sendable {
     let owner = ImageOwner(
       identity: try network.identity(.imageOwner, "mo-1"),
       certificateExpiresAtMilliseconds: { 42 }, models: ModelSource(try TestImages.model()),
-      keys: network.keySource(keys),
+      readers: network.readers(workers: limits.workers), keys: network.keySource(keys),
       master: ServiceClient(
         over: [try network.masterChannel(as: .imageOwner, "mo-1")],
         configuration: ServiceClient.mastersConfiguration(ConnectionLimits())),

@@ -1,7 +1,7 @@
 import Base
+import Dicom
 import Enrollment
 import ImageTestSupport
-import Imaging
 import Messages
 import Testing
 
@@ -16,17 +16,15 @@ import Testing
 
   private static func subject(
     _ patient: String = "", issuer: String = "", study: String = ""
-  ) -> DicomSubject {
-    var subject = DicomSubject()
-    subject.patientID = Array(patient.utf8)
-    subject.issuerOfPatientID = Array(issuer.utf8)
-    subject.studyInstanceUID = Array(study.utf8)
+  ) -> DicomSummary {
+    var subject = DicomSummary()
+    (subject.patientID, subject.issuer, subject.studyUID) = (patient, issuer, study)
     return subject
   }
 
   /// Tokens for a new image each time.
   private static func tokens(
-    _ subject: DicomSubject? = nil, tags: [String: String] = [:], owner: String = "mo-1",
+    _ subject: DicomSummary? = nil, tags: [String: String] = [:], owner: String = "mo-1",
     image: UInt8
   ) throws -> SubjectTokens {
     SubjectTokens(

@@ -73,7 +73,7 @@ import Testing
     #expect(byCode.count == 3 && byCode.first?.imageID == onlyOld.bytes)
     let images = try (0..<4).map { try ImageDecoder.decode(TestImages.png($0)).image }
     let matches = try await fixture.user.index.current(timeout: .seconds(300)).pictures.nearest(
-      to: fixture.user.analyse(images[0], region: nil), 9, everyPicture: true)
+      to: fixture.user.analyse(TestImages.png(0), region: nil, for: nil), 9, everyPicture: true)
     for (index, id, model) in [(1, onlyOld, old), (2, both, new), (3, onlyNew, new)] {
       let stored = model.description(of: images[index]).descriptor
       let expected = model.query(for: images[0]).1.distance(to: stored)

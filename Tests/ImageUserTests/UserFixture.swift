@@ -34,7 +34,7 @@ final class UserFixture: Sendable {
     let user = ImageUser(
       identity: try self.network.identity(.imageUser, node),
       certificateExpiresAtMilliseconds: { 42 }, models: ModelSource(try TestImages.model()),
-      keys: self.network.keySource(keys),
+      readers: self.network.readers(workers: limits.workers), keys: self.network.keySource(keys),
       master: ServiceClient(
         over: [try self.network.masterChannel(as: .imageUser, node)],
         configuration: ServiceClient.mastersConfiguration(ConnectionLimits())),

@@ -33,7 +33,7 @@ cd "$out/work"
 
 programs=$out/work/programs
 "$packaging/link.py" "$build/$kind.yaml" "$commit" "$programs" sfmedir sfmedir-trainer \
-  "${daemons[@]/#/sfmedir-}"
+  sfmedir-reader "${daemons[@]/#/sfmedir-}"
 
 write_changelog() {
   local version
@@ -106,6 +106,7 @@ install_files() {
     install_program "sfmedir-$role" 8
     install_unit "sfmedir-$role" "$role"
   done
+  install_program sfmedir-reader 8
   # The owner's daemon looks for the trainer beside itself.
   install -m 755 "$programs/sfmedir-trainer" debian/sfmedir-mo/usr/bin
   "$packaging/manual.py" "$programs/sfmedir-trainer" 8 "$(date -u -d "@$SOURCE_DATE_EPOCH" +%F)" \

@@ -119,7 +119,7 @@ def page(program, section, date):
             lines += [escape(command.get("abstract", "")), ".PP"]
             lines += prose(command.get("discussion", "")) + options(own)
     lines += [".SH OPTIONS" if len(commands) == 1 else ".SH COMMON OPTIONS", *options(common)]
-    if name == "sfmedir-trainer":
+    if name in ("sfmedir-trainer", "sfmedir-reader"):
         # It has no configuration and no state of its own.
         lines += [".SH SEE ALSO", "\\fBsfmedir\\-mo\\fR(8)"]
     elif section == "8":

@@ -126,7 +126,7 @@ struct  Sfmedir__V1__ImageTags
   ProtobufCMessage base;
   char *file_name;
   /*
-   * png, jpeg or dicom
+   * png, jpeg, tiff, nifti or dicom
    */
   char *format;
   uint32_t width;
@@ -153,10 +153,14 @@ struct  Sfmedir__V1__ImageTags
    * The pixels may show text. The image leaves the default collection only if a rule allows it.
    */
   protobuf_c_boolean burnt_in_text;
+  /*
+   * Not empty: why the object is never a result. Its record has no pictures.
+   */
+  char *no_case;
 };
 #define SFMEDIR__V1__IMAGE_TAGS__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__image_tags__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, {0,NULL}, 0,NULL, NULL, NULL, 0, (char *)protobuf_c_empty_string, 0 }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, {0,NULL}, 0,NULL, NULL, NULL, 0, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string }
 
 
 /*

@@ -16,7 +16,7 @@ PROTOBUF_C__BEGIN_DECLS
 
 #include "common.pb-c.h"
 
-typedef struct Sfmedir__V1__RefusedObject Sfmedir__V1__RefusedObject;
+typedef struct Sfmedir__V1__SpooledObject Sfmedir__V1__SpooledObject;
 typedef struct Sfmedir__V1__GatewayStatusReply Sfmedir__V1__GatewayStatusReply;
 typedef struct Sfmedir__V1__RefusedSelection Sfmedir__V1__RefusedSelection;
 typedef struct Sfmedir__V1__RefusedCount Sfmedir__V1__RefusedCount;
@@ -32,9 +32,9 @@ typedef struct Sfmedir__V1__SendInstanceReply Sfmedir__V1__SendInstanceReply;
 /* --- messages --- */
 
 /*
- * An object that the owner's daemon will not store. It stays in the spool.
+ * An object in the spool.
  */
-struct  Sfmedir__V1__RefusedObject
+struct  Sfmedir__V1__SpooledObject
 {
   ProtobufCMessage base;
   /*
@@ -43,10 +43,13 @@ struct  Sfmedir__V1__RefusedObject
   uint64_t number;
   char *calling_title;
   uint64_t file_bytes;
+  /*
+   * Why the owner's daemon has refused it, or why the last attempt has failed.
+   */
   char *reason;
 };
-#define SFMEDIR__V1__REFUSED_OBJECT__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__refused_object__descriptor) \
+#define SFMEDIR__V1__SPOOLED_OBJECT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__spooled_object__descriptor) \
     , 0, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string }
 
 
@@ -76,7 +79,7 @@ struct  Sfmedir__V1__GatewayStatusReply
    * The oldest 100.
    */
   size_t n_refused;
-  Sfmedir__V1__RefusedObject **refused;
+  Sfmedir__V1__SpooledObject **refused;
   /*
    * Counted since the start of the daemon.
    */
@@ -88,17 +91,22 @@ struct  Sfmedir__V1__GatewayStatusReply
    */
   size_t n_problems;
   char **problems;
+  /*
+   * The oldest 100.
+   */
+  size_t n_waiting;
+  Sfmedir__V1__SpooledObject **waiting;
 };
 #define SFMEDIR__V1__GATEWAY_STATUS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__gateway_status_reply__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, 0,NULL, 0, 0, 0, 0,NULL }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, 0,NULL, 0, 0, 0, 0,NULL, 0,NULL }
 
 
 struct  Sfmedir__V1__RefusedSelection
 {
   ProtobufCMessage base;
   /*
-   * Empty: all.
+   * Empty: all refused objects. DiscardRefused also takes the numbers of waiting objects.
    */
   size_t n_numbers;
   uint64_t *numbers;
@@ -198,24 +206,24 @@ struct  Sfmedir__V1__SendInstanceReply
     , 0 }
 
 
-/* Sfmedir__V1__RefusedObject methods */
-void   sfmedir__v1__refused_object__init
-                     (Sfmedir__V1__RefusedObject         *message);
-size_t sfmedir__v1__refused_object__get_packed_size
-                     (const Sfmedir__V1__RefusedObject   *message);
-size_t sfmedir__v1__refused_object__pack
-                     (const Sfmedir__V1__RefusedObject   *message,
+/* Sfmedir__V1__SpooledObject methods */
+void   sfmedir__v1__spooled_object__init
+                     (Sfmedir__V1__SpooledObject         *message);
+size_t sfmedir__v1__spooled_object__get_packed_size
+                     (const Sfmedir__V1__SpooledObject   *message);
+size_t sfmedir__v1__spooled_object__pack
+                     (const Sfmedir__V1__SpooledObject   *message,
                       uint8_t             *out);
-size_t sfmedir__v1__refused_object__pack_to_buffer
-                     (const Sfmedir__V1__RefusedObject   *message,
+size_t sfmedir__v1__spooled_object__pack_to_buffer
+                     (const Sfmedir__V1__SpooledObject   *message,
                       ProtobufCBuffer     *buffer);
-Sfmedir__V1__RefusedObject *
-       sfmedir__v1__refused_object__unpack
+Sfmedir__V1__SpooledObject *
+       sfmedir__v1__spooled_object__unpack
                      (ProtobufCAllocator  *allocator,
                       size_t               len,
                       const uint8_t       *data);
-void   sfmedir__v1__refused_object__free_unpacked
-                     (Sfmedir__V1__RefusedObject *message,
+void   sfmedir__v1__spooled_object__free_unpacked
+                     (Sfmedir__V1__SpooledObject *message,
                       ProtobufCAllocator *allocator);
 /* Sfmedir__V1__GatewayStatusReply methods */
 void   sfmedir__v1__gateway_status_reply__init
@@ -352,8 +360,8 @@ void   sfmedir__v1__send_instance_reply__free_unpacked
                       ProtobufCAllocator *allocator);
 /* --- per-message closures --- */
 
-typedef void (*Sfmedir__V1__RefusedObject_Closure)
-                 (const Sfmedir__V1__RefusedObject *message,
+typedef void (*Sfmedir__V1__SpooledObject_Closure)
+                 (const Sfmedir__V1__SpooledObject *message,
                   void *closure_data);
 typedef void (*Sfmedir__V1__GatewayStatusReply_Closure)
                  (const Sfmedir__V1__GatewayStatusReply *message,
@@ -439,7 +447,7 @@ void sfmedir__v1__pacs_gateway__send_instance(ProtobufCService *service,
 
 /* --- descriptors --- */
 
-extern const ProtobufCMessageDescriptor sfmedir__v1__refused_object__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__spooled_object__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__gateway_status_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__refused_selection__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__refused_count__descriptor;

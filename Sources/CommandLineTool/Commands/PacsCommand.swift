@@ -32,13 +32,14 @@ extension ConnectionOptions {
 struct PacsStatusCommand: ToolCommand {
   static let configuration = CommandConfiguration(
     commandName: "status",
-    abstract: "Show the gateway's backlog and its refused objects.",
+    abstract: "Show the gateway's waiting and refused objects.",
     discussion: """
       EXAMPLE
         sfmedir pacs status
 
-      JSON: a line {"type":"refused"} for each of the oldest 100 refused objects with number, \
-      calling_title, file_bytes, reason; then one {"type":"gateway"} with node, title, purpose, \
+      JSON: a line {"type":"refused"} for each of the oldest 100 refused objects, and \
+      {"type":"waiting"} for each of the oldest 100 waiting ones, with number, calling_title, \
+      file_bytes, reason; then one {"type":"gateway"} with node, title, purpose, \
       associations, waiting, oldest_waiting_seconds, waiting_queries, refused, spool_bytes, \
       quota_bytes, received, stored, answers, problems.
 
@@ -66,22 +67,9 @@ struct PacsStatusCommand: ToolCommand {
     for line in lines + status.problems.map({ "problem      \($0)" }) {
       output.print(printable(line))
     }
-    var table = Table([.init("refused"), .init("from"), .init("size", .right), .init("reason")])
-    for object in status.refused {
-      table.add([
-        "\(object.number)", object.callingTitle, Units.bytes(object.fileBytes), object.reason,
-      ])
-      output.emit([
-        "type": "refused", "number": JSONValue(object.number),
-        "calling_title": .string(object.callingTitle), "file_bytes": JSONValue(object.fileBytes),
-        "reason": .string(object.reason),
-      ])
-    }
-    if !status.refused.isEmpty {
-      output.print()
-      output.print(table)
-      output.print("next: 'sfmedir pacs retry' or 'sfmedir pacs discard'")
-    }
+    list(
+      status.refused, as: "refused", next: "'sfmedir pacs retry' or 'sfmedir pacs discard'", output)
+    list(status.waiting, as: "waiting", next: "wait, or 'sfmedir pacs discard NUMBER'", output)
     output.emit([
       "type": "gateway", "node": .string(status.node), "title": .string(status.title),
       "purpose": .string(status.purpose), "associations": JSONValue(status.associations),
@@ -94,6 +82,27 @@ struct PacsStatusCommand: ToolCommand {
       "problems": .array(status.problems.map { .string($0) }),
     ])
     return status.problems.isEmpty && status.refused.isEmpty ? .success : .someFailed
+  }
+
+  private func list(_ objects: [SpooledObject], as state: String, next: String, _ output: Output) {
+    var table = Table([.init(state), .init("from"), .init("size", .right), .init("reason")])
+    for (index, object) in objects.enumerated() {
+      // A healthy backlog needs no long list.
+      if index < 10 || !object.reason.isEmpty {
+        table.add([
+          "\(object.number)", object.callingTitle, Units.bytes(object.fileBytes), object.reason,
+        ])
+      }
+      output.emit([
+        "type": .string(state), "number": JSONValue(object.number),
+        "calling_title": .string(object.callingTitle), "file_bytes": JSONValue(object.fileBytes),
+        "reason": .string(object.reason),
+      ])
+    }
+    guard !objects.isEmpty else { return }
+    output.print()
+    output.print(table)
+    output.print("next: \(next)")
   }
 }
 
@@ -138,7 +147,7 @@ struct PacsRetryCommand: ToolCommand {
 struct PacsDiscardCommand: ToolCommand {
   static let configuration = CommandConfiguration(
     commandName: "discard",
-    abstract: "Delete refused objects from the spool.",
+    abstract: "Delete refused or waiting objects from the spool.",
     discussion: """
       This cannot be undone. The senders were told that the objects are stored, so the spool may \
       have the only copy.

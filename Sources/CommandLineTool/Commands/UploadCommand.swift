@@ -25,8 +25,8 @@ struct UploadCommand: ToolCommand {
       not_images, skipped, failed, not_tried, with_old_tags, bytes, sealed_bytes, shadow_bytes, \
       seconds.
 
-      Exit codes: 0 all images are stored; 1 some files failed or were not tried; see \
-      docs/command-line.md.
+      Exit codes: 0 all images are stored; 1 some files failed or were not tried; 65 no file \
+      is an image; see docs/command-line.md.
       """)
 
   @OptionGroup var outputOptions: OutputOptions
@@ -102,6 +102,12 @@ struct UploadCommand: ToolCommand {
     if collection != nil, report.alreadyStored > 0 {
       output.remark(
         "images that were already stored stay where they are; see 'sfmedir collection move'")
+    }
+    if report.allStored, report.storedNothing {
+      throw CommandFailure(
+        .badInput,
+        "nothing was stored: \(printable(paths.joined(separator: ", "))) has no image to store",
+        advice: "supported are \(ImageFormat.list) files; --json says why each file was skipped")
     }
     return report.allStored ? .success : report.onlyFailure?.status ?? .someFailed
   }

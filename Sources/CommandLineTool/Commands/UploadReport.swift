@@ -64,6 +64,8 @@ struct UploadReport {
 
   /// Whether all images are stored. Other files do not matter.
   var allStored: Bool { failures.isEmpty && notTried == 0 }
+  /// Files that were stored already count.
+  var storedNothing: Bool { stored + alreadyStored == 0 }
   var withOldTags: Int { hasTags ? alreadyStored : 0 }
 
   /// If the only file failed, its exit code is more specific than "some failed".
@@ -73,8 +75,9 @@ struct UploadReport {
   private static func note(on reply: StoreImageReply) -> String? {
     var notes: [String] = []
     if !reply.dropped.isEmpty { notes.append("skipped: \(reply.dropped)") }
-    if reply.tags?.width == 0 {
-      notes.append("it has no usable picture, so searches do not find it")
+    if let tags = reply.tags, !tags.noCase.isEmpty {
+      let stored = tags.width == 0 ? "stored without a picture" : "stored as no case"
+      notes.append("\(stored), so searches do not find it: \(tags.noCase)")
     }
     if !reply.staysAtSite.isEmpty {
       notes.append("it stays in the collection 'default': \(reply.staysAtSite)")

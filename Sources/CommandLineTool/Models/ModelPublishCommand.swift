@@ -7,6 +7,7 @@ import Enrollment
 import Messages
 import ModelCommands
 import ModelRollout
+import Processes
 import RPC
 import Terminal
 
@@ -114,7 +115,7 @@ struct ModelPublishCommand: ToolCommand {
     if current == nil, used == [new.record.model] { return nil }
     let advice = "name the model in the daemons' configuration with --current FILE"
     let packaged = try? DefaultModel.find(
-      option: nil, executableDirectory: Spawn.executableDirectory())
+      option: nil, executableDirectory: ChildProcess.programFolder)
     guard let path = current ?? packaged else {
       throw CommandFailure(.notFound, "the packaged model is not installed", advice: advice)
     }

@@ -6,6 +6,7 @@ import Foundation
 import Logging
 import Messages
 import Monitoring
+import Processes
 import RPC
 
 /// Training at a hospital: the campaigns that its people have accepted, and checks of its pictures
@@ -26,12 +27,12 @@ public actor SiteTraining {
     guard let key = SigningKey(pem: identity.credentials.privateKeyPEM) else {
       throw TrainingError.jobFailed("the node's key is not a P-256 key")
     }
-    let daemon = try FileManager.default.destinationOfSymbolicLink(atPath: "/proc/self/exe")
+    let program = "\(ChildProcess.programFolder)/sfmedir-trainer"
     let site = TrainingSite(
       settings: settings, owner: owner, uploads: owner.uploads, coordinator: coordinator,
       nodeSecret: key.secret, nodeKey: try StandardCryptography().nodeKey(of: key.secret),
       clock: SystemClock()
-    ) { TrainerProcess(program: "\(daemon.parentFolder)/sfmedir-trainer", clock: SystemClock()) }
+    ) { TrainerProcess(program: program, clock: SystemClock()) }
     self.init(site)
   }
 

@@ -1,6 +1,7 @@
 import Base
 import Campaigns
 import Glibc
+import Processes
 
 /// Whether a job may use the processor now.
 enum Pace: Sendable, Equatable {
@@ -60,7 +61,7 @@ final class TrainerProcess: TrainerConnection {
     self.clock = clock
     // The kernel kills the child when the thread that started it ends.
     let code = startDetachedThread { [self] in end(serve(program)) }
-    if code != 0 { end("no thread: \(Self.text(code))") }
+    if code != 0 { end("no thread: \(String(cString: strerror(code)))") }
   }
 
   func send(_ request: TrainerRequest) {
@@ -144,27 +145,21 @@ final class TrainerProcess: TrainerConnection {
 
   /// Starts the child, and reads its replies. Returns why it has ended.
   private func serve(_ program: String) -> String {
-    var ends: [Int32] = [0, 0]
-    guard socketpair(AF_UNIX, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0, &ends) == 0
-    else { return "no socket: \(Self.text(errno))" }
-    defer { close(ends[0]) }
-    var pid: pid_t = 0
-    let code = Self.spawn(program, socket: ends[1], &pid)
-    close(ends[1])
-    guard code == 0 else { return "cannot start \(program): \(Self.text(code))" }
+    let (child, socket): (ChildProcess, Int32)
+    do { (child, socket) = try ChildProcess.confined(program) } catch { return "\(error)" }
+    defer { close(socket) }
+    let pid = child.pid
     state.withLock {
       if case .starting = $0.life { $0.life = .running(pid) } else { kill(pid, SIGKILL) }
     }
-    let copy = fcntl(ends[0], F_DUPFD_CLOEXEC, 0)
+    let copy = fcntl(socket, F_DUPFD_CLOEXEC, 0)
     let isWriting = startDetachedThread { [self] in writeRequests(to: copy) } == 0
     if !isWriting { close(copy) }
-    let fault = isWriting ? readReplies(from: ends[0]) : "no thread"
+    let fault = isWriting ? readReplies(from: socket) : "no thread"
     terminate()
-    shutdown(ends[0], Int32(SHUT_RDWR))
-    var status: Int32 = 0
-    while waitpid(pid, &status, 0) < 0 && errno == EINTR {}
-    let signal = status & 0x7F
-    return fault ?? (signal == 0 ? "it exited with \(status >> 8)" : "signal \(signal) ended it")
+    shutdown(socket, Int32(SHUT_RDWR))
+    let end = child.wait()
+    return fault ?? "\(end)"
   }
 
   /// Returns how the child broke the protocol, or nil if it has closed the socket.
@@ -212,30 +207,4 @@ final class TrainerProcess: TrainerConnection {
       else { return terminate() }
     }
   }
-
-  /// Returns 0 or an `errno` value.
-  private static func spawn(_ program: String, socket: Int32, _ pid: inout pid_t) -> Int32 {
-    var (actions, attributes) = (posix_spawn_file_actions_t(), posix_spawnattr_t())
-    posix_spawn_file_actions_init(&actions)
-    posix_spawnattr_init(&attributes)
-    // The daemon's environment may name its credentials.
-    let libraries = getenv("LD_LIBRARY_PATH").map { ["LD_LIBRARY_PATH=\(String(cString: $0))"] }
-    let environment = (["OPENBLAS_NUM_THREADS=1"] + (libraries ?? [])).map { strdup($0) } + [nil]
-    let arguments = [strdup(program), nil]
-    defer {
-      posix_spawn_file_actions_destroy(&actions)
-      posix_spawnattr_destroy(&attributes)
-      for text in environment + arguments { free(text) }
-    }
-    posix_spawn_file_actions_adddup2(&actions, socket, 0)
-    posix_spawn_file_actions_adddup2(&actions, socket, 1)
-    // Decoders print what they find in damaged files, which must not reach the daemon's log.
-    posix_spawn_file_actions_addopen(&actions, 2, "/dev/null", O_WRONLY, 0)
-    var none = sigset_t()
-    posix_spawnattr_setsigmask(&attributes, &none)
-    posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETSIGMASK))
-    return posix_spawn(&pid, program, &actions, &attributes, arguments, environment)
-  }
-
-  private static func text(_ code: Int32) -> String { String(cString: strerror(code)) }
 }

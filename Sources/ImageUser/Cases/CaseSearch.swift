@@ -3,6 +3,7 @@ import Dicom
 import ImagePipeline
 import Imaging
 import Messages
+import PictureReading
 import RPC
 import Similarity
 
@@ -54,12 +55,15 @@ extension ImageUser {
   /// The page keeps query pictures in memory.
   private static let keptQuerySide = 1024
 
-  func caseQuery(_ file: [UInt8], region: PictureRegion?) throws -> CaseSearch.Query {
-    let decoded = try ImageDecoder.picture(of: file)
-    let subject = decoded.format == .dicom ? try Self.attributes(of: file).summary : DicomSummary()
+  func caseQuery(_ file: [UInt8], region: PictureRegion?, for caller: Identity? = nil) async throws
+    -> CaseSearch.Query
+  {
+    let analysed = try await analyse(
+      file, region: region, previewSide: Self.keptQuerySide, for: caller)
+    guard let picture = analysed.preview else { preconditionFailure("a query lacks its preview") }
+    let subject = try await offload { try? DicomObject(prefix: file).summary }
     return CaseSearch.Query(
-      picture: decoded.image.limited(to: Self.keptQuerySide), subject: subject,
-      analysed: try analyse(decoded.image, region: region))
+      picture: picture.gray, subject: subject ?? DicomSummary(), analysed: analysed)
   }
 
   static func attributes(of file: [UInt8]) throws(RPCError) -> DicomObject {
@@ -102,15 +106,15 @@ extension ImageUser {
       candidate: candidate, site: Identity.site(of: opened.record.owner), tags: opened.record.tags)
     if isQuery || opened.sealed.withheld || opened.match?.isFalse != false { return found }
     found.thumbnail = try await picture(of: opened, candidate.frame, side: CaseSheet.pictureSide)
+      .gray
     return found
   }
 
-  func picture(of opened: Opened, _ frame: UInt32, side: Int) async throws -> GrayImage {
-    try await computing.run(for: nil) {
-      try await offload {
-        try ImageDecoder.decode(opened.file, frame: Int(frame)).image.limited(to: side)
-      }
-    }
+  func picture(of opened: Opened, _ frame: UInt32, side: Int) async throws -> ShownImage {
+    let job = ReadJob(.listed, frames: [frame], previewSide: side)
+    let reading = try await readers.read(opened.file, job, for: nil)
+    guard let preview = reading.preview else { throw reading.failure ?? .crashed }
+    return preview
   }
 }
 

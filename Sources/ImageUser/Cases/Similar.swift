@@ -10,14 +10,16 @@ extension ImageUser {
     let header = try await call.receiveMessage()
     let (query, study) = try await receiveQuery(header.fileBytes, of: call) { [self] file in
       // A copy of the start, so that the attributes do not keep the whole file in memory.
-      let attributes = try Self.attributes(of: Array(file.prefix(4 << 20))).dataSet
+      let attributes = try await offload {
+        try Self.attributes(of: Array(file.prefix(4 << 20))).dataSet
+      }
       guard !attributes.isAnswer else {
         throw RPCError(.invalidArgument, "a summary picture is no query; send an original picture")
       }
       guard DicomUID.isValid(attributes.string(.studyUID) ?? "") else {
         throw RPCError(.invalidArgument, "the query has no Study Instance UID for the answer")
       }
-      return (try caseQuery(file, region: nil), attributes)
+      return (try await caseQuery(file, region: nil, for: call.context.caller), attributes)
     }
     call.context.audit(detail: "summary picture for the PACS")
     let search = try await findCases(like: query, call.context)

@@ -84,7 +84,7 @@ struct Visit: Sendable {
       let opened = try await user.fetchShown(image, withFile: true, context)
       let picture = try await user.picture(of: opened, slice.frame, side: Self.maximumSide)
       opened.memory?.leave()
-      var response = HTTPResponse(picture: picture)
+      var response = HTTPResponse(picture: picture.gray)
       // The picture can be much larger than its file.
       let memory = try await user.imagesInMemory.enter(
         sizeBytes: response.body.count, for: reader.person)

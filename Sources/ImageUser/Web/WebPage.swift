@@ -112,7 +112,7 @@ public final class WebPage: Sendable {
   func open(_ call: ServerCall<OpenPageHeader, OpenPageReply>) async throws {
     let header = try await call.receiveMessage()
     let query = try await user.receiveQuery(header.fileBytes, of: call) { [user] in
-      try user.caseQuery($0, region: header.region)
+      try await user.caseQuery($0, region: header.region, for: call.context.caller)
     }
     call.context.audit(detail: "link to the page")
     let search = try await user.findCases(like: query, call.context)

@@ -126,13 +126,14 @@ public struct ImageTags: WireMessage, Equatable {
   public var pseudonymised: Bool = false
   public var staysAtSite: String = ""
   public var burntInText: Bool = false
+  public var noCase: String = ""
 
   public init() {}
   public init(
     fileName: String = "", format: String = "", width: UInt32 = 0, height: UInt32 = 0,
     frames: UInt32 = 0, fileBytes: UInt64 = 0, fileDigest: [UInt8] = [], tags: [TagEntry] = [],
     dicom: DicomTags? = nil, outcome: CaseOutcome? = nil, pseudonymised: Bool = false,
-    staysAtSite: String = "", burntInText: Bool = false
+    staysAtSite: String = "", burntInText: Bool = false, noCase: String = ""
   ) {
     self.fileName = fileName
     self.format = format
@@ -147,6 +148,7 @@ public struct ImageTags: WireMessage, Equatable {
     self.pseudonymised = pseudonymised
     self.staysAtSite = staysAtSite
     self.burntInText = burntInText
+    self.noCase = noCase
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ImageTags>) { sfmedir__v1__image_tags__init(c) }
@@ -164,6 +166,7 @@ public struct ImageTags: WireMessage, Equatable {
     try a.copy(&pseudonymised, &c.pseudonymised)
     try a.copy(&staysAtSite, &c.stays_at_site)
     try a.copy(&burntInText, &c.burnt_in_text)
+    try a.copy(&noCase, &c.no_case)
   }
 }
 

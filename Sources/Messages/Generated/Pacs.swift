@@ -2,7 +2,7 @@
 // swift-format-ignore-file
 public import CWire
 
-public struct RefusedObject: WireMessage, Equatable {
+public struct SpooledObject: WireMessage, Equatable {
   public var number: UInt64 = 0
   public var callingTitle: String = ""
   public var fileBytes: UInt64 = 0
@@ -18,8 +18,8 @@ public struct RefusedObject: WireMessage, Equatable {
     self.reason = reason
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RefusedObject>) { sfmedir__v1__refused_object__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__RefusedObject, _ a: borrowing Arena) throws(WireError) {
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SpooledObject>) { sfmedir__v1__spooled_object__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__SpooledObject, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&number, &c.number)
     try a.copy(&callingTitle, &c.calling_title)
     try a.copy(&fileBytes, &c.file_bytes)
@@ -38,19 +38,20 @@ public struct GatewayStatusReply: WireMessage, Equatable {
   public var spoolBytes: UInt64 = 0
   public var quotaBytes: UInt64 = 0
   public var refusedObjects: UInt64 = 0
-  public var refused: [RefusedObject] = []
+  public var refused: [SpooledObject] = []
   public var receivedObjects: UInt64 = 0
   public var storedObjects: UInt64 = 0
   public var answers: UInt64 = 0
   public var problems: [String] = []
+  public var waiting: [SpooledObject] = []
 
   public init() {}
   public init(
     node: String = "", title: String = "", purpose: String = "", associations: UInt32 = 0,
     waitingObjects: UInt64 = 0, oldestWaitingSeconds: UInt64 = 0, waitingQueries: UInt64 = 0,
     spoolBytes: UInt64 = 0, quotaBytes: UInt64 = 0, refusedObjects: UInt64 = 0,
-    refused: [RefusedObject] = [], receivedObjects: UInt64 = 0, storedObjects: UInt64 = 0,
-    answers: UInt64 = 0, problems: [String] = []
+    refused: [SpooledObject] = [], receivedObjects: UInt64 = 0, storedObjects: UInt64 = 0,
+    answers: UInt64 = 0, problems: [String] = [], waiting: [SpooledObject] = []
   ) {
     self.node = node
     self.title = title
@@ -67,6 +68,7 @@ public struct GatewayStatusReply: WireMessage, Equatable {
     self.storedObjects = storedObjects
     self.answers = answers
     self.problems = problems
+    self.waiting = waiting
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GatewayStatusReply>) { sfmedir__v1__gateway_status_reply__init(c) }
@@ -86,6 +88,7 @@ public struct GatewayStatusReply: WireMessage, Equatable {
     try a.copy(&storedObjects, &c.stored_objects)
     try a.copy(&answers, &c.answers)
     try a.copy(&problems, &c.problems, &c.n_problems)
+    try a.copy(&waiting, &c.waiting, &c.n_waiting)
   }
 }
 

@@ -104,6 +104,7 @@ class Site(Node):
     def replace_trainer(self, boost_from=0):
         """From the next start on, the daemon finds false_trainer.py as its trainer."""
         self.command[0] = shutil.copy(PROGRAMS / "sfmedir-mo", self.folder)
+        shutil.copy(PROGRAMS / "sfmedir-reader", self.folder)
         words = [sys.executable, HERE / "false_trainer.py", PROGRAMS / "sfmedir-trainer",
                  self.folder / "update", boost_from]
         script = self.folder / "sfmedir-trainer"

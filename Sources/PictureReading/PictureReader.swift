@@ -1,0 +1,130 @@
+import Imaging
+import Messages
+import Similarity
+
+/// The work of `sfmedir-reader`: decodes files and runs the networks. Daemons never call it.
+package struct PictureReader {
+  /// By version.
+  private var models: [String: HashModel] = [:]
+
+  static let maximumIndexed = 64
+  static let canvasBytes = ModelInput.canvasSide * ModelInput.canvasSide
+
+  /// Answers requests until the daemon closes the socket.
+  ///
+  /// - Parameter failure: why the process is not confined. It reads no request then.
+  package static func serve(on descriptor: Int32, failure: String?) throws {
+    let socket = ReaderSocket(descriptor: descriptor)
+    try socket.send(ReaderReply(failure: failure ?? ""))
+    var reader = PictureReader()
+    while failure == nil {
+      let (request, bulk): (ReaderRequest, [UInt8]) = try socket.receive(maximumBulkBytes: .max)
+      let (reply, preview) = reader.answer(request, bulk: bulk)
+      try socket.send(reply, bulk: preview)
+    }
+  }
+
+  /// Does a job in this process, for tests.
+  package static func read(_ file: [UInt8], _ job: ReadJob) throws -> Reading {
+    guard ImageFormat.sniffed(from: file) != nil else { return Reading(ofUnknown: file) }
+    var reader = PictureReader()
+    for model in job.models { reader.models[model.version] = model }
+    let (reply, preview) = reader.answer(job.request, bulk: file)
+    return try Reading(reply, preview: preview, of: job)
+  }
+
+  private mutating func answer(_ request: ReaderRequest, bulk: [UInt8])
+    -> (ReaderReply, preview: [UInt8])
+  {
+    var answer = Answer(request: request, models: request.models.compactMap { models[$0] })
+    switch request.choice {
+    case .indexed, .middle, .listed: answer.read(bulk)
+    case .canvases: answer.read(canvases: bulk)
+    default:
+      models = models.filter { request.models.contains($0.key) }
+      do {
+        let model = try HashModel(safetensors: bulk, name: "from the daemon")
+        models[model.version] = model
+      } catch { answer.reply.failure = "\(error)" }
+    }
+    return (answer.reply, answer.preview)
+  }
+}
+
+/// The reply to one request, while it is built.
+private struct Answer {
+  let request: ReaderRequest
+  let models: [HashModel]
+  var reply = ReaderReply()
+  var preview: [UInt8] = []
+
+  mutating func read(_ bytes: [UInt8]) {
+    let file: PictureFile
+    do { file = try PictureFile(bytes) } catch { return note(error) }
+    let count = file.frameCount
+    (reply.frameCount, reply.exclusion) = (UInt32(clamping: count), file.exclusion?.rawValue ?? "")
+    var wanted = request.choice == .listed ? request.frames.map { Int($0) } : [count / 2]
+    if request.choice == .indexed {
+      let chosen = file.exclusion == nil ? min(count, PictureReader.maximumIndexed) : 1
+      wanted = (0..<chosen).map { (2 * $0 + 1) * count / (2 * chosen) }
+      do {
+        let digest = try file.read(frames: wanted) { add($1, at: $0) }
+        reply.pixelDigest = digest ?? []
+      } catch { note(error) }
+      // The frames behind a damaged one may be intact.
+      wanted.removeFirst(reply.frames.count)
+    }
+    for index in wanted {
+      do { add(try file.frame(index), at: index) } catch { note(error) }
+    }
+  }
+
+  mutating func read(canvases: [UInt8]) {
+    let (side, size) = (ModelInput.canvasSide, PictureReader.canvasBytes)
+    for (number, index) in request.frames.enumerated() {
+      var frame = ReaderFrame(index: index, width: UInt32(side), height: UInt32(side))
+      describe(GrayImage(canvas: canvases[(number * size)...].prefix(size)), in: &frame)
+      reply.frames.append(frame)
+    }
+  }
+
+  private mutating func note(_ error: ImageError) {
+    guard reply.failure.isEmpty else { return }
+    (reply.failure, reply.hasNoPicture) = ("\(error)", error == .noPixels)
+  }
+
+  private mutating func add(_ decoded: Frame, at index: Int) {
+    let image = decoded.measured
+    var frame = ReaderFrame(
+      index: UInt32(index), width: UInt32(image.width), height: UInt32(image.height),
+      storedWidth: UInt32(decoded.storedWidth), storedHeight: UInt32(decoded.storedHeight),
+      isDeep: image.bitsPerSample > 8, exclusion: decoded.exclusion?.rawValue ?? reply.exclusion)
+    if !models.isEmpty, request.choice != .indexed || frame.exclusion.isEmpty {
+      describe(image, in: &frame)
+    }
+    if request.previewSide > 0, reply.frames.isEmpty {
+      let shown = decoded.shown.limited(to: Int(request.previewSide))
+      reply.preview = ReaderPreview(
+        width: UInt32(shown.width), height: UInt32(shown.height), isColour: shown.channels > 1,
+        isDeep: shown.bitsPerSample > 8)
+      preview = shown.samples.withUnsafeBytes { Array($0) }
+    }
+    reply.frames.append(frame)
+  }
+
+  private func describe(_ image: GrayImage, in frame: inout ReaderFrame) {
+    let fitted = FittedPicture(image)
+    frame.canvas = fitted.canvas.samples.map { UInt8(truncatingIfNeeded: $0) }
+    frame.isNearlyConstant = fitted.isNearlyConstant
+    frame.outputs = models.flatMap { $0.outputs(of: image, canvas: fitted.canvas) }
+      .map(\.bitPattern)
+  }
+}
+
+extension GrayImage {
+  init(canvas: ArraySlice<UInt8>) {
+    self.init(
+      width: ModelInput.canvasSide, height: ModelInput.canvasSide, bitsPerSample: 8,
+      samples: canvas.map { UInt16($0) })
+  }
+}

@@ -1,0 +1,227 @@
+import Base
+import Glibc
+import Imaging
+import Logging
+import Messages
+import Monitoring
+import Processes
+import RPC
+import Similarity
+
+/// The confined processes that decode a daemon's files and run its networks
+/// (docs/design/reader.md).
+///
+/// A file starts in the quick lane. If it needs more time, its reader pauses until the slow lane
+/// has a place. So expensive files wait only for each other.
+public final class ReaderPool: Sendable {
+  /// In seconds.
+  public struct Limits: Sendable {
+    /// The processor time of a file in the quick lane.
+    public var quick = 0.2
+    /// The processor time of a small file. A larger one gets a second more for each 256 KiB.
+    public var small = 10.0
+    /// The wall time of a reader that gets no processor time.
+    public var stalled = 30.0
+
+    public init() {}
+  }
+
+  /// A process, and the thread that waits for it.
+  private final class Reader: @unchecked Sendable {
+    let thread = SerialThread()
+    let isBackground: Bool
+    /// Only the task that has taken the reader uses it.
+    var process: ReaderProcess?
+
+    init(isBackground: Bool) { self.isBackground = isBackground }
+
+    deinit {
+      process?.stop()
+      thread.stop()
+    }
+  }
+
+  /// The end of a reader without a reply.
+  private struct Loss: Error {
+    let cause: String
+    /// False if the file cannot have caused it, as after a kill by an operator.
+    let isCrash: Bool
+  }
+
+  private enum Event: String, CaseIterable {
+    case crash, timeout, lost
+  }
+
+  public static let programName = "sfmedir-reader"
+  public static var installedProgram: String { "\(ChildProcess.programFolder)/\(programName)" }
+  /// Bounds what a reader sees after a file has taken it over.
+  private static let filesPerReader = 1000
+  private static let maximumVerdicts = 10_000
+
+  private let program: String
+  private let limits: Limits
+  private let workers: Int
+  private let quickLane: AdmissionGate
+  private let slowLane: AdmissionGate
+  private let logger: Logger
+  private let idle = Locked<[Reader]>([])
+  /// By the size of the file, which saves hashing other files, and by the digest of file and job.
+  private let verdicts = Locked<[Int: [[UInt8]: Unreadable]]>([:])
+  private let events = Locked<[Event: UInt64]>([:])
+
+  public init(
+    program: String = installedProgram, workers: Int, limits: Limits = Limits(), logger: Logger
+  ) {
+    (self.program, self.workers, self.limits, self.logger) = (program, workers, limits, logger)
+    // One caller never gets all places of a gate.
+    quickLane = AdmissionGate(
+      name: "files being decoded", places: workers + 1, bytes: 1, queueLimit: 256 + 4 * workers)
+    slowLane = AdmissionGate(
+      name: "large files being decoded", places: min(workers, 4) + 1, bytes: 1,
+      queueLimit: 8 * workers)
+  }
+
+  /// Throws unless the installed reader starts and confines itself. Blocks.
+  public static func check() throws {
+    do { _ = try ReaderProcess(program: installedProgram, stallSeconds: Limits().stalled) } catch {
+      throw error as? RPCError ?? ReaderProcess.unusable("\(installedProgram) ends at its start")
+    }
+  }
+
+  /// Starts readers, so that the first files do not wait. A failure is reported with those files.
+  public func prepare(_ models: [HashModel]) async {
+    for _ in 0..<min(workers, 2) {
+      let reader = Reader(isBackground: false)
+      guard (try? await run(on: reader) { try $0.load(models) }) != nil else { return }
+      idle.withLock { $0.append(reader) }
+    }
+  }
+
+  /// Throws only if the machine fails. A fault of the file is the reading's `failure`.
+  ///
+  /// - Parameter inBackground: uses a reader of low priority, outside the lanes.
+  public func read(
+    _ file: [UInt8], _ job: ReadJob, for caller: Identity?, inBackground: Bool = false
+  ) async throws -> Reading {
+    guard job.request.choice == .canvases || ImageFormat.sniffed(from: file) != nil else {
+      return Reading(ofUnknown: file)
+    }
+    @Sendable func digest() -> [UInt8] { sha256(sha256(file) + job.request.encoded()) }
+    if let known = verdicts.withLock({ $0[file.count] }),
+      let verdict = known[try await offload(digest)]
+    {
+      return Reading(verdict)
+    }
+    let verdict: Unreadable
+    do {
+      do { return try await attempt(file, job, caller, inBackground, isFresh: false) } catch let
+        loss as Loss
+      {
+        // An earlier file may have damaged the reader, or it was dead already.
+        note(.lost, loss.cause, file, caller)
+        return try await attempt(file, job, caller, inBackground, isFresh: true)
+      }
+    } catch ReaderProcess.Fault.tooSlow {
+      verdict = .tooSlow(seconds: Int(allowedSeconds(file, job).rounded(.up)))
+      note(.timeout, "\(verdict)", file, caller)
+    } catch let loss as Loss {
+      note(loss.isCrash ? .crash : .lost, loss.cause, file, caller)
+      guard loss.isCrash else {
+        throw RPCError(
+          .internalError,
+          "two readers were lost with this file (\(loss.cause)); check the memory and the load of "
+            + "the daemon's machine, and try again", reason: "ReaderLost")
+      }
+      verdict = .crashed
+    }
+    let key = try await offload(digest)
+    verdicts.withLock {
+      if $0.values.reduce(0, { $0 + $1.count }) >= Self.maximumVerdicts { $0 = [:] }
+      $0[file.count, default: [:]][key] = verdict
+    }
+    return Reading(verdict)
+  }
+
+  public func collect(into page: inout MetricsPage) {
+    for event in Event.allCases {
+      page.counter(
+        "sfmedir_reader_failures_total", "Readers that ended without a reply.",
+        events.withLock { $0[event] ?? 0 }, [("cause", event.rawValue)])
+    }
+    let load = slowLane.load
+    page.gauge(
+      "sfmedir_reader_slow_files", "Files in the slow lane or waiting for it.",
+      UInt64(load.places + load.waiting))
+  }
+
+  private func attempt(
+    _ file: [UInt8], _ job: ReadJob, _ caller: Identity?, _ inBackground: Bool, isFresh: Bool
+  ) async throws -> Reading {
+    let place = inBackground ? nil : try await quickLane.enter(for: caller)
+    defer { place?.leave() }
+    let waiting = idle.withLock { idle in
+      idle.lastIndex { !isFresh && $0.isBackground == inBackground }.map { idle.remove(at: $0) }
+    }
+    let reader = waiting ?? Reader(isBackground: inBackground)
+    let reading = try await run(on: reader) { [self] process in
+      try process.load(job.models)
+      try process.send(job, file: file, allowing: allowedSeconds(file, job))
+      var slowPlace: AdmissionPass?
+      defer { slowPlace?.leave() }
+      if let place, try !process.waitForReply(seconds: limits.quick) {
+        place.leave()
+        slowPlace = try await process.paused { try await slowLane.enter(for: caller) }
+      }
+      return try process.receive(job)
+    }
+    if reader.process?.files ?? .max < Self.filesPerReader {
+      idle.withLock { if $0.count < workers + 2 { $0.append(reader) } }
+    }
+    return reading
+  }
+
+  /// Runs `body` on the reader's thread. After an error, the reader has ended.
+  private func run<Value: Sendable>(
+    on reader: Reader, _ body: @Sendable (ReaderProcess) async throws -> Value
+  ) async throws -> Value {
+    try await withTaskExecutorPreference(reader.thread) {
+      let files = reader.process?.files ?? 0
+      do {
+        let process =
+          try reader.process ?? ReaderProcess(program: program, stallSeconds: limits.stalled)
+        if reader.process == nil, reader.isBackground { process.lowerPriority() }
+        reader.process = process
+        return try await body(process)
+      } catch {
+        let (end, hasFile) = (reader.process?.stop(), reader.process?.files ?? 0 > files)
+        switch error {
+        case ReaderProcess.Fault.tooSlow where hasFile: throw error
+        case is ReaderProcess.Fault: throw Loss(cause: "it made no progress", isCrash: false)
+        case ReaderSocket.Failure.malformed:
+          throw Loss(cause: "its reply was not valid", isCrash: hasFile)
+        case ReaderSocket.Failure.closed:
+          let isKilled = [SIGKILL, SIGTERM, SIGINT, SIGHUP].contains { end == .signalled($0) }
+          throw Loss(
+            cause: end?.description ?? "it ended at its start", isCrash: hasFile && !isKilled)
+        default: throw error
+        }
+      }
+    }
+  }
+
+  /// Less than half of the time that clients wait for a file of this size. The networks' time is
+  /// added, because a file does not choose them.
+  private func allowedSeconds(_ file: [UInt8], _ job: ReadJob) -> Double {
+    let networks = job.models.reduce(0) { $0 + $1.passSeconds } * Double(job.maximumFrames)
+    return limits.small + Double(file.count >> 18) + 2 * networks
+  }
+
+  private func note(_ event: Event, _ cause: String, _ file: [UInt8], _ caller: Identity?) {
+    events.withLock { $0[event, default: 0] += 1 }
+    logger.warning(
+      event == .lost ? "a reader was lost" : "a file cannot be read; it is not tried again",
+      metadata: [
+        "cause": "\(cause)", "file_bytes": "\(file.count)", "caller": "\(caller?.node ?? "")",
+      ])
+  }
+}

@@ -1,0 +1,151 @@
+import Base
+import Glibc
+import Messages
+import Processes
+import RPC
+import Similarity
+
+/// The child process `sfmedir-reader`. Its methods block, and one task uses it at a time.
+final class ReaderProcess: @unchecked Sendable {
+  /// Why a reader must be ended.
+  enum Fault: Error {
+    case tooSlow
+    /// It gets almost no processor time.
+    case stalled
+  }
+
+  /// The number of files that it has received.
+  private(set) var files = 0
+  private let child: ChildProcess
+  private let descriptor: Int32
+  private var processorClock = clockid_t()
+  /// The versions of its models, the newest last.
+  private var models: [String] = []
+  private var end: ChildProcess.End?
+  /// The clocks at the start of the present request, in seconds.
+  private var start = (wall: 0.0, processor: 0.0)
+  private var allowedSeconds = 0.0
+  private let stallSeconds: Double
+
+  /// The models that it keeps beside those of its job.
+  private static let spareModels = 2
+  /// For the start, and for each model.
+  private static let setUpSeconds = 60.0
+
+  /// Returns when the reader is confined. It ends with the calling thread.
+  init(program: String, stallSeconds: Double) throws {
+    self.stallSeconds = stallSeconds
+    do { (child, descriptor) = try ChildProcess.confined(program) } catch {
+      throw Self.unusable("\(error); install it beside the daemon")
+    }
+    clock_getcpuclockid(child.pid, &processorClock)
+    // The limits are checked after each timeout.
+    var (timeout, bufferBytes) = (timeval(tv_sec: 0, tv_usec: 50_000), Int32(1 << 20))
+    for option in [SO_RCVTIMEO, SO_SNDTIMEO] {
+      setsockopt(descriptor, SOL_SOCKET, option, &timeout, socklen_t(MemoryLayout<timeval>.size))
+    }
+    setsockopt(descriptor, SOL_SOCKET, SO_SNDBUF, &bufferBytes, 4)
+    begin(allowing: Self.setUpSeconds)
+    try expectSuccess()
+  }
+
+  deinit {
+    stop()
+    close(descriptor)
+  }
+
+  static func unusable(_ reason: String) -> RPCError {
+    RPCError(.failedPrecondition, "sfmedir-reader does not work: \(reason)", reason: "NoReader")
+  }
+
+  /// Kills the process unless it has ended already.
+  @discardableResult func stop() -> ChildProcess.End {
+    if let end { return end }
+    kill(child.pid, SIGKILL)
+    let end = child.wait()
+    self.end = end
+    return end
+  }
+
+  /// A process cannot get its priority back.
+  func lowerPriority() {
+    setpriority(__priority_which_t(PRIO_PROCESS.rawValue), id_t(child.pid), 10)
+  }
+
+  /// Sends the models that the reader lacks.
+  func load(_ wanted: [HashModel]) throws {
+    let versions = wanted.map(\.version)
+    for model in wanted where !models.contains(model.version) {
+      let others = models.filter { !versions.contains($0) }.suffix(Self.spareModels)
+      models = others + models.filter(versions.contains) + [model.version]
+      begin(allowing: Self.setUpSeconds)
+      try socket.send(ReaderRequest(models: models), bulk: model.file)
+      try expectSuccess()
+    }
+  }
+
+  func send(_ job: ReadJob, file: [UInt8], allowing seconds: Double) throws {
+    files += 1
+    begin(allowing: seconds)
+    try socket.send(job.request, bulk: file)
+  }
+
+  /// Returns false if the reply has not begun within this processor time.
+  func waitForReply(seconds: Double) throws -> Bool {
+    while !socket.isReadable {
+      try checkLimits()
+      // A reader that gets no processor time must not keep its place either.
+      if max(used.processor, used.wall / 20) > seconds { return false }
+    }
+    return true
+  }
+
+  func receive(_ job: ReadJob) throws -> Reading {
+    let (reply, bulk): (ReaderReply, [UInt8]) = try socket.receive(
+      maximumBulkBytes: job.maximumPreviewBytes)
+    return try Reading(reply, preview: bulk, of: job)
+  }
+
+  /// Stops the process while `body` runs. That time does not count.
+  func paused<Value>(during body: () async throws -> Value) async throws -> Value {
+    let before = now.wall
+    kill(child.pid, SIGSTOP)
+    let value = try await body()
+    kill(child.pid, SIGCONT)
+    start.wall += now.wall - before
+    return value
+  }
+
+  private var socket: ReaderSocket {
+    ReaderSocket(descriptor: descriptor, whileWaiting: checkLimits)
+  }
+
+  private func expectSuccess() throws {
+    let (reply, _): (ReaderReply, [UInt8]) = try socket.receive(maximumBulkBytes: 0)
+    guard reply.failure.isEmpty else { throw Self.unusable(reply.failureText) }
+  }
+
+  private func begin(allowing seconds: Double) { (start, allowedSeconds) = (now, seconds) }
+
+  private func checkLimits() throws {
+    try Task.checkCancellation()
+    let used = used
+    if used.processor > allowedSeconds { throw Fault.tooSlow }
+    // The deadline grows with the work, so a busy machine does not end an honest file.
+    if used.wall > stallSeconds + 100 * used.processor { throw Fault.stalled }
+  }
+
+  private var used: (wall: Double, processor: Double) {
+    let now = now
+    return (now.wall - start.wall, max(0, now.processor - start.processor))
+  }
+
+  private var now: (wall: Double, processor: Double) {
+    var time = timespec()
+    clock_gettime(processorClock, &time)
+    return (
+      Double(SystemClock().monotonicNanoseconds()) / 1e9,
+      Double(time.tv_sec) + Double(time.tv_nsec) / 1e9
+    )
+  }
+}

@@ -1,0 +1,142 @@
+import Imaging
+import Messages
+import RPC
+import Similarity
+
+/// What a reader has found in a file. All values are checked, because the file may have taken over
+/// the reader.
+public struct Reading: Sendable {
+  public struct Picture: Sendable {
+    public let frame: UInt32
+    /// With square pixels.
+    public let size: (width: Int, height: Int)
+    public let storedSize: (width: UInt32, height: UInt32)
+    public let bitsPerSample: UInt8
+    public let exclusion: Exclusion?
+    /// One for each model of the job. Empty for an excluded frame of the choice `indexed`.
+    public let descriptions: [PictureDescription]
+  }
+
+  /// The frames that could be decoded, in ascending order.
+  public private(set) var pictures: [Picture] = []
+  /// Invariant: not nil if there are no pictures.
+  public private(set) var failure: Unreadable?
+  /// 0 if it is not known.
+  public private(set) var frameCount: UInt32 = 0
+  /// Nil unless the header says that the file is no case.
+  public private(set) var exclusion: Exclusion?
+  /// Nil unless all frames of a DICOM object were decoded.
+  public private(set) var pixelDigest: [UInt8]?
+  public private(set) var preview: ShownImage?
+
+  init(_ failure: Unreadable) { self.failure = failure }
+
+  init(ofUnknown file: [UInt8]) {
+    failure =
+      file.isEmpty
+      ? .damaged("\(ImageError.empty)") : .noPicture("\(ImageError.unrecognisedFormat)")
+  }
+
+  /// The first picture. Throws if the file has none.
+  public var picture: Picture {
+    get throws(Unreadable) {
+      guard let first = pictures.first else { throw failure ?? .crashed }
+      return first
+    }
+  }
+
+  init(_ reply: ReaderReply, preview samples: [UInt8], of job: ReadJob) throws {
+    let (request, indices) = (job.request, reply.frames.map(\.index))
+    try require(indices.count <= job.maximumFrames && Set(indices).sorted() == indices)
+    try require(
+      indices.allSatisfy {
+        request.frames.isEmpty ? $0 < reply.frameCount : request.frames.contains($0)
+      })
+    try require([0, 32].contains(reply.pixelDigest.count))
+    pictures = try reply.frames.map { try Picture($0, of: job) }
+    frameCount = reply.frameCount
+    exclusion = Exclusion(rawValue: reply.exclusion)
+    pixelDigest = reply.pixelDigest.isEmpty ? nil : reply.pixelDigest
+    if !reply.failure.isEmpty {
+      failure = reply.hasNoPicture ? .noPicture(reply.failureText) : .damaged(reply.failureText)
+    }
+    try require(failure != nil || !pictures.isEmpty)
+    guard request.previewSide > 0, !pictures.isEmpty else { return }
+    preview = try ShownImage(reply.preview ?? ReaderPreview(), samples, side: request.previewSide)
+  }
+}
+
+/// The verdict on a file whose pictures cannot be read. Another attempt would end in the same way.
+public enum Unreadable: Error, Equatable, Sendable, CustomStringConvertible {
+  case noPicture(String)
+  /// The decoder has refused the file.
+  case damaged(String)
+  case crashed
+  case tooSlow(seconds: Int)
+
+  public var description: String {
+    switch self {
+    case .noPicture(let text), .damaged(let text): text
+    case .crashed: "the file crashes the decoder, or exceeds its memory limit"
+    case .tooSlow(let seconds): "decoding the file takes more than \(seconds) s of processor time"
+    }
+  }
+}
+
+extension Unreadable: RPCErrorConvertible {
+  public var rpcError: RPCError {
+    let text = "this file cannot be stored or searched: \(self)"
+    if case .noPicture = self { return RPCError(.invalidArgument, text, reason: "NotAnImage") }
+    return RPCError(
+      .invalidArgument, "\(text); export it again, without compression", reason: "UndecodableImage")
+  }
+}
+
+extension ReaderReply {
+  /// Short and printable, for messages and logs.
+  var failureText: String {
+    String(
+      decoding: failure.utf8.prefix(200).map { (32..<127).contains($0) ? $0 : 63 }, as: UTF8.self)
+  }
+}
+
+extension Reading.Picture {
+  fileprivate init(_ given: ReaderFrame, of job: ReadJob) throws {
+    try require([given.width, given.height].allSatisfy { (1...1 << 20).contains($0) })
+    try require(max(given.storedWidth, given.storedHeight) <= UInt16.max)
+    (frame, bitsPerSample) = (given.index, given.isDeep ? 16 : 8)
+    size = (Int(given.width), Int(given.height))
+    storedSize = (given.storedWidth, given.storedHeight)
+    exclusion = Exclusion(rawValue: given.exclusion)
+    if job.models.isEmpty || (job.request.choice == .indexed && exclusion != nil) {
+      descriptions = []
+      return
+    }
+    try require(given.canvas.count == PictureReader.canvasBytes)
+    try require(given.outputs.count == job.models.reduce(0) { $0 + $1.codeBits })
+    let canvas = GrayImage(canvas: given.canvas[...])
+    var outputs = given.outputs.map(Float.init(bitPattern:))[...]
+    descriptions = job.models.map { model in
+      defer { outputs.removeFirst(model.codeBits) }
+      return model.description(
+        canvas: canvas, outputs: Array(outputs.prefix(model.codeBits)),
+        isNearlyConstant: given.isNearlyConstant)
+    }
+  }
+}
+
+extension ShownImage {
+  fileprivate init(_ preview: ReaderPreview, _ bytes: [UInt8], side: UInt32) throws {
+    try require([preview.width, preview.height].allSatisfy { (1...side).contains($0) })
+    let (width, height) = (Int(preview.width), Int(preview.height))
+    let (channels, mask) = (preview.isColour ? 3 : 1, preview.isDeep ? UInt16.max : 255)
+    try require(bytes.count == 2 * width * height * channels)
+    self.init(
+      width: width, height: height, channels: channels, bitsPerSample: preview.isDeep ? 16 : 8,
+      samples: bytes.withUnsafeBytes { $0.bindMemory(to: UInt16.self).map { $0 & mask } })
+  }
+}
+
+private func require(_ condition: Bool) throws {
+  if !condition { throw ReaderSocket.Failure.malformed }
+}

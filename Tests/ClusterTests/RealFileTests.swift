@@ -1,0 +1,133 @@
+import Dicom
+import Foundation
+import ImageTestSupport
+import Imaging
+import TestSupport
+import Testing
+
+/// Files of real archives and hostile files, with real daemons and the default model.
+@Suite(.serialized, .timeLimit(.minutes(10))) struct RealFileTests {
+  private typealias Line = [String: JSONScalar]
+
+  private func picture(_ index: Int) -> GrayImage {
+    Phantom.slice(seed: 3, index: index, side: 128).image.reducedTo8Bits
+  }
+
+  /// From air to bone.
+  private func ct(_ index: Int, number: Int, _ texts: [DicomTag: String] = [:]) -> [UInt8] {
+    TestFiles.ct(picture(index).samples.map { 8 * $0 }, width: 128, number: number, texts)
+  }
+
+  /// Uploads a new folder, and returns the line of each file.
+  private func upload(_ files: [String: [UInt8]], _ options: [String] = [], to cluster: TestCluster)
+    async throws -> [String: Line]
+  {
+    let folder = UUID().uuidString
+    for (name, bytes) in files { try cluster.directory.write("\(folder)/\(name)", bytes) }
+    let lines = try await cluster.lines(of: ["upload", cluster.directory.path(folder)] + options)
+    return lines.reduce(into: [:]) { found, line in
+      if let name = line["path"]?.text?.split(separator: "/").last { found[String(name)] = line }
+    }
+  }
+
+  private func results(_ file: [UInt8], _ cluster: TestCluster) async throws -> [Line] {
+    try await cluster.lines(of: ["query", try cluster.directory.write("query", file), "-k", "50"])
+      .filter { $0["type"]?.text == "result" }
+  }
+
+  private func expectIdentical(_ line: Line?, _ cluster: TestCluster) async throws {
+    let (id, path) = (try #require(line?["image_id"]?.text), try #require(line?["path"]?.text))
+    #expect(try await cluster.get(id, like: path).isIdentical)
+  }
+
+  @Test func neitherTheWindowNorTheShapeOfPixelsChangesASearch() async throws {
+    func window(_ center: Int, _ width: Int) -> [DicomTag: String] {
+      [DicomTag(0x0028, 0x1050, .ds): "\(center)", DicomTag(0x0028, 0x1051, .ds): "\(width)"]
+    }
+    try await TestCluster.run(slaves: 3) { cluster in
+      let files = (0..<20).map { ("\($0).dcm", ct($0, number: $0, window(40, 400))) }
+      let stored = try await upload(Dictionary(uniqueKeysWithValues: files), to: cluster)
+      for texts in [window(-600, 1500), window(400, 1800), [:]] {
+        let first = try #require(try await results(ct(0, number: 99, texts), cluster).first)
+        #expect(first["image_id"]?.text == stored["0.dcm"]?["image_id"]?.text)
+        #expect(first["likeness"]?.text == "same picture")
+      }
+      for tag in [DicomTag(0x0028, 0x0030, .ds), DicomTag(0x0028, 0x0034, .is)] {
+        for index in 0..<3 {
+          let rows = picture(index).samples.enumerated().filter { $0.offset / 128 % 2 == 0 }
+          let file = TestFiles.ct(rows.map { 8 * $1 }, width: 128, number: 99, [tag: "2\\1"])
+          let first = try await results(file, cluster).first
+          #expect(first?["image_id"]?.text == stored["\(index).dcm"]?["image_id"]?.text)
+        }
+      }
+    }
+  }
+
+  @Test func derivedObjectsAreNoCasesAndStayAtTheSiteLikeNiftiAndTiff() async throws {
+    try await TestCluster.run(slaves: 3) { cluster in
+      try await cluster.lines(of: ["collection", "add", "research"])
+      let derived = [
+        "mask.dcm": ct(
+          0, number: 1, [.classUID: "1.2.840.10008.5.1.4.1.1.66.4", .modality: "SEG"]),
+        "dose.dcm": ct(
+          1, number: 2, [.classUID: "1.2.840.10008.5.1.4.1.1.481.2", .modality: "RTDOSE"]),
+      ]
+      let cases = [
+        "a.nii": TestFiles.nifti((2..<5).map(picture)), "a.tif": TestFiles.tiff(picture(5)),
+      ]
+      let lines = try await upload(
+        derived.merging(cases) { $1 }, ["--collection", "research"], to: cluster)
+      #expect(lines.count == 4)
+      for (name, line) in lines {
+        let remark = try #require(line["remark"]?.text)
+        #expect(remark.contains("stays in the collection 'default'"))
+        #expect(remark.contains("no case") == (derived[name] != nil))
+        try await expectIdentical(line, cluster)
+      }
+      for (name, file) in cases {
+        let first = try await results(file, cluster).first
+        #expect(first?["image_id"]?.text == lines[name]?["image_id"]?.text)
+        #expect(first?["likeness"]?.text == "same picture")
+      }
+      let found = try await results(ct(0, number: 9), cluster).compactMap { $0["image_id"]?.text }
+      #expect(Set(found) == Set(cases.keys.compactMap { lines[$0]?["image_id"]?.text }))
+    }
+  }
+
+  @Test func hostileFilesAreStoredWithoutAPictureAndEndNoDaemon() async throws {
+    try await TestCluster.run(slaves: 3) { cluster in
+      let hostile = [
+        "bomb.dcm": TestFiles.bomb(number: 1), "crash.dcm": TestFiles.crashing(number: 2),
+      ]
+      async let uploaded = upload(hostile, to: cluster)
+      let query = try await cluster.run([
+        "query", try cluster.directory.write("crash.dcm", TestFiles.crashing(number: 3)),
+      ])
+      #expect(query.status == 65 && query.errors.contains("crash.dcm"), "\(query.errors)")
+      _ = try await upload(["honest.dcm": ct(0, number: 4)], to: cluster)
+      for line in try await uploaded.values {
+        #expect(line["remark"]?.text?.contains("searches do not find it") == true)
+        try await expectIdentical(line, cluster)
+      }
+      #expect(try await results(ct(0, number: 5), cluster).count == 1)
+
+      try cluster.directory.write("letters/a.txt", text: "no picture")
+      let letters = try await cluster.run(["upload", cluster.directory.path("letters")])
+      #expect(letters.status == 65 && letters.errors.contains("nothing was stored"))
+    }
+  }
+
+  @Test func theCheckOfADaemonNamesAMissingReader() async throws {
+    try await TestCluster.run(slaves: 3) { cluster in
+      for role in ["mo", "mu"] {
+        let copy = cluster.directory.path("sfmedir-\(role)")
+        _ = try await runProgram("/bin/cp", [try TestCluster.program("sfmedir-\(role)"), copy])
+        let outcome = TestCluster.Outcome(
+          try await runProgram(
+            copy, ["--check", "--config", cluster.directory.path("dev/config/\(role)-1.toml")]))
+        #expect(outcome.status == 78)
+        #expect(outcome.errors.contains(cluster.directory.path("sfmedir-reader")))
+      }
+    }
+  }
+}

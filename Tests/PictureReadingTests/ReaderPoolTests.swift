@@ -1,0 +1,121 @@
+import Glibc
+import ImageTestSupport
+import Imaging
+import Messages
+import RPC
+import Similarity
+import TestSupport
+import Testing
+
+@testable import PictureReading
+
+@Suite(.serialized, .timeLimit(.minutes(5))) struct ReaderPoolTests {
+  private let job = ReadJob(.middle, models: [try! TestImages.model()], previewSide: 16)
+  private let (hostile, honest) = (TestImages.png(), TestImages.jpeg)
+
+  @Test func aReaderOpensNoKeyFileAndNoSocket() async throws {
+    let calls = [
+      "open(key, O_RDONLY)", "creat(key, 0600)", "unlink(key)", "stat(key, (void *)bytes)",
+      "read(7, bytes, 1)", #"open("/proc/self/environ", O_RDONLY)"#,
+      "socket(AF_INET, SOCK_STREAM, 0)", "socket(AF_UNIX, SOCK_DGRAM, 0)", "fork()",
+      #"execve("/bin/true", none, none)"#, "kill(parent, 0)", "ptrace(PTRACE_SEIZE, parent, 0, 0)",
+      "mmap(0, 4096, PROT_EXEC, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0)",
+      "mmap(0, 5L << 30, PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0)",
+      #"getenv("HOME") ? 0 : -1"#,
+    ]
+    let reader = try await TakenOverReader(
+      calls.map { "REFUSED(\($0));" }.joined() + #"write(2, "done", 4)"#)
+    _ = try await reader.pool().read(hostile, job, for: nil)
+    #expect(try reader.folder.text("report") == "done" && reader.folder.text("key") == "secret")
+  }
+
+  @Test(arguments: [
+    ("abort()", Unreadable.crashed), ("*(volatile int *)0 = 1", .crashed), ("_exit(0)", .crashed),
+    ("for (;;) *(volatile char *)malloc(1 << 30) = 1", .crashed),
+    (#"write(1, "\377\377\377\377\0\0\0\0", 8); for (;;);"#, .crashed),
+    ("for (;;);", .tooSlow(seconds: 1)),
+  ]) func aFileThatEndsReadersGetsOneVerdict(attack: String, verdict: Unreadable) async throws {
+    let reader = try await TakenOverReader(attack)
+    let pool = reader.pool { $0.small = 0.4 }
+    #expect(try await pool.read(hostile, job, for: nil).failure == verdict)
+    let started = reader.pids
+    #expect(try await pool.read(hostile, job, for: nil).failure == verdict)
+    #expect(reader.pids == started && started.count <= 2 && reader.states.isEmpty)
+    #expect(reader.log.contains("a file cannot be read"))
+    #expect(try await pool.read(honest, job, for: nil).failure == nil)
+  }
+
+  @Test(arguments: ["raise(SIGKILL)", "raise(SIGSTOP)", "abort()"])
+  func theLossOfOneReaderCondemnsNoFile(attack: String) async throws {
+    let reader = try await TakenOverReader(attack, readers: 1)
+    let reading = try await reader.pool { $0.stalled = 2 }.read(hostile, job, for: nil)
+    #expect(reading.failure == nil && reader.pids.count == 2)
+  }
+
+  @Test func killedReadersAreNoVerdict() async throws {
+    let reader = try await TakenOverReader("raise(SIGKILL)", readers: 2)
+    let pool = reader.pool()
+    #expect(await rpcError { try await pool.read(hostile, job, for: nil) }?.reason == "ReaderLost")
+    #expect(try await pool.read(hostile, job, for: nil).failure == nil)
+    kill(try #require(reader.pids.last), SIGKILL)
+    await TestSupport.eventually { reader.states == ["Z"] }
+    #expect(try await pool.read(hostile, job, for: nil).failure == nil)
+  }
+
+  @Test func expensiveFilesWaitOnlyForEachOtherAndEndWithTheirCalls() async throws {
+    let reader = try await TakenOverReader("for (;;);")
+    let pool = reader.pool { ($0.quick, $0.small) = (0.01, 1000) }
+    let caller = Identity(cluster: "test", role: .gateway, node: "g")
+    let calls = (0..<3).map { _ in Task { try await pool.read(hostile, job, for: caller) } }
+    await TestSupport.eventually { reader.states.sorted() == ["R", "T", "T"] }
+    #expect(try await pool.read(honest, job, for: caller).failure == nil)
+    for call in calls { call.cancel() }
+    for call in calls { await #expect(throws: (any Error).self) { try await call.value } }
+    #expect(reader.states.count == 1)
+  }
+
+  @Test func aReaderAgreesWithTheModelAfterEachRollout() async throws {
+    let log = CapturedLog()
+    let pool = ReaderPool(program: readerProgram, workers: 1, logger: log.logger)
+    let image = try PictureFile(honest).frame(0).measured
+    for seeds in [[1], [1, 2], [3], [4, 5], [2, 1], [6, 4]] as [[UInt64]] {
+      let models = try seeds.map { try TestImages.model(seed: $0, side: 40) }
+      let found = try await pool.read(honest, ReadJob(.indexed, models: models), for: nil).picture
+      #expect(
+        found.descriptions.map(\.descriptor) == models.map { $0.description(of: image).descriptor })
+    }
+    #expect(log.lines.isEmpty)
+  }
+
+  @Test func aMissingProgramIsNamed() async {
+    let pool = ReaderPool(program: "/nowhere/reader", workers: 1, logger: CapturedLog().logger)
+    let error = await rpcError { try await pool.read(honest, job, for: nil) }
+    #expect(error?.reason == "NoReader" && error?.message.contains("/nowhere/reader") == true)
+  }
+
+  @Test func falseRepliesAreRefused() throws {
+    let frame = ReaderFrame(
+      width: 1, height: 1, canvas: Array(repeating: 0, count: PictureReader.canvasBytes),
+      outputs: Array(repeating: Float.nan.bitPattern, count: 16))
+    let valid = ReaderReply(
+      frameCount: 2, frames: [frame], preview: ReaderPreview(width: 1, height: 1))
+    #expect(try Reading(valid, preview: [255, 255], of: job).preview?.samples == [255])
+    let lies: [(inout ReaderReply) -> Void] = [
+      { $0.frames = [] }, { $0.frames.append(frame) }, { $0.frames[0].index = 2 },
+      { $0.frames[0].width = 0 }, { $0.frames[0].storedHeight = .max }, { $0.pixelDigest = [1] },
+      { $0.frames[0].canvas = [] }, { $0.frames[0].outputs = [] }, { $0.preview = nil },
+      { $0.preview?.isColour = true }, { $0.preview?.width = .max },
+    ]
+    for lie in lies {
+      var reply = valid
+      lie(&reply)
+      #expect(throws: ReaderSocket.Failure.malformed) {
+        try Reading(reply, preview: [0, 0], of: job)
+      }
+    }
+    let text = ReaderReply(failure: "\u{1B}" + String(repeating: "a", count: 999))
+    #expect(
+      try Reading(text, preview: [], of: job).failure
+        == .damaged("?" + String(repeating: "a", count: 199)))
+  }
+}
