@@ -46,15 +46,11 @@ let package = Package(
     .target(name: "CZlib", linkerSettings: [.linkedLibrary("z")]),
     .target(name: "CSQLite", linkerSettings: [.linkedLibrary("sqlite3")]),
     .target(
-      name: "CImage", cSettings: [.unsafeFlags(["-O3"])],
-      linkerSettings: [.linkedLibrary("png"), .linkedLibrary("jpeg")]),
+      name: "CImage", cSettings: [.unsafeFlags(["-O3", "-isystem", "/usr/include/nifti"])],
+      linkerSettings: ["png", "jpeg", "tiff", "nifti2"].map { .linkedLibrary($0) }),
     .target(
       name: "CDicom", cxxSettings: [.unsafeFlags(["-O2"])],
-      linkerSettings: [
-        .linkedLibrary("dcmdata"), .linkedLibrary("oflog"), .linkedLibrary("ofstd"),
-        .linkedLibrary("dcmjpeg"), .linkedLibrary("charls"), .linkedLibrary("openjp2"),
-        .linkedLibrary("z"),
-      ]),
+      linkerSettings: ["dcmjpeg", "oflog", "ofstd", "charls", "openjp2"].map { .linkedLibrary($0) }),
     .target(
       name: "CWire", cSettings: [.unsafeFlags(["-O2"])],
       linkerSettings: [.linkedLibrary("protobuf-c")]),
@@ -89,7 +85,8 @@ let package = Package(
     .target(
       name: "HammingIndex", dependencies: ["CKernels"],
       swiftSettings: fast + [.unsafeFlags(["-cross-module-optimization"])]),
-    .target(name: "Imaging", dependencies: ["Base", "CDicom", "CImage"], swiftSettings: fast),
+    .target(
+      name: "Imaging", dependencies: ["Base", "CDicom", "CImage", "Dicom"], swiftSettings: fast),
     .target(
       name: "DeepHash", dependencies: ["Base", "CKernels", "COpenBLAS"], swiftSettings: fast),
 
@@ -355,7 +352,7 @@ let package = Package(
       swiftSettings: fast),
     .testTarget(
       name: "HammingIndexTests", dependencies: ["Base", "HammingIndex"], swiftSettings: fast),
-    .testTarget(name: "ImagingTests", dependencies: ["Imaging"], swiftSettings: fast),
+    .testTarget(name: "ImagingTests", dependencies: ["Dicom", "Imaging"], swiftSettings: fast),
     .testTarget(
       name: "SimilarityTests",
       dependencies: ["Base", "CKernels", "DeepHash", "Imaging", "Similarity"],

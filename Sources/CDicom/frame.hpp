@@ -1,7 +1,9 @@
 #pragma once
 
-#include "structure.hpp"
+#include "include/cdicom.h"
 
+#include <cstring>
+#include <string>
 #include <vector>
 
 // Decoders for one compressed frame. Each compares the header of the code stream with the data set
@@ -9,7 +11,14 @@
 
 namespace sfmedir {
 
-enum class Layout { gray, palette, rgb, ybr_full, ybr_full_422 };
+/// Only thrown inside this target. `sfmedir_dicom_decode` converts it to a status.
+struct Failure {
+    SfmedirDicomStatus status;
+    std::string text;
+};
+
+[[noreturn]] void fail_truncated();
+[[noreturn]] void fail_corrupt(const char *text);
 
 /// The compressed bytes of a frame.
 struct CodeStream {
@@ -24,47 +33,37 @@ struct CodeStream {
 /// Decoded samples: pixel by pixel, little endian, in whole bytes.
 class Frame {
   public:
-    Frame(const SfmedirDicomInformation &information, Layout layout)
-        : information(information), layout(layout),
-          pixels(size_t(information.rows) * information.columns),
-          sample_bytes((information.bits_allocated + 7) / 8) {}
+    Frame(SfmedirDicomInformation &information, uint8_t *bytes)
+        : information(information), pixels(size_t(information.rows) * information.columns),
+          sample_bytes(information.sample_bytes), bytes(bytes) {}
 
-    /// Allocates the samples. Fails if the code stream describes another picture than the data set.
-    void allocate(uint32_t columns, uint32_t rows, uint32_t components, uint32_t precision);
+    /// Fails if the code stream describes another picture than the data set.
+    void prepare(uint32_t columns, uint32_t rows, uint32_t components, uint32_t precision);
 
     /// Stores a sample. The data set decides whether its highest bit is a sign, because code
     /// streams often get this wrong.
     void put(size_t index, uint32_t sample) {
         const uint32_t value = (((sample & mask_) ^ sign_) - sign_) << shift_;
-        for (size_t i = 0; i < sample_bytes; i++)
-            bytes[index * sample_bytes + i] = uint8_t(value >> 8 * i);
+        static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__);
+        if (sample_bytes == 1)
+            bytes[index] = uint8_t(value);
+        else if (sample_bytes == 2)
+            memcpy(bytes + 2 * index, &value, 2);
+        else
+            memcpy(bytes + 4 * index, &value, 4);
     }
 
-    const SfmedirDicomInformation &information;
-    /// A decoder changes it if the code stream has another colour space than the data set says.
-    Layout layout;
+    SfmedirDicomInformation &information;
     const size_t pixels, sample_bytes;
-    std::vector<uint8_t> bytes;
+    uint8_t *const bytes;
 
   private:
     uint32_t mask_ = 0, sign_ = 0, shift_ = 0;
 };
 
-using FrameDecoder = void (*)(const CodeStream &, Frame &);
-
 void decode_rle(const CodeStream &stream, Frame &frame);
 void decode_jpeg(const CodeStream &stream, Frame &frame);
 void decode_jpeg_ls(const CodeStream &stream, Frame &frame);
 void decode_jpeg_2000(const CodeStream &stream, Frame &frame);
-
-/// NULL if the transfer syntax does not compress frames, or is not supported.
-FrameDecoder frame_decoder(const std::string &transfer_syntax_uid);
-
-/// The items of each frame in encapsulated pixel data (PS3.5 A.4).
-std::vector<Range> locate_frames(
-    const Structure &structure, const Element &pixel_data, uint32_t count, FrameDecoder decoder);
-
-/// Concatenates the fragments in the items of a frame.
-CodeStream join_fragments(const Structure &structure, Range items);
 
 }  // namespace sfmedir

@@ -84,15 +84,15 @@ class CheckedStream {
         if (is_lossless ? precision < 2 || precision > 16 : precision != 8 && precision != 12)
             fail_corrupt("a JPEG frame has an invalid precision");
         const uint32_t count = stream_.number(at + 9, 1);
-        frame_.allocate(stream_.number(at + 7, 2), stream_.number(at + 5, 2), count, precision);
+        frame_.prepare(stream_.number(at + 7, 2), stream_.number(at + 5, 2), count, precision);
         for (size_t i = 0; i < count; i++) unscanned_ += char(stream_.number(at + 10 + 3 * i, 1));
         if (count == 1 || is_lossless) return;
         // Some writers keep the colour space that the data set had before compression.
         const bool is_subsampled = stream_.number(at + 11, 1) != stream_.number(at + 14, 1);
         if (unscanned_ == "RGB" || unscanned_ == "rgb")
-            frame_.layout = Layout::rgb;
+            frame_.information.is_ybr = false;
         else if (is_jfif_ || is_subsampled)
-            frame_.layout = Layout::ybr_full;
+            frame_.information.is_ybr = true;
     }
 
     void check_huffman_tables(size_t at, size_t end) const {

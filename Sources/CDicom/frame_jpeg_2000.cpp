@@ -86,7 +86,7 @@ class Headers {
             tiles_ *= parts(last - first_tile, tile);
         }
         const uint32_t count = stream_.number(at + 38, 2), depth = stream_.number(at + 40, 1);
-        frame_.allocate(sides_[0], sides_[1], count, (depth & 0x7F) + 1);
+        frame_.prepare(sides_[0], sides_[1], count, (depth & 0x7F) + 1);
         if (tiles_ > std::min<uint64_t>(maximum_tiles, 16 + frame_.pixels / 256)) fail_too_fine();
         for (size_t i = 0; i < count; i++)
             if (stream_.number(at + 40 + 3 * i, 3) != (depth << 16 | 0x0101))
@@ -101,8 +101,7 @@ class Headers {
             if (marker == markers::coding_style) {
                 layers_ = std::max<uint64_t>(layers_, stream_.number(at + 6, 2));
                 // OpenJPEG reverses the colour transform.
-                if (stream_.number(at + 8, 1) != 0 && frame_.layout == Layout::ybr_full)
-                    frame_.layout = Layout::rgb;
+                if (stream_.number(at + 8, 1) != 0) frame_.information.is_ybr = false;
                 check_partition(at + 9, stream_.number(at + 4, 1) & 1);
             } else if (marker == markers::component_style) {
                 check_partition(at + 6, stream_.number(at + 5, 1) & 1);

@@ -13,7 +13,7 @@ void decode(const std::vector<uint8_t> &bytes, Frame &frame) {
     decoder.source(bytes).read_header();
     const charls::frame_info header = decoder.frame_info();
     const size_t components = size_t(header.component_count);
-    frame.allocate(
+    frame.prepare(
         header.width, header.height, uint32_t(components), uint32_t(header.bits_per_sample));
     const bool is_planar = decoder.interleave_mode() == charls::interleave_mode::none;
     std::vector<uint16_t> words(frame.pixels * components);

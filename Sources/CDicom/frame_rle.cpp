@@ -28,21 +28,22 @@ void expand(const uint8_t *in, const uint8_t *end, uint8_t *out, size_t count, s
 
 void decode_rle(const CodeStream &stream, Frame &frame) {
     constexpr size_t header_size = 64;
-    const Structure data(stream.bytes.data(), stream.bytes.size(), {false, false});
+    const std::vector<uint8_t> &data = stream.bytes;
+    const auto number = [&](size_t at) { return __builtin_bswap32(stream.number(at, 4)); };
     if (data.size() < header_size) fail_truncated();
     const SfmedirDicomInformation &information = frame.information;
     const size_t width = frame.sample_bytes, segments = width * information.samples_per_pixel;
-    if (data.read32(0) != segments) fail_corrupt("an RLE frame has a wrong number of segments");
-    frame.allocate(
+    if (number(0) != segments) fail_corrupt("an RLE frame has a wrong number of segments");
+    frame.prepare(
         information.columns, information.rows, information.samples_per_pixel, uint32_t(8 * width));
     for (size_t segment = 0; segment < segments; segment++) {
-        const size_t begin = data.read32(4 + 4 * segment);
-        const size_t end = segment + 1 == segments ? data.size() : data.read32(8 + 4 * segment);
+        const size_t begin = number(4 + 4 * segment);
+        const size_t end = segment + 1 == segments ? data.size() : number(8 + 4 * segment);
         if (begin < header_size || begin > end || end > data.size())
             fail_corrupt("an RLE segment is outside its frame");
         // The most significant byte of a sample comes first. The width is a power of two.
-        uint8_t *out = frame.bytes.data() + (segment ^ (width - 1));
-        expand(data.bytes() + begin, data.bytes() + end, out, frame.pixels, segments);
+        uint8_t *out = frame.bytes + (segment ^ (width - 1));
+        expand(data.data() + begin, data.data() + end, out, frame.pixels, segments);
     }
 }
 

@@ -161,7 +161,7 @@ static void decode_rows(
     if (reader->ran_out && !has_all_scans(&reader->decoder))
         leave(reader, SFMEDIR_IMAGE_TRUNCATED, cut);
     const uint32_t channels = (uint32_t)reader->decoder.output_components;
-    if (reader->decoder.output_width != header.width
+    if (reader->decoder.output_width != header.width || channels != header.channels
         || reader->decoder.output_height != header.height)
         leave(reader, SFMEDIR_IMAGE_CORRUPT, "the size differs between two reads");
     reader->row = malloc((size_t)header.width * channels);
@@ -170,12 +170,8 @@ static void decode_rows(
     for (uint32_t y = 0; y < header.height; y++) {
         JSAMPROW row = reader->row;
         jpeg_read_scanlines(&reader->decoder, &row, 1);
-        uint16_t *out = pixels->samples + (size_t)y * header.width;
-        if (channels == 1)
-            for (uint32_t x = 0; x < header.width; x++) out[x] = row[x];
-        else
-            for (uint32_t x = 0; x < header.width; x++)
-                out[x] = (uint16_t)image_luma(row[3 * x], row[3 * x + 1], row[3 * x + 2]);
+        const size_t count = (size_t)header.width * channels;
+        for (size_t i = 0; i < count; i++) pixels->samples[y * count + i] = row[i];
     }
     // Read up to the end marker to detect damage after the last row.
     jpeg_finish_decompress(&reader->decoder);
@@ -210,6 +206,7 @@ static SfmedirImageStatus run(
         header->width = reader->decoder.image_width;
         header->height = reader->decoder.image_height;
         header->bits_per_sample = 8;
+        header->channels = reader->decoder.out_color_space == JCS_GRAYSCALE ? 1 : 3;
         header->has_alpha = 0;
     }
     const SfmedirImageStatus status = reader->status;

@@ -129,6 +129,7 @@ SfmedirImageStatus sfmedir_png_header(
     header->width = big_endian_32(bytes + 16);
     header->height = big_endian_32(bytes + 20);
     header->bits_per_sample = bytes[24] == 16 ? 16 : 8;
+    header->channels = (bytes[25] & PNG_COLOR_MASK_COLOR) != 0 ? 3 : 1;
     header->has_alpha =
         (bytes[25] & PNG_COLOR_MASK_ALPHA) != 0 || has_transparent_colors(bytes, size);
     return image_check_size(*header, limits, message);
@@ -140,21 +141,23 @@ typedef struct {
     uint32_t bits;
 } PngRow;
 
+static uint16_t sample_at(const uint8_t *row, PngRow shape, size_t at) {
+    return shape.bits == 16 ? (uint16_t)(row[2 * at] << 8 | row[2 * at + 1]) : row[at];
+}
+
 static void store_row(const uint8_t *row, PngRow shape, uint16_t *samples, uint16_t *alpha) {
-    const uint32_t channels = shape.channels;
-    for (uint32_t x = 0; x < shape.width; x++) {
-        uint32_t sample[4];
-        for (uint32_t c = 0; c < channels; c++) {
-            const size_t at = (size_t)x * channels + c;
-            sample[c] = shape.bits == 16 ? (uint32_t)row[2 * at] << 8 | row[2 * at + 1] : row[at];
-        }
-        samples[x] =
-            (uint16_t)(channels >= 3 ? image_luma(sample[0], sample[1], sample[2]) : sample[0]);
-        if (alpha == NULL) continue;
-        // libpng drops a damaged tRNS chunk. The picture has no alpha then.
-        const uint32_t opaque = shape.bits == 16 ? 65535 : 255;
-        alpha[x] = (uint16_t)(channels % 2 == 0 ? sample[channels - 1] : opaque);
-    }
+    const size_t channels = shape.channels, colors = channels >= 3 ? 3 : 1;
+    if (channels == colors)
+        for (size_t i = 0; i < shape.width * colors; i++) samples[i] = sample_at(row, shape, i);
+    else
+        for (size_t x = 0; x < shape.width; x++)
+            for (size_t c = 0; c < colors; c++)
+                samples[x * colors + c] = sample_at(row, shape, x * channels + c);
+    if (alpha == NULL) return;
+    // libpng drops a damaged tRNS chunk. The picture has no alpha then.
+    const uint16_t opaque = shape.bits == 16 ? 65535 : 255;
+    for (size_t x = 0; x < shape.width; x++)
+        alpha[x] = channels == colors ? opaque : sample_at(row, shape, x * channels + colors);
 }
 
 typedef struct {
@@ -185,7 +188,7 @@ static PngRow start_rows(PngReader *reader, SfmedirImageHeader header, int *pass
     const PngRow shape = {
         header.width, png_get_channels(png, reader->info), png_get_bit_depth(png, reader->info)};
     const size_t row_bytes = (size_t)shape.width * shape.channels * (shape.bits / 8);
-    if (shape.bits != header.bits_per_sample
+    if (shape.bits != header.bits_per_sample || (shape.channels >= 3) != (header.channels == 3)
         || png_get_rowbytes(png, reader->info) != row_bytes)
         png_error(png, "the length of the rows does not match the header");
     return shape;
@@ -210,7 +213,7 @@ static SfmedirImageStatus decode_rows(
             if (pass < passes - 1) continue;
             const size_t first = (size_t)y * header.width;
             store_row(
-                row, shape, pixels->samples + first,
+                row, shape, pixels->samples + first * header.channels,
                 pixels->alpha == NULL ? NULL : pixels->alpha + first);
         }
     // Continue reading to detect damage after the last row and to find an eXIf chunk there.

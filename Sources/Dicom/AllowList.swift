@@ -13,9 +13,8 @@ struct AllowList {
     var rules: [UInt32: (Treatment, ValueRepresentation)] = [:]
     for line in table.split(separator: "\n") {
       let words = line.split(separator: " ")
-      let letters = UInt16(ArraySlice(words[1].utf8).unsigned(bigEndian: true))
       guard let treatment = Treatment(rawValue: words[0]),
-        let vr = ValueRepresentation(rawValue: letters)
+        let vr = ValueRepresentation(ArraySlice(words[1].utf8))
       else { preconditionFailure("the allow-list has a wrong line: \(line)") }
       for tag in words[2...].compactMap({ UInt32($0, radix: 16) }) { rules[tag] = (treatment, vr) }
     }
@@ -34,6 +33,13 @@ struct AllowList {
     self.original = original
     self.keys = keys
     nameWords = Set(Vocabulary.words(in: original.patientName))
+  }
+
+  /// Whether the object is a segmentation, a parametric map or an object of radiotherapy. The
+  /// table does not have the attributes that give their pixels a meaning.
+  static func dropsDefinition(of summary: DicomSummary) -> Bool {
+    [30, 66, 481].contains(DicomUID.storageFamily(of: summary.classUID))
+      || ["SEG", "RTDOSE"].contains(summary.modality)
   }
 
   func apply(to set: DataSet) -> DataSet {

@@ -50,8 +50,7 @@ extension DataSet {
       .highBit: 7, .pixelRepresentation: 0,
     ]
     for (tag, number) in numbers { answer.set(tag, number) }
-    let planarConfiguration = DicomTag(0x0028, 0x0006, .us)
-    if samples == 3 { answer.set(planarConfiguration, 0) }
+    if samples == 3 { answer.set(.planarConfiguration, 0) }
     answer.set(.pixelData, bytes: pixels)
     return answer
   }

@@ -5,22 +5,22 @@ struct CleanPixels {
   private(set) var unchanged: [Range<Int>] = []
   /// The offset in the original file that corresponds to the end of the encoded element.
   let end: Int
+  private let stored: StoredPixels
 
   init(_ object: DicomObject) throws(StaysAtSite) {
-    let set = object.dataSet
-    guard let found = set.elements.last(where: { $0.tag == .pixelData }),
-      let rows = set.integer(.rows), let columns = set.integer(.columns),
-      let bits = set.integer(.bitsAllocated), rows * columns * bits > 0
+    guard let stored = StoredPixels(object.dataSet), !stored.isReal, stored.nativeBytes > 0
     else { throw .noPicture }
-    switch found.value {
+    self.stored = stored
+    switch stored.element.value {
     case .bytes(let all) where !all.isEmpty:
-      guard Self.nativeSyntaxes.contains(object.transferSyntax) else { throw .unknownEncoding }
-      let isSubsampled = set.string(.photometricInterpretation) == "YBR_FULL_422"
-      let samples = isSubsampled ? 2 : max(set.integer(.samplesPerPixel) ?? 1, 1)
-      let planes = samples * max(set.integer(.numberOfFrames) ?? 1, 1)
-      let words = (Int128(rows * columns * bits) * Int128(planes) + 15) / 16
-      let bytes = all.prefix(Int(clamping: words * 2))
-      let tag = DicomTag(number: found.tag.number, found.tag.vr == .ob ? .ob : .ow)
+      // Some converters decompress the pixels and do not update the transfer syntax.
+      let isDecompressed = FrameCodec(object.transferSyntax) != nil && stored.isComplete
+      guard
+        TransferSyntax.isNative(object.transferSyntax) || isDecompressed && !all.startsCodeStream
+      else { throw .unknownEncoding }
+      let bytes = all.prefix(Int(clamping: (stored.nativeBytes + 1) / 2 * 2))
+      let tag = DicomTag(
+        number: DicomTag.pixelData.number, stored.element.tag.vr == .ob ? .ob : .ow)
       element = DataSet.Element(tag: tag, value: .bytes(bytes))
       unchanged = [bytes.indices]
       end = bytes.endIndex + bytes.count % 2
@@ -48,10 +48,23 @@ struct CleanPixels {
     }
   }
 
-  private static let nativeSyntaxes = [
-    TransferSyntax.implicitLittleEndian, TransferSyntax.explicitLittleEndian,
-    TransferSyntax.explicitBigEndian, TransferSyntax.deflated,
-  ]
+  /// Adds the pixels, and those of their attributes that the allow-list has dropped because they
+  /// have the wrong type or case.
+  func add(to clean: inout DataSet, from original: DataSet) {
+    clean[element.tag] = element.value
+    let numbers: [DicomTag] = [
+      .samplesPerPixel, .planarConfiguration, .numberOfFrames, .rows, .columns, .bitsAllocated,
+      .bitsStored, .highBit, .pixelRepresentation,
+    ]
+    for tag in numbers {
+      if let value = original.integer(tag), clean.integer(tag) != value { clean.set(tag, value) }
+    }
+    if original[.photometricInterpretation] != nil, clean[.photometricInterpretation] == nil,
+      StoredPixels.interpretations.contains(stored.photometric)
+    {
+      clean.set(.photometricInterpretation, stored.photometric)
+    }
+  }
 
   private static func isOffsetTable(_ table: ArraySlice<UInt8>, of fragments: [ArraySlice<UInt8>])
     -> Bool

@@ -16,7 +16,7 @@ public struct DataSet: Sendable, Equatable {
   /// Invariant: the tags are strictly ascending.
   var elements: [Element] = []
   /// The byte order of binary values.
-  var isBigEndian = false
+  package internal(set) var isBigEndian = false
   var characterSet = TextEncoding.utf8
 
   public init() {}
@@ -39,14 +39,37 @@ public struct DataSet: Sendable, Equatable {
     return characterSet.decode(text)
   }
 
-  /// The first value of an attribute of type US, UL or IS.
+  /// The first value of a numeric attribute, if it is a whole number of at most 32 bits.
   public func integer(_ tag: DicomTag) -> Int? {
-    guard tag.vr == .us || tag.vr == .ul else {
-      return string(tag).flatMap { Int32($0.prefix { $0 != "\\" }) }.map(Int.init)
+    numbers(tag).first.flatMap { abs($0) < 0x1p32 ? Int(exactly: $0) : nil }
+  }
+
+  /// The first 16 values of a numeric attribute, up to one that is not a finite number.
+  ///
+  /// The type in the file counts, because some writers use another one than the standard.
+  public func numbers(_ tag: DicomTag) -> [Double] {
+    guard let bytes = bytes(tag), let found = type(of: tag) else { return [] }
+    let vr = [.un, .ob, .ow].contains(found) ? tag.vr : found
+    guard [.us, .ss, .ul, .sl].contains(vr) else {
+      let texts = bytes.prefix(1024).split(separator: 0x5C, omittingEmptySubsequences: false)
+      let values = texts.prefix(16).map { text in
+        // Some writers use the decimal comma of their locale.
+        Double(String(decoding: text.unpadded.map { $0 == 0x2C ? 0x2E : $0 }, as: UTF8.self))
+      }
+      return values.prefix { $0?.isFinite == true }.compactMap { $0 }
     }
-    let width = tag.vr == .us ? 2 : 4
-    guard let bytes = bytes(tag), bytes.count >= width else { return nil }
-    return bytes.prefix(width).unsigned(bigEndian: isBigEndian)
+    let width = vr == .us || vr == .ss ? 2 : 4
+    let sign = vr == .ss || vr == .sl ? 1 << (8 * width - 1) : 0
+    return (0..<min(bytes.count / width, 16)).map { index in
+      let raw = bytes.dropFirst(index * width).prefix(width).unsigned(bigEndian: isBigEndian)
+      return Double((raw ^ sign) - sign)
+    }
+  }
+
+  /// The type that the file states: UN if it states none, and nil if the attribute is absent.
+  package func type(of tag: DicomTag) -> ValueRepresentation? {
+    let index = position(of: tag)
+    return index < elements.count && elements[index].tag == tag ? elements[index].tag.vr : nil
   }
 
   /// The items of a sequence; empty if it is absent.

@@ -1,18 +1,24 @@
 extension DataSet {
   /// Reads a data set without a file header.
   ///
-  /// - Parameter isPrefix: stop without an error at the pixels, at a defect or at the end.
-  public init(_ bytes: ArraySlice<UInt8>, transferSyntax: String, isPrefix: Bool = false)
-    throws(DicomError)
-  {
+  /// - Parameters:
+  ///   - isPrefix: stop without an error at the pixels, at a defect or at the end.
+  ///   - inflatedLimit: lowers the limit for the size of a deflated data set.
+  public init(
+    _ bytes: ArraySlice<UInt8>, transferSyntax: String, isPrefix: Bool = false,
+    inflatedLimit: Int = .max
+  ) throws(DicomError) {
     var bytes = bytes
     if transferSyntax == TransferSyntax.deflated {
-      let inflated = Deflate.expand(bytes, limit: isPrefix ? 1 << 20 : Deflate.maximumBytes)
+      let limit = min(inflatedLimit, isPrefix ? 1 << 20 : Deflate.maximumBytes)
+      let inflated = Deflate.expand(bytes, limit: limit)
       if let failure = inflated.failure, !isPrefix { throw failure }
       bytes = inflated.bytes[...]
     }
+    var encoding = Encoding(EncodingProbe(bytes).syntax(claimed: transferSyntax))
+    encoding.hasFragments = FrameCodec(transferSyntax) != nil
     var reader = DataSetReader(bytes)
-    self = try reader.readTopLevel(Encoding(transferSyntax), isPrefix: isPrefix)
+    self = try reader.readTopLevel(encoding, isPrefix: isPrefix)
   }
 
   /// Restores the order of tags. Of two elements with one tag, the first counts.
@@ -27,8 +33,10 @@ struct Encoding {
   static let undefinedLength = 0xFFFF_FFFF
   static let implicit = Encoding(TransferSyntax.implicitLittleEndian)
 
-  var isExplicit: Bool
+  let isExplicit: Bool
   let isBigEndian: Bool
+  /// The transfer syntax promises compressed frames.
+  var hasFragments = false
 
   init(_ transferSyntax: String) {
     isExplicit = transferSyntax != TransferSyntax.implicitLittleEndian
@@ -56,19 +64,10 @@ struct DataSetReader {
   /// The elements, items and fragments that may still be read. Each takes about 50 bytes.
   private var budget = 1 << 20
   private var depth = 0
+  /// The pixel data end before their length or their delimiter says.
+  private var hasOpenEnd = false
 
   init(_ bytes: ArraySlice<UInt8>) { rest = bytes }
-
-  var guessedSyntax: String {
-    guard looksExplicit else { return TransferSyntax.implicitLittleEndian }
-    return rest.starts(with: [0, 8])
-      ? TransferSyntax.explicitBigEndian : TransferSyntax.explicitLittleEndian
-  }
-
-  private var looksExplicit: Bool {
-    let letters = rest.dropFirst(4).prefix(2).unsigned(bigEndian: true)
-    return ValueRepresentation(rawValue: UInt16(letters)) != nil
-  }
 
   /// Ignores the group length, which is often wrong or absent.
   mutating func readMeta() throws(DicomError) -> DataSet {
@@ -82,9 +81,7 @@ struct DataSetReader {
     return meta
   }
 
-  mutating func readTopLevel(_ declared: Encoding, isPrefix: Bool) throws(DicomError) -> DataSet {
-    var encoding = declared
-    if looksExplicit { encoding.isExplicit = true }
+  mutating func readTopLevel(_ encoding: Encoding, isPrefix: Bool) throws(DicomError) -> DataSet {
     if isPrefix { budget = 1 << 16 }
     var dataSet = DataSet()
     dataSet.isBigEndian = encoding.isBigEndian
@@ -92,15 +89,19 @@ struct DataSetReader {
       while !rest.prefix(8).allSatisfy({ $0 == 0 }) {
         let header = try readHeader(encoding)
         if isPrefix, header.tag == .pixelData { break }
-        try readValue(header, encoding, into: &dataSet)
+        if header.tag.isPixelData {
+          let value = try readPixels(header, encoding)
+          dataSet.elements.append(DataSet.Element(tag: header.tag, value: value))
+        } else {
+          try readValue(header, encoding, into: &dataSet)
+        }
       }
     } catch {
       // Bytes after the pixels do not affect the picture.
-      guard isPrefix || dataSet.elements.contains(where: { $0.tag == .pixelData }) else {
-        throw error
-      }
+      guard isPrefix || dataSet.elements.contains(where: \.tag.isPixelData) else { throw error }
     }
     dataSet.sort()
+    if hasOpenEnd, !isPrefix, StoredPixels(dataSet)?.isComplete != true { throw .truncated }
     return dataSet
   }
 
@@ -118,15 +119,44 @@ struct DataSetReader {
     let (bytes, order) = (try take(8), encoding.isBigEndian)
     let group = UInt16(bytes.prefix(2).unsigned(bigEndian: order))
     let element = UInt16(bytes.prefix(4).suffix(2).unsigned(bigEndian: order))
+    let tag = DicomTag(group, element, .un)
+    let implicitLength = bytes.suffix(4).unsigned(bigEndian: order)
+    guard encoding.isExplicit, group != DicomTag.item.group else { return (tag, implicitLength) }
     let letters = bytes.suffix(4).prefix(2)
-    // Some devices write implicit elements into explicit data sets.
-    guard encoding.isExplicit, group != DicomTag.item.group, letters.allSatisfy(\.isCapital) else {
-      return (DicomTag(group, element, .un), bytes.suffix(4).unsigned(bigEndian: order))
+    let shortLength = bytes.suffix(2).unsigned(bigEndian: order)
+    if let vr = ValueRepresentation(letters) {
+      let length = vr.hasLongLength ? try take(4).unsigned(bigEndian: order) : shortLength
+      return (DicomTag(group, element, vr), length)
     }
-    let vr = ValueRepresentation(rawValue: UInt16(letters.unsigned(bigEndian: true)))
-    var length = bytes.suffix(2).unsigned(bigEndian: order)
-    if vr?.hasLongLength ?? (length == 0) { length = try take(4).unsigned(bigEndian: order) }
-    return (DicomTag(group, element, vr ?? .un), length)
+    // Devices write unknown types with either header, and implicit elements into explicit data
+    // sets. The header is the one after which the next element starts.
+    let probe = EncodingProbe(rest)
+    func fits(_ length: Int) -> Bool { probe.continues(at: length, after: tag, bigEndian: order) }
+    if implicitLength == Encoding.undefinedLength || fits(implicitLength) {
+      return (tag, implicitLength)
+    }
+    if fits(shortLength) { return (tag, shortLength) }
+    let isType = letters.allSatisfy(\.isCapital)
+    if shortLength == 0, isType || fits(4 + rest.prefix(4).unsigned(bigEndian: order)) {
+      return (tag, try take(4).unsigned(bigEndian: order))
+    }
+    return (tag, isType || implicitLength > rest.count ? shortLength : implicitLength)
+  }
+
+  /// Accepts a missing padding byte or delimiter at the end. The caller checks that no pixel is
+  /// missing.
+  private mutating func readPixels(_ header: Header, _ encoding: Encoding) throws(DicomError)
+    -> DataSet.Value
+  {
+    let isDelimited = header.length == Encoding.undefinedLength
+    guard isDelimited || encoding.hasFragments && rest.starts(with: Self.itemTag) else {
+      if header.length > rest.count { hasOpenEnd = true }
+      return .bytes(try take(min(header.length, rest.count)))
+    }
+    var fragments = try readFragments(encoding)
+    // Some writers omit the table of offsets.
+    if fragments.first?.startsCodeStream == true { fragments.insert([], at: 0) }
+    return .fragments(fragments)
   }
 
   private mutating func readValue(_ header: Header, _ encoding: Encoding, into set: inout DataSet)
@@ -154,8 +184,8 @@ struct DataSetReader {
         do {
           value = .items(try readItems(inner, set.characterSet, isDelimited: false))
         } catch {
-          // A damaged sequence of known length stays a value of bytes.
-          if error == .tooLarge { throw error }
+          // A damaged or too deep sequence of known length stays a value of bytes.
+          if budget < 0 { throw error }
         }
         rest = after
       }
@@ -200,6 +230,12 @@ struct DataSetReader {
   {
     var fragments: [ArraySlice<UInt8>] = []
     while true {
+      if depth == 0, rest.count < 8 || !rest.starts(with: Self.itemTag.prefix(2)),
+        !encoding.isBigEndian
+      {
+        hasOpenEnd = true
+        return fragments
+      }
       let (tag, length) = try readHeader(encoding)
       if tag == .sequenceEnd { return fragments }
       guard tag == .item else { throw .malformed(offset: rest.startIndex) }

@@ -1,6 +1,6 @@
 internal import CZlib
 
-/// Raw deflate streams (RFC 1951).
+/// Raw deflate streams (RFC 1951), and gzip files (RFC 1952).
 package enum Deflate {
   static let maximumBytes = 128 << 20
 
@@ -15,6 +15,17 @@ package enum Deflate {
   /// After a failure, the bytes are the part that could be expanded.
   package static func expand(_ bytes: ArraySlice<UInt8>, limit: Int) -> Result {
     run(bytes, limit: limit, sfm_inflate_start, inflateEnd) { inflate($0, Z_NO_FLUSH) }
+  }
+
+  /// Like `expand`, for a gzip file with one or several members.
+  package static func gunzip(_ bytes: ArraySlice<UInt8>, limit: Int) -> Result {
+    run(bytes, limit: limit, sfm_gunzip_start, inflateEnd) { stream in
+      let status = inflate(stream, Z_NO_FLUSH)
+      guard status == Z_STREAM_END, let rest = stream?.pointee, rest.avail_in > 0,
+        rest.next_in.pointee == 0x1F
+      else { return status }
+      return inflateReset(stream)
+    }
   }
 
   package typealias Result = (bytes: [UInt8], failure: DicomError?)

@@ -3,23 +3,37 @@ public struct DicomObject: Sendable {
   /// Group 0002; empty if the file has no header.
   public let meta: DataSet
   public let dataSet: DataSet
+  /// If the header names the wrong uncompressed syntax or none, this is the one of the content.
   public let transferSyntax: String
   /// The offset of the data set in the file. C-STORE sends the bytes from here on.
   public let dataSetOffset: Int
 
   /// Reads a whole file. Values share its memory.
-  public init(_ file: [UInt8]) throws(DicomError) { try self.init(file, isPrefix: false) }
+  /// - Parameter inflatedLimit: lowers the limit for the size of a deflated data set.
+  public init(_ file: [UInt8], inflatedLimit: Int = .max) throws(DicomError) {
+    try self.init(file, isPrefix: false, inflatedLimit)
+  }
 
   /// Reads the attributes before the pixels, as far as the first bytes of a file hold them intact.
-  public init(prefix: [UInt8]) throws(DicomError) { try self.init(prefix, isPrefix: true) }
+  public init(prefix: [UInt8]) throws(DicomError) { try self.init(prefix, isPrefix: true, .max) }
 
-  private init(_ file: [UInt8], isPrefix: Bool) throws(DicomError) {
+  private init(_ file: [UInt8], isPrefix: Bool, _ inflatedLimit: Int) throws(DicomError) {
     guard let start = Self.start(of: file) else { throw .notDicom }
     var reader = DataSetReader(file[start...])
     meta = try reader.readMeta()
     dataSetOffset = reader.rest.startIndex
-    transferSyntax = meta.string(.transferSyntaxUID) ?? reader.guessedSyntax
-    dataSet = try DataSet(reader.rest, transferSyntax: transferSyntax, isPrefix: isPrefix)
+    let claimed = meta.string(.transferSyntaxUID) ?? TransferSyntax.implicitLittleEndian
+    transferSyntax =
+      TransferSyntax.plain.contains(claimed)
+      ? EncodingProbe(reader.rest).syntax(claimed: claimed) : claimed
+    dataSet = try DataSet(
+      reader.rest, transferSyntax: transferSyntax, isPrefix: isPrefix, inflatedLimit: inflatedLimit)
+  }
+
+  /// Whether a file has the magic word (PS3.10, section 7.1), or starts with valid elements.
+  public static func recognizes(_ head: [UInt8]) -> Bool {
+    guard let start = start(of: head) else { return false }
+    return start > 0 || TransferSyntax.plain.contains(where: EncodingProbe(head[...]).starts)
   }
 
   private static func start(of file: [UInt8]) -> Int? {

@@ -15,6 +15,8 @@ public struct DicomTag: Hashable, Comparable, Sendable {
   }
 
   var group: UInt16 { UInt16(number >> 16) }
+  /// Pixel data as floats, doubles or integers.
+  var isPixelData: Bool { number == 0x7FE0_0008 || number == 0x7FE0_0009 || self == .pixelData }
 
   public static func == (left: Self, right: Self) -> Bool { left.number == right.number }
   public static func < (left: Self, right: Self) -> Bool { left.number < right.number }
@@ -55,6 +57,7 @@ public struct DicomTag: Hashable, Comparable, Sendable {
   public static let instanceNumber = DicomTag(0x0020, 0x0013, .is)
   public static let samplesPerPixel = DicomTag(0x0028, 0x0002, .us)
   public static let photometricInterpretation = DicomTag(0x0028, 0x0004, .cs)
+  public static let planarConfiguration = DicomTag(0x0028, 0x0006, .us)
   public static let numberOfFrames = DicomTag(0x0028, 0x0008, .is)
   public static let rows = DicomTag(0x0028, 0x0010, .us)
   public static let columns = DicomTag(0x0028, 0x0011, .us)
@@ -107,6 +110,10 @@ public enum ValueRepresentation: UInt16, Sendable {
   case us = 0x5553
   case ut = 0x5554
   case uv = 0x5556
+
+  init?(_ letters: ArraySlice<UInt8>) {
+    self.init(rawValue: UInt16(letters.prefix(2).unsigned(bigEndian: true)))
+  }
 
   /// The byte that makes the length of a value even.
   var padding: UInt8 { self == .ui || self == .ob || self == .ow || self == .un ? 0 : 0x20 }

@@ -20,7 +20,7 @@ public enum DicomUID {
   static let documentFamily = 104
 
   /// The number that related storage classes share; nil for private classes.
-  static func storageFamily(of uid: String) -> Int? {
+  package static func storageFamily(of uid: String) -> Int? {
     uid.hasPrefix(storage) ? Int(uid.dropFirst(storage.count).prefix { $0 != "." }) : nil
   }
 
@@ -42,6 +42,13 @@ public enum TransferSyntax {
   public static let explicitBigEndian = "1.2.840.10008.1.2.2"
   public static let deflated = "1.2.840.10008.1.2.1.99"
   static let runLength = "1.2.840.10008.1.2.5"
+  /// The syntaxes that compress nothing.
+  static let plain = [explicitLittleEndian, explicitBigEndian, implicitLittleEndian]
+
+  /// Whether the pixel data are samples, not code streams.
+  package static func isNative(_ syntax: String) -> Bool {
+    plain.contains(syntax) || syntax == deflated
+  }
 
   /// The last number of a syntax of the JPEG and MPEG families.
   static func codec(of syntax: String) -> Int? {

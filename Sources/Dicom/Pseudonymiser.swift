@@ -19,16 +19,18 @@ public struct Pseudonymiser: Sendable {
     let family = DicomUID.storageFamily(of: original.classUID)
     if family == DicomUID.reportFamily { throw .report }
     if family == DicomUID.documentFamily { throw .document }
+    if AllowList.dropsDefinition(of: original) { throw .derived }
     let pixels = try CleanPixels(object)
     for risk in BurnedInRisk.allCases where !allowed.contains(risk) {
       if risk.applies(to: object.dataSet, original) { throw .burnedIn(risk) }
     }
     var clean = AllowList(for: original, self).apply(to: object.dataSet)
     addPseudonyms(of: original, to: &clean)
-    clean[pixels.element.tag] = pixels.element.value
+    pixels.add(to: &clean, from: object.dataSet)
     // The output of deflate depends on the version of zlib, and the image id must not.
     let isDeflated = object.transferSyntax == TransferSyntax.deflated
-    let syntax = isDeflated ? TransferSyntax.explicitLittleEndian : object.transferSyntax
+    var syntax = isDeflated ? TransferSyntax.explicitLittleEndian : object.transferSyntax
+    if clean.isBigEndian { syntax = TransferSyntax.explicitBigEndian }
     let output = clean.file(transferSyntax: syntax)
     guard
       let remainder = Remainder.make(

@@ -4,6 +4,7 @@ public enum StaysAtSite: Error, Equatable, Sendable, CustomStringConvertible {
   case noPicture
   case report
   case document
+  case derived
   case unknownEncoding
   case burnedIn(BurnedInRisk)
 
@@ -13,6 +14,8 @@ public enum StaysAtSite: Error, Equatable, Sendable, CustomStringConvertible {
     case .noPicture: "the object has no picture"
     case .report: "the object is a report"
     case .document: "the object is a document"
+    case .derived:
+      "a segmentation, parametric map or radiotherapy object is useless without its own attributes"
     case .unknownEncoding: "the compressed pixels cannot be checked for comments"
     case .burnedIn(let risk): "the pixels may show text (\(risk.rawValue))"
     }

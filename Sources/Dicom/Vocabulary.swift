@@ -1,5 +1,5 @@
 /// The words of free text that may leave a site.
-enum Vocabulary {
+package enum Vocabulary {
   /// Scans of these parts may include the face.
   static let head = list(
     """
@@ -30,7 +30,7 @@ enum Vocabulary {
   static let allowed = head.union(belowHead).union(technique)
 
   /// The runs of letters and digits, in capitals.
-  static func words(in text: String) -> [String] {
+  package static func words(in text: String) -> [String] {
     text.uppercased().utf8.split { !$0.isCapital && !$0.isDigit && $0 < 0x80 }
       .map { String(decoding: $0, as: UTF8.self) }
   }

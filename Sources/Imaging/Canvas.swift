@@ -91,17 +91,21 @@ struct Canvas {
   }
 
   /// Scales the picture to fit the rectangle, centred and with its aspect ratio.
-  mutating func draw(_ image: GrayImage, in rectangle: Rectangle, cornerRadius: Double) {
+  mutating func draw(_ image: ShownImage, in rectangle: Rectangle, cornerRadius: Double) {
     let side = min(rectangle.width, rectangle.height)
     let size = Resampler.fittedSize(width: image.width, height: image.height, into: side)
-    let scaled = Resampler.scaled(image, width: size.width, height: size.height).reducedTo8Bits
+    let planes = image.planes.map {
+      Resampler.scaled($0, width: size.width, height: size.height).reducedTo8Bits.samples
+    }
+    let (red, green, blue) = (planes[0], planes[planes.count / 2], planes[planes.count - 1])
     let left = rectangle.x + (rectangle.width - size.width) / 2
     let top = rectangle.y + (rectangle.height - size.height) / 2
     for y in 0..<size.height {
       for x in 0..<size.width {
-        let value = UInt8(scaled.samples[y * size.width + x])
+        let at = y * size.width + x
+        let color = Color(UInt32(red[at]) << 16 | UInt32(green[at]) << 8 | UInt32(blue[at]))
         let inside = Self.insideDistance(left + x, top + y, rectangle, cornerRadius)
-        blend(left + x, top + y, Color(UInt32(value) * 0x010101), coverage: inside + 0.5)
+        blend(left + x, top + y, color, coverage: inside + 0.5)
       }
     }
   }

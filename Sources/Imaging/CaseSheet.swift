@@ -4,13 +4,13 @@
 public struct CaseSheet: Sendable {
   /// A picture with its caption.
   public struct Card: Sendable {
-    let image: GrayImage?
+    let image: ShownImage?
     let title: String
     let note: String
     let detail: String
 
     /// - Parameter image: nil if the picture must not be shown.
-    public init(image: GrayImage?, title: String, note: String, detail: String) {
+    public init(image: ShownImage?, title: String, note: String, detail: String) {
       (self.image, self.title, self.note, self.detail) = (image, title, note, detail)
     }
   }
@@ -103,14 +103,5 @@ public struct CaseSheet: Sendable {
       }
       y += 12
     }
-  }
-}
-
-extension GrayImage {
-  /// The picture, scaled down if a side is longer than `side`.
-  public func limited(to side: Int) -> GrayImage {
-    guard max(width, height) > side else { return self }
-    let size = Resampler.fittedSize(width: width, height: height, into: side)
-    return Resampler.scaled(self, width: size.width, height: size.height)
   }
 }

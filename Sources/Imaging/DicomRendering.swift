@@ -1,171 +1,192 @@
-import CDicom
-import Glibc
+import Dicom
 
-/// A DICOM lookup table. Values outside its range map to the first or last entry.
-struct LookupTable: Sendable, Equatable {
-  let first: Int
-  /// At least one.
-  let entries: [UInt16]
-  /// The largest entry. Some descriptors specify more bits than the entries use.
-  let white: UInt16
+/// Turns the samples of DICOM frames into pictures, as the attributes say.
+struct DicomRendering: Sendable {
+  private let set: DataSet
+  private let samples: DicomSamples
+  private let exclusion: Exclusion?
+  private let isCT: Bool
+  /// The class requires Hounsfield units unless the file names another unit.
+  private let hasCTClass: Bool
+  private var palette: [LookupTable] = []
+  private var modalityTable: LookupTable?
 
-  init(first: Int, entries: [UInt16]) {
-    self.first = first
-    self.entries = entries
-    white = entries.max() ?? 0
-  }
-
-  subscript(value: Double) -> UInt16 {
-    let at = value - Double(first)
-    // Also catches NaN.
-    guard at > 0 else { return entries[0] }
-    return entries[Int(min(at, Double(entries.count - 1)))]
-  }
-
-  /// The entry as grey: 0 is black and 1 is white.
-  func fraction(_ value: Double) -> Double { Double(self[value]) / Double(max(1, white)) }
-}
-
-extension DicomFile.Window {
-  /// The output of the window: 0 is black and 1 is white (PS3.3 C.11.2.1).
-  func fraction(_ value: Double) -> Double {
-    switch function {
-    case .sigmoid: return 1 / (1 + exp(-4 * (value - center) / width))
-    case .linearExact: return (value - center) / width + 0.5
-    case .linear:
-      if width == 1 { return value <= center - 0.5 ? 0 : 1 }
-      return (value - (center - 0.5)) / (width - 1) + 0.5
+  init(_ object: DicomObject, _ samples: DicomSamples, exclusion: Exclusion?) throws(ImageError) {
+    (set, self.samples, self.exclusion) = (object.dataSet, samples, exclusion)
+    let classUID = set.string(.classUID) ?? object.meta.string(.mediaClassUID) ?? ""
+    hasCTClass = DicomUID.storageFamily(of: classUID) == 2
+    isCT = set.string(.modality).map { $0 == "CT" } ?? hasCTClass
+    if samples.stored.photometric == "PALETTE COLOR" {
+      for color: UInt16 in 0..<3 {
+        palette.append(try LookupTable(palette: color, in: set, isSigned: samples.isSigned))
+      }
+    } else if samples.stored.samplesPerPixel == 1, let item = set.items(.modalityTables).first {
+      modalityTable = try LookupTable(item: item, isSigned: samples.isSigned)
     }
   }
-}
 
-extension DicomFile {
-  /// The frame as a 16-bit picture; see ``ImageDecoder/decode(_:frame:limits:)``.
-  public func grayImage(frame: Int) throws(ImageError) -> GrayImage {
-    let stored = try storedValues(frame: frame)
-    let samples: [UInt16]
-    if metadata.samplesPerPixel == 3 {
-      let white = Double(1 << metadata.bitsStored - 1)
-      samples = Self.colors(stored.map { Double($0) }, white: white)
-    } else if let palette = try palette() {
-      samples = Self.colors(stored.map { palette[Double($0)] }, white: palette.white)
+  func frame(_ index: Int, _ decoded: DicomSamples.Decoded) throws(ImageError) -> Frame {
+    let attributes = FrameAttributes(set, frame: index)
+    let type = attributes.holder(of: .frameType).string(.frameType)
+    let exclusion = exclusion ?? type.flatMap(Exclusion.init(imageType:))
+    let geometry = Geometry(pixelShape: attributes.pixelShape)
+    guard samples.stored.photometric.hasPrefix("MONO") else {
+      return colors(decoded).frame(geometry, exclusion: exclusion)
+    }
+    var pixels = try grays(StoredValues(decoded.bytes, samples.format), attributes)
+    if exclusion != nil { pixels.isHounsfield = false }
+    return pixels.frame(geometry, exclusion: exclusion, mayBePhotograph: true)
+  }
+
+  /// Colour pictures have neither rescale nor window.
+  private func colors(_ decoded: DicomSamples.Decoded) -> RasterPixels {
+    let (width, height) = (samples.stored.columns, samples.stored.rows)
+    let values = StoredValues(decoded.bytes, samples.format)
+    if !palette.isEmpty {
+      // Some files store 8-bit colours in 16-bit entries.
+      let bits = palette.allSatisfy { $0.white <= 255 } ? 8 : 16
+      let planes = palette.map { table in
+        GrayImage(
+          width: width, height: height, bitsPerSample: bits, samples: values.map { table[$0] })
+      }
+      return RasterPixels(
+        width: width, height: height, bits: bits, samples: ShownImage(planes: planes).samples)
+    }
+    let bits = samples.bitsStored <= 8 ? 8 : 16
+    let white = bits == 8 ? 255 : 65_535
+    let scale = Double(white) / Double(1 << samples.bitsStored - 1)
+    var rgb = values.map { UInt16(min($0 * scale + 0.5, Double(white))) }
+    if decoded.isYBR { Self.convertFromYBR(&rgb, white: white) }
+    return RasterPixels(width: width, height: height, bits: bits, samples: rgb)
+  }
+
+  /// PS3.3 C.7.6.3.1.2, in units of 1/65536.
+  private static func convertFromYBR(_ samples: inout [UInt16], white: Int) {
+    func level(_ sum: Int) -> UInt16 { UInt16(truncatingIfNeeded: min(max(sum >> 16, 0), white)) }
+    let middle = (white + 1) / 2
+    samples.withUnsafeMutableBufferPointer { samples in
+      for at in stride(from: 0, to: samples.count, by: 3) {
+        let luma = Int(samples[at]) << 16 + 32_768
+        let (blue, red) = (Int(samples[at + 1]) - middle, Int(samples[at + 2]) - middle)
+        samples[at] = level(luma + 91_881 * red)
+        samples[at + 1] = level(luma - 22_554 * blue - 46_802 * red)
+        samples[at + 2] = level(luma + 116_130 * blue)
+      }
+    }
+  }
+
+  private func grays(_ values: StoredValues, _ attributes: FrameAttributes) throws(ImageError)
+    -> GrayPixels
+  {
+    var pixels = GrayPixels(
+      width: samples.stored.columns, height: samples.stored.rows, values: values,
+      isNarrow: samples.bitsStored <= 8 && samples.format.bytes <= 2)
+    // Both attributes describe the same inversion.
+    pixels.isInverted =
+      samples.stored.photometric == "MONOCHROME1" || set.string(.presentationShape) == "INVERSE"
+    // Writers use a slope of 0 for "no rescale".
+    let slope = try attributes.number(.slope).flatMap { $0 == 0 ? nil : $0 } ?? 1
+    let stated = try attributes.number(.intercept)
+    let intercept = stated ?? 0
+    if let modalityTable {
+      pixels.rescale = { Double(modalityTable[$0]) }
     } else {
-      samples = try grays(stored, frame: frame)
+      pixels.rescale = { $0 * slope + intercept }
+      let unit = attributes.holder(of: .intercept).string(.rescaleType)
+      pixels.isHounsfield = stated != nil && isHounsfield(unit, slope: slope, intercept: intercept)
     }
-    return GrayImage(
-      width: metadata.columns, height: metadata.rows, bitsPerSample: 16, samples: samples)
-  }
-
-  /// Colour pictures have neither rescale nor window. Their full range is displayed.
-  private static func colors(_ luma: [Double], white: Double) -> [UInt16] {
-    let range =
-      white <= 255
-      ? GrayRange(black: 0, white: white)
-      : GrayRange.scale(to: white, ValueCounts(pixels: luma.count) { luma[$0] })
-    return luma.map { range.level($0) }
-  }
-
-  private func grays(_ stored: [Float], frame: Int) throws(ImageError) -> [UInt16] {
-    let rescale = try rescale(frame: frame)
-    let range = range(of: stored, rescale)
-    let fraction = try display(frame: frame, range: range)
-    let padding = metadata.bitsStored > 8 ? padding : nil
-    let isInverted = metadata.photometricInterpretation == "MONOCHROME1"
-    return Self.map(stored) { pixel in
-      let value = rescale(pixel)
-      // Some files declare a padding value that also occurs in tissue. Keep these pixels.
-      if let padding, padding.contains(pixel), value < range.black || value > range.white {
-        return 0
-      }
-      guard let fraction = fraction(value) else { return 0 }
-      let level = GrayRange.level(fraction: fraction)
-      return isInverted ? 65_535 - level : level
-    }
-  }
-
-  /// Computes the grey of each distinct value once, if the values are integers from a small range,
-  /// as in most files.
-  private static func map(_ stored: [Float], _ level: (Float) -> UInt16) -> [UInt16] {
-    var (least, greatest) = (Float.infinity, -Float.infinity)
-    var areIntegers = true
-    for pixel in stored {
-      least = min(least, pixel)
-      greatest = max(greatest, pixel)
-      areIntegers = areIntegers && pixel == pixel.rounded(.down)
-    }
-    guard areIntegers, least <= greatest, greatest - least < Float(min(stored.count, 1 << 16))
-    else { return stored.map(level) }
-    let levels = (0...Int(greatest - least)).map { level(least + Float($0)) }
-    return stored.map { levels[Int($0 - least)] }
-  }
-
-  /// 8-bit pictures are scaled from their minimum to their maximum, as in the training pictures of
-  /// the first models. Pictures with more bits may have padding and outliers.
-  private func range(of stored: [Float], _ rescale: (Float) -> Double) -> GrayRange {
-    guard metadata.bitsStored > 8 else {
-      var (least, greatest) = (Double.infinity, -Double.infinity)
-      for pixel in stored {
-        least = min(least, rescale(pixel))
-        greatest = max(greatest, rescale(pixel))
-      }
-      return GrayRange(black: least, white: greatest)
-    }
-    func robust(_ counts: ValueCounts) -> GrayRange? {
-      GrayRange.robust(counts.mapped { rescale(Float($0)) })
-    }
-    let withoutPadding = ValueCounts(pixels: stored.count) { at in
-      padding?.contains(stored[at]) == true ? nil : Double(stored[at])
-    }
-    return robust(withoutPadding)
-      ?? robust(ValueCounts(pixels: stored.count) { Double(stored[$0]) })
-      ?? GrayRange(black: 0, white: 0)
-  }
-
-  /// Maps values of the modality to grey from 0 (black) to 1 (white), or to nil if they do not
-  /// belong to the picture. Uses the file's window, or else its lookup table, or else the range of
-  /// the picture.
-  private func display(
-    frame: Int, range: GrayRange
-  ) throws(ImageError) -> (Double) -> Double? {
-    // A window for other values gives a uniform square.
-    func showsPicture(_ fraction: (Double) -> Double) -> Bool {
-      func level(_ value: Double) -> Double { min(max(fraction(value), 0), 1) }
-      return range.black == range.white || abs(level(range.white) - level(range.black)) >= 1 / 16
-    }
-    if let window = try valueMapping(frame: frame).window, showsPicture(window.fraction) {
-      return window.fraction
-    }
-    // Ignore a table that cannot be read.
-    if metadata.bitsStored > 8, let table = try? lookupTable(SFMEDIR_DICOM_VOI),
-      showsPicture(table.fraction)
+    if let display = attributes.window?.display { pixels.displays = [display] }
+    // A table that cannot be read is ignored.
+    let mayBeNegative = samples.isSigned || intercept < 0
+    if let item = attributes.holder(of: .voiTables).items(.voiTables).first,
+      let table = try? LookupTable(item: item, isSigned: mayBeNegative && modalityTable == nil)
     {
-      return table.fraction
+      pixels.displays.append { Double(table[$0]) / Double(max(1, table.white)) }
     }
-    return { value in range.fill?.contains(value) == true ? nil : range.fraction(value) }
+    if !samples.stored.isReal, let value = set.integer(.padding) {
+      let ends = [value, set.integer(.paddingLimit) ?? value].map(samples.value(ofAttribute:))
+      pixels.padding = Double(min(ends[0], ends[1]))...Double(max(ends[0], ends[1]))
+    }
+    return pixels
+  }
+
+  private func isHounsfield(_ unit: String?, slope: Double, intercept: Double) -> Bool {
+    // Screen shots with 8 bits may keep the rescale of their source.
+    guard isCT, Double(1 << min(samples.bitsStored, 32)) * abs(slope) >= 2000 else { return false }
+    switch unit?.uppercased() {
+    case nil: return hasCTClass || intercept <= -1000
+    // Some scanners call the unit unspecified. Their intercept still places air.
+    case "US": return intercept <= -1000
+    case let unit?: return unit.hasPrefix("HU") || unit.hasPrefix("HOUN")
+    }
   }
 }
 
-/// Converts the colours of a palette to grey.
-private struct Palette {
-  var red: LookupTable
-  var green: LookupTable
-  var blue: LookupTable
-  /// Some files store 8-bit colours in 16-bit entries.
-  var white: Double
+/// The attributes of one frame. Enhanced files have them in functional groups (PS3.3 C.7.6.16).
+private struct FrameAttributes {
+  /// Pixel Value Transformation, Frame VOI LUT, Pixel Measures, Frame Pixel Data Properties, and
+  /// the frame types of MR, CT, X-ray 3D and PET.
+  private static let macros = [
+    (0x0028, 0x9145), (0x0028, 0x9132), (0x0028, 0x9110), (0x0028, 0x9443), (0x0018, 0x9226),
+    (0x0018, 0x9329), (0x0018, 0x9504), (0x0018, 0x9751),
+  ].map { (group: UInt16, element: UInt16) in DicomTag(group, element, .sq) }
 
-  subscript(index: Double) -> Double {
-    let weighted = 19_595 * Int(red[index]) + 38_470 * Int(green[index]) + 7_471 * Int(blue[index])
-    return Double((weighted + 32_768) >> 16)
+  /// Pixel Spacing, Imager Pixel Spacing, Nominal Scanned Pixel Spacing, Image Plane Pixel Spacing
+  /// and Pixel Aspect Ratio. Each has the height of a pixel first.
+  private static let spacings = [
+    (0x0028, 0x0030), (0x0018, 0x1164), (0x0018, 0x2010), (0x3002, 0x0011), (0x0028, 0x0034),
+  ].map { (group: UInt16, element: UInt16) in DicomTag(group, element, .ds) }
+
+  /// The most specific first.
+  private let sets: [DataSet]
+
+  init(_ set: DataSet, frame: Int) {
+    let groups = [set.items(.frameGroups).dropFirst(frame).first, set.items(.sharedGroups).first]
+    sets = groups.flatMap { group in Self.macros.compactMap { group?.items($0).first } } + [set]
   }
-}
 
-extension DicomFile {
-  private func palette() throws(ImageError) -> Palette? {
-    guard let red = try lookupTable(SFMEDIR_DICOM_RED),
-      let green = try lookupTable(SFMEDIR_DICOM_GREEN),
-      let blue = try lookupTable(SFMEDIR_DICOM_BLUE)
+  /// The data set that has the attribute, or else the whole object.
+  func holder(of tag: DicomTag) -> DataSet {
+    sets.first { $0.bytes(tag)?.isEmpty == false || !$0.items(tag).isEmpty } ?? sets[sets.count - 1]
+  }
+
+  /// Nil if the attribute is absent or empty.
+  func number(_ tag: DicomTag) throws(ImageError) -> Double? {
+    let set = holder(of: tag)
+    if let value = set.numbers(tag).first { return value }
+    guard set.string(tag)?.hasPrefix("\\") ?? true else {
+      throw .corrupt("the rescale of the picture is not a number")
+    }
+    return nil
+  }
+
+  /// The first window. One that cannot be read is ignored.
+  var window: Window? {
+    let set = holder(of: .windowCenter)
+    guard let center = set.numbers(.windowCenter).first, let width = set.numbers(.windowWidth).first
     else { return nil }
-    let isNarrow = max(red.white, green.white, blue.white) <= 255
-    return Palette(red: red, green: green, blue: blue, white: isNarrow ? 255 : 65_535)
+    return Window(center: center, width: width, function: set.string(.windowFunction) ?? "LINEAR")
   }
+
+  var pixelShape: Double {
+    let pairs = Self.spacings.lazy.map { holder(of: $0).numbers($0) }
+    return pairs.first { $0.count >= 2 && $0[0] > 0 && $0[1] > 0 }.map { $0[0] / $0[1] } ?? 1
+  }
+}
+
+extension DicomTag {
+  static let windowCenter = DicomTag(0x0028, 0x1050, .ds)
+  static let windowWidth = DicomTag(0x0028, 0x1051, .ds)
+  fileprivate static let frameType = DicomTag(0x0008, 0x9007, .cs)
+  fileprivate static let padding = DicomTag(0x0028, 0x0120, .us)
+  fileprivate static let paddingLimit = DicomTag(0x0028, 0x0121, .us)
+  fileprivate static let intercept = DicomTag(0x0028, 0x1052, .ds)
+  fileprivate static let slope = DicomTag(0x0028, 0x1053, .ds)
+  fileprivate static let rescaleType = DicomTag(0x0028, 0x1054, .lo)
+  fileprivate static let windowFunction = DicomTag(0x0028, 0x1056, .cs)
+  fileprivate static let modalityTables = DicomTag(0x0028, 0x3000, .sq)
+  fileprivate static let voiTables = DicomTag(0x0028, 0x3010, .sq)
+  fileprivate static let presentationShape = DicomTag(0x2050, 0x0020, .cs)
+  fileprivate static let sharedGroups = DicomTag(0x5200, 0x9229, .sq)
+  fileprivate static let frameGroups = DicomTag(0x5200, 0x9230, .sq)
 }

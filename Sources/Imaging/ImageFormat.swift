@@ -1,5 +1,4 @@
-import CDicom
-import CImage
+import Dicom
 
 /// The file formats that can be decoded. A file's content decides its format, never its name.
 ///
@@ -7,7 +6,10 @@ import CImage
 public enum ImageFormat: String, Sendable, Equatable, CaseIterable {
   case png
   case jpeg
+  /// Before TIFF, because the preamble of a DICOM file may be a TIFF header.
   case dicom
+  case nifti
+  case tiff
 
   /// The table of formats.
   var codec: ImageCodec {
@@ -16,29 +18,25 @@ public enum ImageFormat: String, Sendable, Equatable, CaseIterable {
       ImageCodec(
         name: "PNG", fileEndings: ["png"],
         matches: { $0.starts(with: [0x89, 0x50, 0x4E, 0x47, 0x0D, 0x0A, 0x1A, 0x0A]) },
-        decode: { (bytes, _, limits) throws(ImageError) -> DecodedImage in
-          DecodedImage(.png, try RasterDecoder.png.decode(bytes, limits: limits))
-        })
+        open: { (bytes, limits) throws(ImageError) in try RasterFile(bytes, .png, limits) })
     case .jpeg:
       // A start-of-image marker, then the first byte of the next marker.
       ImageCodec(
         name: "JPEG", fileEndings: ["jpg", "jpeg"],
         matches: { $0.starts(with: [0xFF, 0xD8, 0xFF]) },
-        decode: { (bytes, _, limits) throws(ImageError) -> DecodedImage in
-          DecodedImage(.jpeg, try RasterDecoder.jpeg.decode(bytes, limits: limits))
-        })
+        open: { (bytes, limits) throws(ImageError) in try RasterFile(bytes, .jpeg, limits) })
     case .dicom:
-      // `DICM` after a preamble of 128 bytes (PS3.10 section 7.1), or elements that parse.
       ImageCodec(
-        name: "DICOM", fileEndings: ["dcm", "dicom", "ima"],
-        matches: { bytes in
-          bytes.withUnsafeBufferPointer {
-            sfmedir_dicom_recognises($0.baseAddress, $0.count) != 0
-          }
-        },
-        decode: { (bytes, frame, limits) throws(ImageError) -> DecodedImage in
-          try DicomFile(bytes, limits: limits).decoded(frame: frame)
-        })
+        name: "DICOM", fileEndings: ["dcm", "dicom", "ima"], matches: DicomObject.recognizes,
+        open: { (bytes, limits) throws(ImageError) in try DicomFile(bytes, limits: limits) })
+    case .nifti:
+      ImageCodec(
+        name: "NIfTI", fileEndings: ["nii", "nii.gz"], matches: NiftiFile.recognizes,
+        open: { (bytes, limits) throws(ImageError) in try NiftiFile(bytes, limits: limits) })
+    case .tiff:
+      ImageCodec(
+        name: "TIFF", fileEndings: ["tif", "tiff"], matches: TiffFile.recognizes,
+        open: { (bytes, limits) throws(ImageError) in try TiffFile(bytes, limits: limits) })
     }
   }
 
@@ -48,10 +46,10 @@ public enum ImageFormat: String, Sendable, Equatable, CaseIterable {
     allCases.first { $0.codec.matches(bytes) }
   }
 
-  /// The endings of file names of all formats, in lower case.
+  /// The endings of file names of all formats, in lower case, such as "png" and "nii.gz".
   public static let fileEndings = Set(allCases.flatMap(\.codec.fileEndings))
 
-  /// All formats, for messages: "PNG, JPEG or DICOM".
+  /// All formats, for messages: "PNG, JPEG, DICOM, NIfTI or TIFF".
   public static var list: String {
     let names = allCases.map(\.codec.name)
     return names.dropLast().joined(separator: ", ") + " or " + names[names.count - 1]
@@ -64,17 +62,9 @@ struct ImageCodec: Sendable {
   let name: String
   /// Lower-case endings of file names. A file that has one but is no image may be damaged.
   let fileEndings: [String]
+  /// Runs in processes that have keys, so it must not call a decoder.
   let matches: @Sendable ([UInt8]) -> Bool
-  let decode: @Sendable ([UInt8], _ frame: Int?, ImageLimits) throws(ImageError) -> DecodedImage
-}
-
-extension RasterDecoder {
-  static let png = RasterDecoder(
-    readHeader: { sfmedir_png_header($0, $1, $2, $3, $4) },
-    readPixels: { sfmedir_png_decode($0, $1, $2, $3, $4) })
-  static let jpeg = RasterDecoder(
-    readHeader: { sfmedir_jpeg_header($0, $1, $2, $3, $4) },
-    readPixels: { sfmedir_jpeg_decode($0, $1, $2, $3, $4) })
+  let open: @Sendable ([UInt8], ImageLimits) throws(ImageError) -> any FrameSource
 }
 
 /// Why a file cannot be decoded.
@@ -100,9 +90,7 @@ public enum ImageError: Error, Sendable, Equatable, CustomStringConvertible {
   public var description: String {
     switch self {
     case .empty: "the file is empty"
-    case .unrecognisedFormat:
-      "the file is neither "
-        + ImageFormat.allCases.map(\.codec.name).joined(separator: " nor ")
+    case .unrecognisedFormat: "the file is not a \(ImageFormat.list) image"
     case .truncated: "the file ends before its picture does"
     case .corrupt(let what): "the file is damaged: \(what)"
     case .unsupported(let what): "the file uses an unsupported feature: \(what)"
@@ -122,9 +110,9 @@ public struct ImageLimits: Sendable, Equatable {
   public var maximumSide: Int
   /// The pixels of one picture or frame.
   public var maximumPixels: Int
-  /// The pixels of all frames of a DICOM file.
+  /// The pixels of all frames of a file.
   public var maximumTotalPixels: Int
-  /// The size of a deflated DICOM data set after inflation.
+  /// The size of a deflated DICOM data set, a NIfTI volume or a TIFF page after decompression.
   public var maximumInflatedBytes: Int
 
   public init(
@@ -143,4 +131,13 @@ public struct ImageLimits: Sendable, Equatable {
 
   /// 16,384 pixels a side, 64 megapixels.
   public static let `default` = ImageLimits()
+
+  /// - Parameter pixelBytes: the size of a pixel, if all frames are decompressed at once.
+  func check(width: Int, height: Int, frames: Int, pixelBytes: Int = 0) throws(ImageError) {
+    guard width > 0, height > 0 else { throw .noPixels }
+    guard max(width, height) <= maximumSide, width * height <= maximumPixels,
+      frames <= maximumTotalPixels / (width * height),
+      width * height * frames <= maximumInflatedBytes / max(pixelBytes, 1) || pixelBytes == 0
+    else { throw .tooLarge(width: width, height: height, frames: frames) }
+  }
 }

@@ -3,13 +3,13 @@ public enum Montage {
   /// A result.
   public struct Result: Sendable {
     /// Nil draws an empty cell with the text "not available".
-    public var image: GrayImage?
+    public var image: ShownImage?
     public var rank: Int
     /// A short note on the similarity to the query.
     public var note: String
     public var label: String
 
-    public init(image: GrayImage?, rank: Int, note: String, label: String) {
+    public init(image: ShownImage?, rank: Int, note: String, label: String) {
       (self.image, self.rank, self.note, self.label) = (image, rank, note, label)
     }
   }
@@ -36,7 +36,7 @@ public enum Montage {
   ///   - remarks: lines at the bottom.
   /// - Returns: an 8-bit RGB PNG file.
   public static func render(
-    query: GrayImage, region: Region? = nil, results: [Result], title: String, subtitle: String,
+    query: ShownImage, region: Region? = nil, results: [Result], title: String, subtitle: String,
     remarks: [String] = []
   ) -> [UInt8] {
     let layout = Layout(resultCount: results.count)
@@ -65,14 +65,14 @@ public enum Montage {
 
   /// A picture and its results.
   public struct Row: Sendable {
-    public var picture: GrayImage
+    public var picture: ShownImage
     public var name: String
     /// A second line below the picture.
     public var detail: String
     /// May be empty.
     public var results: [Result]
 
-    public init(picture: GrayImage, name: String, detail: String, results: [Result]) {
+    public init(picture: ShownImage, name: String, detail: String, results: [Result]) {
       self.picture = picture
       self.name = name
       self.detail = detail
@@ -206,7 +206,7 @@ public enum Montage {
     }
 
     mutating func drawQuery(
-      _ query: GrayImage, _ name: String, _ detail: String, in card: Canvas.Rectangle
+      _ query: ShownImage, _ name: String, _ detail: String, in card: Canvas.Rectangle
     ) {
       canvas.fill(card, Palette.card, cornerRadius: Layout.cornerRadius)
       drawPicture(query, in: layout.picture(in: card))
@@ -235,7 +235,7 @@ public enum Montage {
       canvas.draw(shown, x: lines.left, y: lines.second, style: Palette.label)
     }
 
-    private mutating func drawPicture(_ image: GrayImage?, in rectangle: Canvas.Rectangle) {
+    private mutating func drawPicture(_ image: ShownImage?, in rectangle: Canvas.Rectangle) {
       guard let image else {
         canvas.fill(rectangle, Palette.empty, cornerRadius: 4)
         canvas.stroke(rectangle, Palette.line, lineWidth: 1, cornerRadius: 4)
@@ -251,7 +251,7 @@ public enum Montage {
 extension Canvas {
   /// Marks a part of a picture that was drawn with `fit` into the same rectangle.
   fileprivate mutating func mark(
-    _ region: Montage.Region, of picture: GrayImage, in rectangle: Rectangle
+    _ region: Montage.Region, of picture: ShownImage, in rectangle: Rectangle
   ) {
     let scale = Double(rectangle.width) / Double(max(picture.width, picture.height))
     let left = Double(rectangle.x) + (Double(rectangle.width) - scale * Double(picture.width)) / 2

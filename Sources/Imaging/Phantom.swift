@@ -1,4 +1,5 @@
 import Base
+import Dicom
 
 /// The content of a synthetic slice. The classes imitate those of a brain-tumour data set
 /// (meningioma, glioma, pituitary tumour, no tumour) in plane, framing and contrast, so that a
@@ -57,21 +58,16 @@ public enum Phantom {
   /// The slice as a 12-bit MR DICOM file. Its window displays exactly the picture of
   /// ``slice(seed:index:side:)``. Each slice has its own invented patient.
   public static func dicomFile(seed: UInt64, index: Int, side: Int = defaultSide) -> [UInt8] {
-    let shown = phantomClass(index: index)
     let number = String(seed, radix: 16, uppercase: true)
-    let picture = DicomPicture(
-      rows: side, columns: side, bitsStored: 12,
-      pixels: values12(seed: seed, index: index, side: side), windowCenter: 2_048,
-      windowWidth: 4_096, pixelSpacingMillimetres: 240 / Double(side), instanceNumber: index + 1,
-      patientName: "PHANTOM^SEED \(number)", patientID: "PHANTOM-\(number)-\(index)",
-      seriesDescription: "synthetic brain phantom",
-      comments: "synthetic phantom: \(shown.rawValue)",
-      studySeed: SplitMix64.mixed(seed) ^ UInt64(index), instanceSeed: UInt64(index))
-    do {
-      return try DicomWriter.encode(picture)
-    } catch {
-      preconditionFailure("slice \(index) of seed \(seed) cannot be encoded: \(error)")
-    }
+    var set = DataSet([
+      .patientName: "PHANTOM^SEED \(number)", .patientID: "PHANTOM-\(number)-\(index)",
+      .seriesDescription: "synthetic brain phantom", .instanceNumber: "\(index + 1)",
+      DicomTag(0x0020, 0x4000, .lt): "synthetic phantom: \(phantomClass(index: index).rawValue)",
+    ])
+    PhantomHeader.complete(&set, side: side, seed: SplitMix64.mixed(seed) ^ UInt64(index))
+    let pixels = values12(seed: seed, index: index, side: side).withUnsafeBytes { [UInt8]($0) }
+    set.set(DicomTag(0x7FE0, 0x0010, .ow), bytes: pixels)
+    return set.file()
   }
 
   /// PNG and DICOM alternate such that every class occurs in both: 0 PNG, 1 DICOM, 2 PNG, 3 DICOM,

@@ -1,36 +1,56 @@
-/// A file of any format in ``ImageFormat``.
+/// A file of any format in ``ImageFormat``. Frames are decoded when they are requested.
+///
+/// Harmless defects are accepted: a missing end marker, damaged metadata, padding between parts. A
+/// file that ends within its picture, or is damaged there, is an error, never a partial picture.
 public struct PictureFile: Sendable {
   public let format: ImageFormat
-  public let frameCount: Int
-  /// Nil if the header describes a case.
-  public let exclusion: Exclusion? = nil
-  private let bytes: [UInt8]
-  private let limits: ImageLimits
+  private let source: any FrameSource
 
+  /// Reads the header, and checks it against the limits.
+  ///
+  /// ``ImageError/empty`` and ``ImageError/unrecognisedFormat`` mean that the file has no known
+  /// format. After any other error, ``ImageFormat/sniffed(from:)`` names the format: with `.dicom`,
+  /// the file is a DICOM object without a usable picture.
   public init(_ bytes: [UInt8], limits: ImageLimits = .default) throws(ImageError) {
-    let decoded = try ImageDecoder.decode(bytes, limits: limits)
-    (format, frameCount) = (decoded.format, decoded.frameCount)
-    (self.bytes, self.limits) = (bytes, limits)
+    if bytes.isEmpty { throw .empty }
+    guard let format = ImageFormat.sniffed(from: bytes) else { throw .unrecognisedFormat }
+    self.format = format
+    source = try format.codec.open(bytes, limits)
   }
 
+  /// The frames of DICOM, the pages of TIFF, or the slices of the first NIfTI volume. At least 1.
+  public var frameCount: Int { source.frameCount }
+
+  /// The reason that the header gives. If it is nil, single frames may still have one.
+  public var exclusion: Exclusion? { source.exclusion }
+
+  /// - Parameter index: starts at 0.
   public func frame(_ index: Int) throws(ImageError) -> Frame {
-    let image = try ImageDecoder.decode(bytes, frame: index, limits: limits).image
-    return Frame(measured: image, storedWidth: image.width, storedHeight: image.height)
+    guard (0..<frameCount).contains(index) else { throw .noSuchFrame(index) }
+    return try source.frame(index)
   }
 
-  /// Calls `each` for the wanted frames in ascending order. Returns the pixel digest of DICOM.
+  /// Calls `each` for the wanted frames in ascending order, and decodes no frame twice.
+  ///
+  /// - Returns: for DICOM, the SHA-256 of the size and the stored samples of all frames. It is the
+  ///   same in all lossless transfer syntaxes. Nil for other formats.
   public func read(frames wanted: [Int], each: (Int, Frame) -> Void) throws(ImageError) -> [UInt8]?
   {
-    for index in Set(wanted).sorted() { each(index, try frame(index)) }
-    return format == .dicom ? try DicomFile(bytes, limits: limits).pixelDigest() : nil
+    for index in wanted where !(0..<frameCount).contains(index) { throw .noSuchFrame(index) }
+    if let dicom = source as? DicomFile { return try dicom.read(Set(wanted), each: each) }
+    for index in Set(wanted).sorted() { each(index, try source.frame(index)) }
+    return nil
   }
 }
 
-/// One decoded picture of a file.
-public struct Frame: Sendable {
-  public let measured: GrayImage
-  public var shown: ShownImage { ShownImage(measured) }
-  public let storedWidth: Int
-  public let storedHeight: Int
-  public let exclusion: Exclusion? = nil
+/// The decoder of one format, with the header of one file.
+protocol FrameSource: Sendable {
+  var frameCount: Int { get }
+  var exclusion: Exclusion? { get }
+  /// The caller has checked the index.
+  func frame(_ index: Int) throws(ImageError) -> Frame
+}
+
+extension FrameSource {
+  var exclusion: Exclusion? { nil }
 }

@@ -1,99 +1,115 @@
-/// The stored values of a PNG or JPEG file.
-struct RasterPixels {
+/// Pixels that are ready for a screen: those of PNG and JPEG, and all colour pictures.
+struct RasterPixels: Sendable {
   var width: Int
   var height: Int
   /// 8 or 16.
   var bits: Int
+  /// One sample for each pixel, or red, green and blue.
   var samples: [UInt16]
-  /// One value for each sample; 0 is transparent. Nil if all samples are opaque.
+  /// One value for each pixel; 0 is transparent. Nil if all pixels are opaque.
   var alpha: [UInt16]?
-  /// EXIF orientation, 1 to 8.
-  var orientation: Int
 
-  /// The picture for display, upright and with visible contrast; see
-  /// ``ImageDecoder/decode(_:frame:limits:)``.
-  func image() -> GrayImage {
-    var readable = self
-    if bits == 16 { readable.useScale() }
-    return readable.composited().upright(fromOrientation: orientation)
+  /// Makes the picture visible. All decisions depend on its luma, and apply to each channel.
+  /// - Parameter mayBePhotograph: see ``StoredValues/areLabels(width:mayBePhotograph:)``.
+  func frame(_ geometry: Geometry, exclusion: Exclusion? = nil, mayBePhotograph: Bool = true)
+    -> Frame
+  {
+    let isGray = samples.count == width * height
+    var luma = self
+    if !isGray { luma.samples = ShownImage.luma(of: samples) }
+    let isMask = StoredValues.codes(luma.samples, first: 0)
+      .areLabels(width: width, mayBePhotograph: mayBePhotograph)
+    let scale = luma.scale()
+    let visible = luma.scaled(scale)
+    let background = visible.background()
+    let measured = visible.image(over: background)
+    // Ink on a transparent background has one stored value, or two.
+    let exclusion = exclusion ?? (isMask && background == nil ? .mask : nil)
+    if isGray { return Frame(measured: measured, geometry, exclusion: exclusion) }
+    return Frame(measured: measured, geometry, exclusion: exclusion) {
+      let planes = ShownImage(
+        width: width, height: height, channels: 3, bitsPerSample: bits, samples: samples
+      ).planes
+      if planes[0] == planes[1], planes[1] == planes[2] { return nil }
+      return planes.map { plane in
+        var channel = self
+        channel.samples = plane.samples
+        return channel.scaled(scale).image(over: background)
+      }
+    }
+  }
+
+  private enum Scale {
+    case unchanged
+    /// An 8-bit picture that is stored with 16 bits: its values are repeated or shifted.
+    case multiples(of: UInt16)
+    /// The values use a small part of the scale, such as those of 12-bit scanners.
+    case stretched(GrayRange)
   }
 
   private var white: Int { bits == 8 ? 255 : 65_535 }
 
-  /// Stretches 16-bit values that use a small part of the scale, such as those of 12-bit scanners.
-  private mutating func useScale() {
-    // An 8-bit picture stored with 16 bits: its values are repeated or shifted.
+  private func scale() -> Scale {
+    if bits == 8 { return .unchanged }
     for unit: UInt16 in [257, 256] where samples.allSatisfy({ $0 % unit == 0 }) {
-      bits = 8
-      samples = samples.map { $0 / unit }
-      alpha = alpha?.map { UInt16((Int($0) + 128) / 257) }
-      return
+      return .multiples(of: unit)
     }
     let counts = ValueCounts(pixels: samples.count) { at in
       if let alpha, alpha[at] == 0 { return nil }
       return Double(samples[at])
     }
     let range = GrayRange.scale(to: 65_535, counts)
-    if range != GrayRange(black: 0, white: 65_535) {
-      samples = samples.map { range.level(Double($0)) }
-    }
+    return range == GrayRange(black: 0, white: 65_535) ? .unchanged : .stretched(range)
   }
 
-  /// Draws the picture on white, as on paper and in browsers.
+  private func scaled(_ scale: Scale) -> RasterPixels {
+    var result = self
+    switch scale {
+    case .unchanged: break
+    case .multiples(let unit):
+      result.bits = 8
+      result.samples = samples.map { $0 / unit }
+      result.alpha = alpha?.map { UInt16((Int($0) + 128) / 257) }
+    case .stretched(let range):
+      result.samples = StoredValues.codes(samples, first: 0).map(range.level)
+    }
+    return result
+  }
+
+  /// The grey behind a transparent picture: white, as on paper and in browsers.
   ///
   /// White ink is invisible there, so such pictures are drawn on black. If nothing is visible on
-  /// either, the transparency is ignored: some programs write an empty alpha channel.
-  private func composited() -> GrayImage {
-    guard let alpha, alpha.contains(where: { $0 < white }) else { return image(of: samples) }
-    let onWhite = image(of: samples(over: white, alpha))
-    guard ModelInput.isNearlyConstant(onWhite) else { return onWhite }
-    let onBlack = image(of: samples(over: 0, alpha))
-    guard ModelInput.isNearlyConstant(onBlack) else { return onBlack }
-    let opaque = image(of: samples)
-    return ModelInput.isNearlyConstant(opaque) ? onWhite : opaque
-  }
-
-  private func samples(over background: Int, _ alpha: [UInt16]) -> [UInt16] {
-    zip(samples, alpha).map { sample, alpha in
-      let ink = Int(sample) * Int(alpha) + background * (white - Int(alpha))
-      return UInt16((ink + white / 2) / white)
+  /// either, the result is nil, as for opaque pictures: some programs write an empty alpha channel.
+  private func background() -> Int? {
+    guard let alpha, alpha.contains(where: { $0 < white }) else { return nil }
+    for background in [white, 0, nil] where !ModelInput.isNearlyConstant(image(over: background)) {
+      return background
     }
+    return white
   }
 
-  private func image(of samples: [UInt16]) -> GrayImage {
-    GrayImage(width: width, height: height, bitsPerSample: bits, samples: samples)
+  private func image(over background: Int?) -> GrayImage {
+    var samples = samples
+    if let alpha, let background {
+      samples = zip(samples, alpha).map { sample, alpha in
+        let ink = Int(sample) * Int(alpha) + background * (white - Int(alpha))
+        return UInt16((ink + white / 2) / white)
+      }
+    }
+    return GrayImage(width: width, height: height, bitsPerSample: bits, samples: samples)
   }
 }
 
-extension GrayImage {
-  /// The picture rotated according to its EXIF orientation. Values outside 2...8 change nothing.
-  func upright(fromOrientation orientation: Int) -> GrayImage {
-    // The index of the new upper left corner, and the steps to the right and downwards.
-    let (right, bottom) = (width - 1, (height - 1) * width)
-    let (start, across, down): (Int, Int, Int)
-    switch orientation {
-    case 2: (start, across, down) = (right, -1, width)
-    case 3: (start, across, down) = (right + bottom, -1, -width)
-    case 4: (start, across, down) = (bottom, 1, -width)
-    case 5: (start, across, down) = (0, width, 1)
-    case 6: (start, across, down) = (bottom, -width, 1)
-    case 7: (start, across, down) = (right + bottom, -width, -1)
-    case 8: (start, across, down) = (right, width, -1)
-    default: return self
+extension RasterPixels {
+  /// Takes unsigned samples of 8 or 16 bits as they are. Scales all others from 0 to their maximum,
+  /// or to 1 if they are fractions.
+  init(width: Int, height: Int, _ bytes: [UInt8], _ format: SampleFormat) {
+    let values = StoredValues(bytes, format)
+    if case .codes(let codes, first: 0) = values {
+      self.init(width: width, height: height, bits: 8 * format.bytes, samples: codes)
+    } else {
+      let range = GrayRange(black: 0, white: max(1, values.extremes.upperBound))
+      self.init(width: width, height: height, bits: 16, samples: values.map(range.level))
     }
-    let isTurned = orientation >= 5
-    let (newWidth, newHeight) = isTurned ? (height, width) : (width, height)
-    let turned = [UInt16](unsafeUninitializedCapacity: samples.count) { out, initialized in
-      samples.withUnsafeBufferPointer { samples in
-        for y in 0..<newHeight {
-          for x in 0..<newWidth {
-            out[y * newWidth + x] = samples[start + x * across + y * down]
-          }
-        }
-      }
-      initialized = samples.count
-    }
-    return GrayImage(
-      width: newWidth, height: newHeight, bitsPerSample: bitsPerSample, samples: turned)
   }
 }

@@ -88,7 +88,7 @@ struct ModelAttackCommand: ToolCommand {
       split: split, of: folder, dataset: Files.lastComponent(of: Files.absolute(data)))
     for remark in remarks { output.remark("\(model): \(printable(remark))") }
     let set = try folder.load(side: file.side, isCancelled: { Interruption.happened })
-    let query = try PictureFiles.picture(ofFile: image)
+    let query = try PictureFiles.frame(ofFile: image).measured
     let pixels = ModelInput.pixels(query, side: file.side)
     let network = try TrainableNetwork(
       configuration: file.configuration, parameters: file.parameters, height: file.side,
@@ -232,14 +232,14 @@ struct ModelAttackCommand: ToolCommand {
     return Montage.comparison(
       [
         .init(
-          picture: query, name: "query", detail: "\(query.width) x \(query.height)",
+          picture: ShownImage(query), name: "query", detail: "\(query.width) x \(query.height)",
           results: cards(before)),
         .init(
-          picture: changed, name: "changed",
+          picture: ShownImage(changed), name: "changed",
           detail: "\(Units.count(bits, "bit")) of \(before.code.length) changed",
           results: cards(after)),
         .init(
-          picture: change, name: "the change",
+          picture: ShownImage(change), name: "the change",
           detail: "white: +\(Units.fixed(radius, digits: 0)) of 255", results: []),
       ], title: "attack on \(Files.lastComponent(of: image))",
       subtitle: towards.map { "towards \($0): results before and after" }

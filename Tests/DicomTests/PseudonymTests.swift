@@ -57,7 +57,9 @@ import Testing
     let ofClass = { (number: String) in slice { $0.set(.classUID, DicomUID.storage + number) } }
     let cases: [(StaysAtSite, [UInt8])] = [
       (.unparsable(.notDicom), name), (.noPicture, slice { $0[.pixelData] = nil }),
-      (.report, ofClass("88.11")), (.document, pdf()),
+      (.report, ofClass("88.11")), (.document, pdf()), (.derived, ofClass("66.4")),
+      (.derived, ofClass("481.2")), (.derived, ofClass("30")),
+      (.derived, slice { $0.set(.modality, "SEG") }),
       (.unknownEncoding, compressed(102, [name[...]])), (.burnedIn(.ultrasound), ofClass("6.1")),
       (.burnedIn(.secondaryCapture), ofClass("7")),
       (.burnedIn(.secondaryCapture), slice { $0.set(DicomTag(0x0008, 0x0064, .cs), "DF") }),

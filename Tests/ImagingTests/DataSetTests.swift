@@ -62,27 +62,14 @@ import Testing
     _ content: [UInt8], _ row: [String: String], minimum: Float?, maximum: Float?, name: String
   ) throws {
     let file = try DicomFile(content)
-    #expect(file.metadata.modality == row["modality"], "\(name)")
-    #expect("\(file.metadata.rows)" == row["rows"], "\(name)")
-    #expect("\(file.metadata.columns)" == row["cols"], "\(name)")
-    #expect("\(file.metadata.frameCount)" == row["frames"], "\(name)")
-    #expect(
-      "\(file.metadata.bitsStored)/\(file.metadata.bitsAllocated)" == row["bits"], "\(name)")
-    #expect(file.metadata.isSigned == (row["signed"] == "1"), "\(name)")
-    let frames = try (0..<file.metadata.frameCount).map { try file.storedValues(frame: $0) }
+    let stored = file.samples.stored
+    #expect("\(stored.rows)" == row["rows"] && "\(stored.columns)" == row["cols"], "\(name)")
+    #expect("\(stored.frames)" == row["frames"], "\(name)")
+    #expect("\(file.samples.bitsStored)/\(stored.bitsAllocated)" == row["bits"], "\(name)")
+    let frames = try (0..<stored.frames).map { try file.storedValues(frame: $0) }
     let extremes = frames.flatMap { self.extremes($0, count: $0.count) }
     #expect(extremes.min() == minimum, "\(name)")
     #expect(extremes.max() == maximum, "\(name)")
-    let mapping = try file.valueMapping(frame: 0)
-    if let slope = row["slope"].flatMap({ Double($0) }) {
-      #expect(abs(mapping.slope - slope) < 1e-6, "\(name)")
-    }
-    if let intercept = row["intercept"].flatMap({ Double($0) }) {
-      #expect(abs(mapping.intercept - intercept) < 1e-6, "\(name)")
-    }
-    let rescaled = try extremes.map(file.rescale(frame: 0))
-    let least = try #require(extremes.min())
-    #expect(rescaled.min() == Double(least) * mapping.slope + mapping.intercept, "\(name)")
     let image = try ImageDecoder.decode(content).image
     #expect(image.samples.contains { $0 != image.samples[0] }, "\(name)")
   }

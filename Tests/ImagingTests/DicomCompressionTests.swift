@@ -29,11 +29,11 @@ import Testing
     let gray = try values(TestFrame.jpegExtended.file(TestDicom(bitsStored: 12)))
     #expect(gray.enumerated().allSatisfy { abs($1 - $0 * 300) <= 1 })
     var picture = TestFrame.color
-    let luma = try values(picture.encoded())
+    let luma = try ImageDecoder.decode(picture.encoded()).image.samples.map { Int($0) }
     for photometric in ["YBR_FULL_422", "RGB"] {
       picture.photometric = photometric
-      let decoded = try values(TestFrame.jpegBaseline.file(picture))
-      #expect(zip(decoded, luma).allSatisfy { abs($0 - $1) <= 1 }, "\(photometric)")
+      let decoded = try ImageDecoder.decode(TestFrame.jpegBaseline.file(picture)).image.samples
+      #expect(zip(decoded, luma).allSatisfy { abs(Int($0) - $1) <= 1 }, "\(photometric)")
     }
   }
 

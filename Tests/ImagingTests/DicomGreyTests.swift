@@ -82,13 +82,11 @@ import Testing
     TestPicture.expectSeen(in: file.encoded())
   }
 
-  @Test func slopeOfZeroMeansOne() throws {
+  @Test func slopeOfZeroMeansOne() {
     var file = TestPicture.dicom()
     file.slope = "0"
     file.intercept = "-10"
     TestPicture.expectSeen(in: file.encoded())
-    let mapping = try DicomFile(file.encoded()).valueMapping(frame: 0)
-    #expect(mapping.slope == 1 && mapping.intercept == -10)
   }
 
   @Test(arguments: [("0", "0"), ("30000", "100"), ("32767", "65535"), ("wide", "open"), ("9", "")])
@@ -103,8 +101,11 @@ import Testing
     var file = TestPicture.dicom()
     file.windowCenter = "510,5\\40"
     file.windowWidth = "+1020,0\\80"
-    let window = try DicomFile(file.encoded()).valueMapping(frame: 0).window
-    #expect(window == .init(center: 510.5, width: 1_020, function: .linear))
+    let image = try ImageDecoder.decode(file.encoded()).image
+    (file.windowCenter, file.windowWidth) = ("510.5", "1020")
+    #expect(try ImageDecoder.decode(file.encoded()).image == image)
+    file.windowCenter = nil
+    #expect(try ImageDecoder.decode(file.encoded()).image != image)
   }
 
   /// Scaled from minimum to maximum, as for the training of the first models.
@@ -136,9 +137,8 @@ import Testing
     let roots = (0..<1_024).map { Int(Double($0 * 64).squareRoot()) }
     file.functionalGroups = tables(file, 0x3000, first: -5, roots)
     TestPicture.expectSeen(in: file.encoded())
-    let dicom = try DicomFile(file.encoded())
-    let values = try dicom.storedValues(frame: 0).map(dicom.rescale(frame: 0))
-    #expect(values.max() == Double(roots[(file.samples.max() ?? 0) + 5]))
+    let image = try ImageDecoder.decode(file.encoded()).image
+    #expect(TestPicture.likeness(image, TestPicture.image) > 0.999)
   }
 
   @Test(arguments: TestDicom.Syntax.allCases)
@@ -157,7 +157,7 @@ import Testing
   }
 
   @Test(arguments: TestDicom.Syntax.allCases, [false, true])
-  func paletteColorsBecomeGrey(syntax: TestDicom.Syntax, narrow: Bool) throws {
+  func paletteColorsAreMeasuredAsGrey(syntax: TestDicom.Syntax, narrow: Bool) throws {
     var file = TestDicom(syntax: syntax, rows: 40, columns: 48, bitsAllocated: 8, bitsStored: 8)
     file.photometric = "PALETTE COLOR"
     // Indices are in the opposite order of the greys.

@@ -1,3 +1,4 @@
+import Dicom
 import Testing
 
 @testable import Imaging
@@ -60,8 +61,8 @@ import Testing
     let opening = file.element(0x08, 0x1140, "SQ", [], length: 0xFFFF_FFFF)
     let itemOpening = file.u16(0xFFFE) + file.u16(0xE000) + file.u32(0xFFFF_FFFF)
     file.before = (0..<200_000).flatMap { _ in opening + itemOpening }
-    #expect(refusal(file.encoded()) == .corrupt("sequences are nested too deeply"))
-    // With defined lengths, the outermost sequence is skipped at once.
+    #expect(refusal(file.encoded()) == .corrupt(DicomError.tooLarge.description))
+    // With defined lengths, the deep part is skipped.
     var content = file.text(0x08, 0x60, "CS", "MR")
     for _ in 0..<500 { content = file.sequence(0x08, 0x1140, items: file.item(content)) }
     file.before = content
@@ -105,12 +106,12 @@ import Testing
     #expect(refusal(file.encoded(), limits: ImageLimits(maximumInflatedBytes: 100_000)) != nil)
   }
 
-  @Test(arguments: [("1.2.840.10008.1.2.4.100", "MPEG2"), ("1.2.3.4", "unknown")])
-  func errorsNameUnsupportedSyntaxes(uid: String, name: String) {
+  @Test(arguments: ["1.2.840.10008.1.2.4.100", "1.2.3.4"])
+  func errorsNameUnsupportedSyntaxes(uid: String) {
     var file = TestDicom()
     file.claimedSyntax = uid
     let text = refusal(file.encoded())?.description ?? ""
-    #expect(text.contains("unsupported") && text.contains(uid) && text.contains(name))
+    #expect(text.contains("unsupported") && text.contains(uid))
   }
 
   @Test func errorsNameUnsupportedFeatures() {
@@ -131,19 +132,17 @@ import Testing
     #expect(refusal(file.encoded(dataSet: file.text(0x08, 0x60, "CS", "MR"))) == .noPixels)
   }
 
-  @Test func nothingIsPrinted() async throws {
-    // DCMTK warns about malformed values on standard error unless that is disabled.
+  /// The libraries write to standard error unless that is disabled.
+  @Test func noDecoderPrintsAnything() async throws {
     let result = try await #require(
       processExitsWith: .success, observing: [\.standardErrorContent]
     ) {
-      var file = TestDicom(syntax: .implicitLittle)
-      file.slope = "1.2.3"
-      _ = try? ImageDecoder.decode(file.encoded())
-      file.slope = nil
-      file.photometric = "MONOCHROME2\u{1}\u{2}"
-      _ = try? ImageDecoder.decode(file.encoded())
+      let limits = ImageLimits(maximumPixels: 100_000)
+      let tiff = TestTiff.file([TestTiff.Page(width: 2, height: 2, blocks: [[1, 2, 3, 4]])])
+      for file in [TestFrame.jpegLossless.file(), TestNifti().encoded(), tiff] {
+        _ = refusedFlips(of: file, limits: limits)
+      }
     }
-    let lines = String(decoding: result.standardErrorContent, as: UTF8.self)
-    #expect(!lines.contains("DCM") && !lines.contains("W:") && !lines.contains("E:"), "\(lines)")
+    #expect(String(decoding: result.standardErrorContent, as: UTF8.self) == "")
   }
 }

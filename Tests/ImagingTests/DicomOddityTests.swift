@@ -1,3 +1,4 @@
+import Dicom
 import Testing
 
 @testable import Imaging
@@ -7,36 +8,36 @@ import Testing
   @Test(arguments: ["0", ""]) func noFramesMeanOnePicture(count: String) throws {
     var file = TestPicture.dicom()
     file.before = file.text(0x28, 0x08, "IS", count)
-    TestPicture.expectSeen(in: file.encoded())
+    expectAgreement(on: file.encoded())
     #expect(try ImageDecoder.decode(file.encoded()).frameCount == 1)
   }
 
   @Test func kindOfPixelsMayBeMissingOrInLowerCase() throws {
     var file = TestPicture.dicom()
     file.photometric = "Monochrome2"
-    TestPicture.expectSeen(in: file.encoded(), "lower case")
+    expectAgreement(on: file.encoded(), "lower case")
     file.omitted = [0x04]
-    TestPicture.expectSeen(in: file.encoded(), "no photometric interpretation")
+    expectAgreement(on: file.encoded(), "no photometric interpretation")
     file.omitted = [0x02]
-    TestPicture.expectSeen(in: file.encoded(), "no samples per pixel")
+    expectAgreement(on: file.encoded(), "no samples per pixel")
     var color = TestDicom(rows: 40, columns: 48, bitsAllocated: 8, bitsStored: 8)
     color.samples = TestPicture.samples.flatMap { [$0, $0, $0] }
     color.photometric = "RGB"
     color.omitted = [0x02]
-    TestPicture.expectSeen(in: color.encoded(), "colour without samples per pixel")
+    expectAgreement(on: color.encoded(), "colour without samples per pixel")
     color.samplesPerPixel = 3
     color.omitted = [0x04]
-    TestPicture.expectSeen(in: color.encoded(), "colour without photometric interpretation")
+    expectAgreement(on: color.encoded(), "colour without photometric interpretation")
   }
 
   @Test func preambleAndMetaInformationMayBeMissing() throws {
     let file = TestPicture.dicom().encoded()
-    TestPicture.expectSeen(in: Array(file[128...]), "no preamble")
-    TestPicture.expectSeen(in: Array(file[132...]), "neither preamble nor magic word")
+    expectAgreement(on: Array(file[128...]), "no preamble")
+    expectAgreement(on: Array(file[132...]), "neither preamble nor magic word")
     for syntax in TestDicom.Syntax.allCases where syntax != .deflated {
       let dataSet = TestPicture.dicom(syntax).dataSet()
-      TestPicture.expectSeen(in: dataSet, "only a data set, \(syntax)")
-      #expect(try ImageDecoder.decode(dataSet).dicom?.transferSyntaxUID == syntax.rawValue)
+      expectAgreement(on: dataSet, "only a data set, \(syntax)")
+      #expect(try DicomObject(dataSet).transferSyntax == syntax.rawValue)
     }
   }
 
@@ -47,7 +48,7 @@ import Testing
       for claimed in plain {
         var file = TestPicture.dicom(actual)
         file.claimedSyntax = claimed.rawValue
-        TestPicture.expectSeen(in: file.encoded(), "\(actual) called \(claimed)")
+        expectAgreement(on: file.encoded(), "\(actual) called \(claimed)")
       }
     }
   }
@@ -56,12 +57,12 @@ import Testing
   func unknownRepresentationsAreSkipped(name: String) {
     var file = TestPicture.dicom()
     file.before = file.text(0x08, 0x05, "CS", "") + file.text(0x08, 0x18, name, "text")
-    TestPicture.expectSeen(in: file.encoded(), "short header")
+    expectAgreement(on: file.encoded(), "short header")
     file.before = file.text(0x08, 0x05, "CS", "") + file.text(0x08, 0x18, name, "")
-    TestPicture.expectSeen(in: file.encoded(), "short header, no value")
+    expectAgreement(on: file.encoded(), "short header, no value")
     let long = file.u16(0x08) + file.u16(0x18) + Array(name.utf8) + file.u16(0) + file.u32(4)
     file.before = file.text(0x08, 0x05, "CS", "") + long + Array("text".utf8)
-    TestPicture.expectSeen(in: file.encoded(), "long header")
+    expectAgreement(on: file.encoded(), "long header")
   }
 
   @Test(arguments: TestDicom.Syntax.allCases)
@@ -74,16 +75,49 @@ import Testing
     let rest = file.dataSet().dropLast(pixels.count)
     file.omitted = []
     let size = file.short(0x11, TestPicture.width) + file.short(0x10, TestPicture.height)
-    TestPicture.expectSeen(in: file.encoded(dataSet: rest + size + pixels), "size last")
-    TestPicture.expectSeen(in: file.encoded(dataSet: rest + pixels + size), "pixels first")
+    expectAgreement(on: file.encoded(dataSet: rest + size + pixels), "size last")
+    expectAgreement(on: file.encoded(dataSet: rest + pixels + size), "pixels first")
   }
 
-  @Test func attributesGivenTwiceMustAgree() {
+  @Test func theFirstOfTwoEqualTagsCounts() throws {
     var file = TestPicture.dicom()
-    file.functionalGroups = file.short(0x10, TestPicture.height)
-    TestPicture.expectSeen(in: file.encoded())
     file.functionalGroups = file.short(0x10, TestPicture.height - 1)
-    #expect(throws: ImageError.self) { try ImageDecoder.decode(file.encoded()) }
+    expectAgreement(on: file.encoded())
+    #expect(try ImageDecoder.decode(file.encoded()).image.height == TestPicture.height)
+  }
+
+  @Test func numbersMayHaveAnotherType() {
+    var file = TestPicture.dicom()
+    (file.omitted, file.photometric) = ([0x10, 0x11], "Monochrome1")
+    file.samples = file.samples.map { 1_020 - $0 }
+    file.functionalGroups =
+      file.element(0x28, 0x10, "UL", file.u32(40)) + file.text(0x28, 0x11, "IS", "48")
+      + file.element(0x28, 0x08, "US", file.u16(1))
+    expectAgreement(on: file.encoded())
+  }
+
+  @Test func compressedFramesMayLackTheirTableOrDelimiter() throws {
+    let whole = TestFrame.jpegLossless.file()
+    let table = try #require(whole.firstRange(of: TestDicom().item([])))
+    let decompressed = TestDicom(claimedSyntax: TestFrame.jpegLossless.syntax).encoded()
+    for file in [
+      Array(whole.dropLast(8)), Array(whole[..<table.lowerBound] + whole[table.upperBound...]),
+      decompressed,
+    ] {
+      try expectSamePictureAtOtherSites(file)
+    }
+  }
+
+  private func expectAgreement(on file: [UInt8], _ comment: Comment? = nil) {
+    TestPicture.expectSeen(in: file, comment)
+    #expect(throws: Never.self, comment) { try expectSamePictureAtOtherSites(file) }
+  }
+
+  /// A file that has a picture can be pseudonymised, keeps its picture, and can be restored.
+  private func expectSamePictureAtOtherSites(_ file: [UInt8]) throws {
+    let shared = try Pseudonymiser(secret: [1], allowing: [.secondaryCapture]).pseudonymise(file)
+    #expect(try ImageDecoder.decode(shared.file) == ImageDecoder.decode(file))
+    #expect(try Pseudonymiser.restore(shared.file, remainder: shared.remainder) == file)
   }
 
   @Test func paddingByteOfThePixelsMayBeMissing() {
@@ -92,18 +126,9 @@ import Testing
       .filter { $0 % 48 < 47 && $0 / 48 < 39 }.map { TestPicture.samples[$0] }
     #expect(file.samples.count % 2 == 1)
     let complete = file.encoded()
-    TestPicture.expectSeen(in: complete.dropLast(1), "counted, but not written")
+    expectAgreement(on: complete.dropLast(1), "counted, but not written")
     #expect(throws: ImageError.truncated) { try ImageDecoder.decode(complete.dropLast(2)) }
-    TestPicture.expectSeen(in: complete + [UInt8](repeating: 0, count: 512), "zeros behind it")
-  }
-
-  @Test func bodyPartIsReadAndBounded() throws {
-    var file = TestPicture.dicom()
-    #expect(try ImageDecoder.decode(file.encoded()).dicom?.bodyPart == "")
-    file.before = file.text(0x18, 0x15, "CS", " HEAD ")
-    #expect(try ImageDecoder.decode(file.encoded()).dicom?.bodyPart == "HEAD")
-    file.before = file.text(0x18, 0x15, "CS", String(repeating: "\u{7}A", count: 2_000))
-    #expect(try ImageDecoder.decode(file.encoded()).dicom?.bodyPart == "?A?A?A?A?A?A?A?A")
+    expectAgreement(on: complete + [UInt8](repeating: 0, count: 512), "zeros behind it")
   }
 
   @Test func flippedBytesOfTablesAndPaddingNeverCrash() {

@@ -9,11 +9,7 @@ import Testing
     file.bitsStored = 12
     file.samples = (0..<12).map { 100 + $0 * 300 }
     let decoded = try ImageDecoder.decode(file.encoded())
-    let dicom = try #require(decoded.dicom)
     #expect(decoded.format == .dicom && decoded.frameCount == 1)
-    #expect(dicom.rows == 3 && dicom.columns == 4 && dicom.modality == "MR")
-    #expect(dicom.bitsAllocated == 16 && dicom.bitsStored == 12 && !dicom.isSigned)
-    #expect(dicom.transferSyntaxUID == syntax.rawValue)
     #expect(decoded.image.width == 4 && decoded.image.height == 3)
     // Without a window, the range is from minimum to maximum.
     let spread = (0..<12).map { (step: Int) -> UInt16 in UInt16((step * 65_535 * 2 + 11) / 22) }
@@ -21,22 +17,6 @@ import Testing
     let stored = try DicomFile(file.encoded()).storedValues(frame: 0)
     let written = file.samples.map { (value: Int) -> Float in Float(value) }
     #expect(stored == written)
-  }
-
-  /// These values are only compared, never displayed, so their character set does not matter.
-  @Test(arguments: TestDicom.Syntax.allCases)
-  func patientAndStudyKeepTheBytesOfTheFile(syntax: TestDicom.Syntax) throws {
-    var file = TestDicom(syntax: syntax)
-    let patient: [UInt8] = [0x4D, 0xFC, 0x6C, 0x20, 0x37]
-    file.before =
-      file.element(0x10, 0x20, "LO", patient) + file.text(0x10, 0x21, "LO", "CITY ")
-      + file.text(0x20, 0x0D, "UI", "1.2.3")
-    let subject = try #require(try ImageDecoder.decode(file.encoded()).subject)
-    #expect(subject.patientID == patient)
-    #expect(subject.issuerOfPatientID == Array("CITY".utf8))
-    #expect(subject.studyInstanceUID == Array("1.2.3".utf8))
-    file.before = []
-    #expect(try DicomFile(file.encoded()).subject == DicomSubject())
   }
 
   @Test(arguments: TestDicom.Syntax.allCases)
@@ -49,13 +29,8 @@ import Testing
     file.windowCenter = "40\\400"
     file.windowWidth = "401\\2000"
     let dicom = try DicomFile(file.encoded())
-    #expect(dicom.metadata.isSigned)
     #expect(try dicom.storedValues(frame: 0) == file.samples.map { Float($0) })
     let rescaled = file.samples.map { Double($0) * 2 - 10.5 }
-    #expect(try dicom.storedValues(frame: 0).map(dicom.rescale(frame: 0)) == rescaled)
-    let mapping = try dicom.valueMapping(frame: 0)
-    #expect(mapping.slope == 2 && mapping.intercept == -10.5)
-    #expect(mapping.window == .init(center: 40, width: 401, function: .linear))
     // The formula of PS3.3 C.11.2.1.2.1.
     let expected = rescaled.map { value -> UInt16 in
       if value <= 39.5 - 200 { return 0 }
@@ -83,7 +58,7 @@ import Testing
     #expect(
       try DicomFile(file.encoded()).grayImage(frame: 0).samples == [0, 0, 65_535, 65_535, 65_535])
     file.windowWidth = "0"
-    #expect(try DicomFile(file.encoded()).valueMapping(frame: 0).window == nil)
+    #expect(try DicomFile(file.encoded()).grayImage(frame: 0).samples == exact)
   }
 
   @Test func monochrome1IsInverted() throws {
@@ -125,7 +100,7 @@ import Testing
   func functionalGroupsGiveEachFrameItsOwnWindow(syntax: TestDicom.Syntax, open: Bool) throws {
     var file = TestDicom(syntax: syntax)
     file.frames = 2
-    file.samples = (0..<24).map { $0 * 10 }
+    file.samples = (0..<24).map { $0 % 12 * 2 }
     let rescale = file.sequence(
       0x28, 0x9145,
       items: file.item(
@@ -141,9 +116,10 @@ import Testing
       + file.sequence(0x5200, 0x9230, items: window("33") + window("44"), open: open)
     let dicom = try DicomFile(file.encoded())
     for (frame, center) in [33.0, 44.0].enumerated() {
-      let mapping = try dicom.valueMapping(frame: frame)
-      #expect(mapping.slope == 3 && mapping.intercept == -5)
-      #expect(mapping.window == .init(center: center, width: 80, function: .linear))
+      let expected = (0..<12).map { (at: Int) -> UInt16 in
+        GrayRange.level(fraction: (Double(6 * at - 5) - center + 0.5) / 79 + 0.5)
+      }
+      #expect(try dicom.grayImage(frame: frame).samples == expected)
     }
   }
 
@@ -157,51 +133,37 @@ import Testing
       #expect(try DicomFile(file.encoded()).storedValues(frame: 0) == [0, 51, 102, 255])
     }
     file.samplesPerPixel = 3
-    let pixels = [[255, 0, 0], [0, 255, 0], [0, 0, 255], [10, 20, 30]]
-    for (photometric, gray) in [("RGB", [76, 150, 29, 18]), ("YBR_FULL", [255, 0, 0, 10])] {
+    let rgb = [[255, 0, 0], [0, 255, 0], [0, 0, 255], [10, 20, 30]]
+    let ybr = [[76, 85, 255], [150, 44, 21], [29, 255, 107], [18, 135, 122]]
+    for (photometric, pixels) in [("RGB", rgb), ("YBR_FULL", ybr)] {
       file.photometric = photometric
       for planar in [0, 1] {
         file.planar = planar
         file.samples =
           planar == 0 ? pixels.flatMap { $0 } : (0..<3).flatMap { c in pixels.map { $0[c] } }
-        let dicom = try DicomFile(file.encoded())
-        let stored = gray.map { (value: Int) -> Float in Float(value) }
-        let wide = gray.map { (value: Int) -> UInt16 in UInt16(value * 257) }
-        #expect(try dicom.storedValues(frame: 0) == stored)
-        #expect(try dicom.grayImage(frame: 0).samples == wide)
+        let frame = try PictureFile(file.encoded()).frame(0)
+        #expect(frame.measured.samples == [76, 150, 29, 18] && frame.shown.channels == 3)
+        #expect(zip(frame.shown.samples, rgb.joined()).allSatisfy { abs(Int($0) - $1) <= 1 })
       }
     }
     file.photometric = "YBR_FULL_422"
     file.planar = 0
     file.samples = [1, 2, 128, 128, 3, 4, 128, 128]
-    #expect(try DicomFile(file.encoded()).storedValues(frame: 0) == [1, 2, 3, 4])
+    #expect(try DicomFile(file.encoded()).grayImage(frame: 0).samples == [1, 2, 3, 4])
   }
 
-  @Test func writerRoundTripsAndIsDeterministic() throws {
-    var random = TestRandom(state: 9)
-    let pixels = (0..<(20 * 30)).map { _ in UInt16.random(in: 0..<4_096, using: &random) }
-    var picture = DicomPicture(
-      rows: 20, columns: 30, bitsStored: 12, pixels: pixels, windowCenter: 1_000.5,
-      windowWidth: 700, patientName: "DOE^JANE", patientID: "ID-1", studySeed: 1, instanceSeed: 2)
-    let bytes = try DicomWriter.encode(picture)
-    #expect(bytes == (try DicomWriter.encode(picture)))
-    let dicom = try DicomFile(bytes)
-    #expect(dicom.metadata.modality == "MR")
-    #expect(dicom.metadata.transferSyntaxUID == "1.2.840.10008.1.2.1")
-    #expect(dicom.metadata.photometricInterpretation == "MONOCHROME2")
-    #expect(dicom.metadata.bitsStored == 12)
-    #expect(try dicom.storedValues(frame: 0) == pixels.map { Float($0) })
-    let mapping = try dicom.valueMapping(frame: 0)
-    #expect(mapping.window == .init(center: 1_000.5, width: 700, function: .linear))
-    picture.instanceSeed = 3
-    #expect(bytes != (try DicomWriter.encode(picture)))
-    picture.patientName = "back\\slash"
-    #expect(throws: ImageError.self) { try DicomWriter.encode(picture) }
-  }
-
-  @Test func identifiersFollowTheStandard() {
-    let uid = DicomWriter.uid(.max, .max)
-    #expect(uid == "2.25.340282366920937934553716840013076889599")
-    #expect(uid.count <= 64)
+  @Test func onePassGivesTheWantedFramesAndTheDigestOfAll() throws {
+    var file = TestDicom(frames: 3, samples: (0..<36).map { $0 * $0 })
+    let picture = try PictureFile(file.encoded())
+    var seen: [Int] = []
+    let digest = try picture.read(frames: [2, 0, 2]) { index, frame in
+      seen.append(index)
+      #expect(frame.measured == (try? picture.frame(index).measured))
+    }
+    #expect(seen == [0, 2] && digest?.count == 32)
+    file.samples[15] += 1
+    #expect(try PictureFile(file.encoded()).read(frames: [0, 2]) { _, _ in } != digest)
+    #expect(throws: ImageError.noSuchFrame(3)) { try picture.read(frames: [3]) { _, _ in } }
+    #expect(try PictureFile(JpegFixtures.gray).read(frames: [0]) { _, _ in } == nil)
   }
 }

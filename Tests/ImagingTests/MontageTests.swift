@@ -3,12 +3,13 @@ import Testing
 @testable import Imaging
 
 @Suite struct MontageTests {
-  private let query = Phantom.slice(seed: 2, index: 0, side: 64).image
+  private let query = ShownImage(Phantom.slice(seed: 2, index: 0, side: 64).image)
 
   private func sheet(_ count: Int, missing: Set<Int> = [], label: String = "img-1") -> [UInt8] {
     let results = (0..<count).map { index in
       Montage.Result(
-        image: missing.contains(index) ? nil : Phantom.slice(seed: 3, index: index, side: 64).image,
+        image: missing.contains(index)
+          ? nil : ShownImage(Phantom.slice(seed: 3, index: index, side: 64).image),
         rank: index + 1, note: "alike", label: label)
     }
     return Montage.render(query: query, results: results, title: "a title", subtitle: "s")
@@ -27,7 +28,7 @@ import Testing
   }
 
   @Test func comparisonsHaveARowForEachPicture() throws {
-    let white = pattern(width: 8, height: 8) { _, _ in 255 }
+    let white = ShownImage(pattern(width: 8, height: 8) { _, _ in 255 })
     func row(_ results: Int) -> Montage.Row {
       Montage.Row(
         picture: white, name: "a", detail: "b",
@@ -58,7 +59,7 @@ import Testing
   }
 
   @Test func picturesAreDrawnInTheirCells() throws {
-    let white = pattern(width: 10, height: 5) { _, _ in 255 }
+    let white = ShownImage(pattern(width: 10, height: 5) { _, _ in 255 })
     let bytes = Montage.render(
       query: query, results: [Montage.Result(image: white, rank: 1, note: "", label: "wide")],
       title: "", subtitle: "")
@@ -80,7 +81,7 @@ import Testing
   }
 
   @Test func aRegionIsMarkedOnTheQuery() throws {
-    let black = pattern(width: 100, height: 50) { _, _ in 0 }
+    let black = ShownImage(pattern(width: 100, height: 50) { _, _ in 0 })
     let region = Montage.Region(x: 50, y: 0, width: 25, height: 25)
     let image = try ImageDecoder.decode(
       Montage.render(query: black, region: region, results: [], title: "", subtitle: "")

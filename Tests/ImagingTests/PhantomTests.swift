@@ -1,3 +1,4 @@
+import Dicom
 import Testing
 
 @testable import Imaging
@@ -32,7 +33,7 @@ import Testing
       if decoded.format == .dicom {
         #expect(file.name.hasSuffix(".dcm"))
         #expect(decoded.image == slice.image)
-        #expect(decoded.dicom?.bitsStored == 12 && decoded.dicom?.modality == "MR")
+        #expect(try DicomObject(file.bytes).summary.modality == "MR")
       } else {
         #expect(file.name.hasSuffix(".png"))
         #expect(decoded.image == slice.image.reducedTo8Bits)

@@ -15,7 +15,7 @@ import Testing
       samples: samples)
     let decoded = try ImageDecoder.decode(file.encoded())
     #expect(decoded.format == .png)
-    #expect(decoded.frameCount == 1 && decoded.dicom == nil)
+    #expect(decoded.frameCount == 1)
     #expect(decoded.image.width == width && decoded.image.height == height)
     #expect(decoded.image.bitsPerSample == (depth == 16 ? 16 : 8))
     let scale = depth >= 8 ? 1 : 255 / (1 << depth - 1)
@@ -153,7 +153,7 @@ import Testing
     #expect(throws: ImageError.unrecognisedFormat) { try ImageDecoder.decode(text) }
     let long = [UInt8](repeating: 0x20, count: 4_000)
     #expect(throws: ImageError.unrecognisedFormat) { try ImageDecoder.decode(long) }
-    #expect("\(ImageError.unrecognisedFormat)".contains("neither PNG"))
+    #expect("\(ImageError.unrecognisedFormat)".contains("not a PNG, JPEG, DICOM, NIfTI or TIFF"))
   }
 
   @Test func encodedPicturesRoundTrip() throws {

@@ -1,4 +1,4 @@
-import Imaging
+@testable import Imaging
 
 /// A DICOM file that is assembled from elements.
 struct TestDicom {
@@ -12,6 +12,7 @@ struct TestDicom {
   var syntax = Syntax.explicitLittle
   /// Replaces the UID of the syntax.
   var claimedSyntax: String?
+  var modality = "MR"
   var rows = 3
   var columns = 4
   var frames: Int?
@@ -101,7 +102,7 @@ struct TestDicom {
 
   func dataSet() -> [UInt8] {
     var out = before
-    out += text(0x08, 0x60, "CS", "MR")
+    out += text(0x08, 0x60, "CS", modality)
     out += text(0x10, 0x10, "PN", "TEST^PATIENT")
     out += short(0x02, samplesPerPixel)
     if !omitted.contains(0x04) { out += text(0x28, 0x04, "CS", photometric) }
@@ -133,4 +134,16 @@ struct TestDicom {
     return [UInt8](repeating: 0, count: 128) + Array("DICM".utf8) + length + body
       + (syntax == .deflated ? deflateStored(content) : content)
   }
+}
+
+extension DicomFile {
+  /// The samples of a frame, pixel by pixel.
+  func storedValues(frame: Int) throws -> [Float] {
+    let values = StoredValues(try samples.decode(frame).bytes, samples.format)
+    return (0..<values.count).map { Float(values[$0]) }
+  }
+
+  func grayImage(frame index: Int) throws -> GrayImage { try frame(index).measured }
+
+  func pixelDigest() throws -> [UInt8] { try read([]) { _, _ in } }
 }

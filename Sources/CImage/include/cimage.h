@@ -1,11 +1,13 @@
 #ifndef SFMEDIR_CIMAGE_H
 #define SFMEDIR_CIMAGE_H
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
-// Decodes PNG and JPEG to grey samples, and encodes samples. Every setjmp and longjmp stays inside
-// these functions, so no frame of a caller is skipped. Nothing is printed.
+// Decodes PNG, JPEG, TIFF and the header of NIfTI, and encodes samples. Every setjmp and longjmp
+// stays inside these functions, so no frame of a caller is skipped. No file is read, and nothing is
+// printed.
 
 typedef enum {
     SFMEDIR_IMAGE_OK = 0,
@@ -22,16 +24,17 @@ typedef struct {
     uint32_t height;
     /// 16 if the file has 16-bit samples, otherwise 8.
     uint32_t bits_per_sample;
+    /// 1 for grey, 3 for red, green and blue.
+    uint32_t channels;
     /// 1 if the picture has an alpha channel or transparent colours.
     uint32_t has_alpha;
 } SfmedirImageHeader;
 
 /// The destination of decoded pixels.
 typedef struct {
-    /// width * height grey values, row by row, without regard to alpha.
+    /// width * height * channels values, row by row, without regard to alpha.
     uint16_t *samples;
-    /// The same number of values from 0 (transparent) to 255 or 65535. NULL unless the header has
-    /// alpha.
+    /// For each pixel, from 0 (transparent) to 255 or 65535. NULL unless the header has alpha.
     uint16_t *alpha;
     /// EXIF orientation, 1 to 8. The samples are not rotated.
     uint32_t orientation;
@@ -63,6 +66,76 @@ SfmedirImageStatus sfmedir_png_decode(
 SfmedirImageStatus sfmedir_jpeg_decode(
     const uint8_t *bytes, size_t size, SfmedirImageHeader header, SfmedirImagePixels *pixels,
     SfmedirImageMessage *message);
+
+typedef enum {
+    SFMEDIR_SAMPLE_UNSIGNED,
+    SFMEDIR_SAMPLE_SIGNED,
+    SFMEDIR_SAMPLE_REAL,
+} SfmedirSampleKind;
+
+/// A page of a TIFF file, as `sfmedir_tiff_decode` returns it.
+typedef struct {
+    /// The position of its directory in the file.
+    uint64_t offset;
+    uint32_t width;
+    uint32_t height;
+    /// 1 or 3. Alpha and other extra samples are dropped.
+    uint32_t channels;
+    /// 1, 2, 4 or 8.
+    uint32_t sample_bytes;
+    SfmedirSampleKind kind;
+    /// As in EXIF.
+    uint32_t orientation;
+    /// The height of a pixel divided by its width. Any value may occur.
+    double pixel_shape;
+    /// The smallest value is white.
+    bool is_inverted;
+} SfmedirTiffPage;
+
+/// Lists the pages, without thumbnails and transparency masks. Reads at most `capacity`
+/// directories.
+SfmedirImageStatus sfmedir_tiff_pages(
+    const uint8_t *bytes, size_t size, SfmedirTiffPage *pages, size_t capacity, size_t *count,
+    SfmedirImageMessage *message);
+
+/// Writes width * height * channels samples in the machine's byte order. `page` must be a result of
+/// `sfmedir_tiff_pages` for the same bytes. No buffer exceeds `maximum_bytes`.
+SfmedirImageStatus sfmedir_tiff_decode(
+    const uint8_t *bytes, size_t size, SfmedirTiffPage page, size_t maximum_bytes, uint8_t *samples,
+    SfmedirImageMessage *message);
+
+/// An axis of a NIfTI volume.
+typedef struct {
+    /// At least 1.
+    int64_t count;
+    /// Any value may occur.
+    double spacing;
+    /// Where the index grows to: 1 right, 2 left, 3 anterior, 4 posterior, 5 superior, 6 inferior.
+    /// 0 if the file does not say.
+    int32_t direction;
+} SfmedirNiftiAxis;
+
+typedef struct {
+    SfmedirNiftiAxis i, j, k;
+    /// The product of all further dimensions. A double cannot overflow.
+    double volumes;
+    /// The position of the first voxel in the file. Any value may occur.
+    double offset;
+    /// 1 for grey, 3 for RGB, 4 for RGBA.
+    uint32_t channels;
+    uint32_t sample_bytes;
+    SfmedirSampleKind kind;
+    bool is_swapped;
+    int32_t intent;
+    /// Finite. The slope is never 0.
+    double slope, intercept;
+    /// The values for black and white. They are equal if the file has none.
+    double black, white;
+} SfmedirNiftiHeader;
+
+/// Interprets the header of a NIfTI-1 or NIfTI-2 file.
+SfmedirImageStatus sfmedir_nifti_header(
+    const uint8_t *bytes, size_t size, SfmedirNiftiHeader *header, SfmedirImageMessage *message);
 
 /// Encodes rows of 8-bit samples (1 channel: grey, 3: RGB). Release `*out` with sfmedir_image_free.
 SfmedirImageStatus sfmedir_png_encode_8(

@@ -17,13 +17,13 @@ package struct UploadItem: Sendable, Equatable {
 
   /// Also those of formats that cannot be stored.
   private static let imageEndings = ImageFormat.fileEndings.union([
-    "jp2", "j2k", "tif", "tiff", "bmp", "gif",
+    "jp2", "j2k", "bmp", "gif",
   ])
 
   /// The file name claims an image. If the content is none, the file may be damaged.
   var hasImageEnding: Bool {
-    let name = Files.lastComponent(of: path)
-    return Self.imageEndings.contains(name.split(separator: ".").last?.lowercased() ?? "")
+    let name = path.lowercased()
+    return Self.imageEndings.contains { name.hasSuffix(".\($0)") }
   }
 }
 

@@ -115,7 +115,7 @@ package struct QueryAnswer {
   package let result: QueryResult
   package let byCode: Bool
   package var path: String?
-  package var picture: GrayImage?
+  package var picture: ShownImage?
   package var failure: CommandFailure?
 
   package init(result: QueryResult, byCode: Bool) {

@@ -104,7 +104,7 @@ struct QueryCommand: ToolCommand {
     }
     if let out { try OutputPaths.makeImageFolder(out) }
     try OutputPaths.check([montage], inputs: [image])
-    let queryImage = try montage.map { _ in try PictureFiles.picture(ofFile: image) }
+    let queryImage = try montage.map { _ in try PictureFiles.frame(ofFile: image) }
     let sizeBytes = try FileReader(image).sizeBytes
     let cluster = try await connection.connect(output)
     var results: [QueryAnswer] = []

@@ -6,7 +6,7 @@ import Terminal
 
 enum QueryMontage {
   static func render(
-    query: GrayImage, region: PictureRegion?, title: String, answers: [QueryAnswer],
+    query: Frame, region: PictureRegion?, title: String, answers: [QueryAnswer],
     everyPicture: Bool = false, _ summary: QuerySummary
   ) -> [UInt8] {
     let results = answers.map { answer in
@@ -15,11 +15,17 @@ enum QueryMontage {
         label: printable(answer.result.tags?.fileName ?? answer.result.imageID.hex))
     }
     let count = Units.count(results.count, "result")
+    // The region is given in stored pixels, which may not be square.
+    let shown = query.shown
+    let marked = region.map {
+      Montage.Region(
+        x: Int($0.x) * shown.width / query.storedWidth,
+        y: Int($0.y) * shown.height / query.storedHeight,
+        width: Int($0.width) * shown.width / query.storedWidth,
+        height: Int($0.height) * shown.height / query.storedHeight)
+    }
     return Montage.render(
-      query: query,
-      region: region.map {
-        Montage.Region(x: Int($0.x), y: Int($0.y), width: Int($0.width), height: Int($0.height))
-      }, results: results, title: printable(title),
+      query: shown, region: marked, results: results, title: printable(title),
       subtitle: summary.byCode
         ? "\(count) by hash codes" : count + (everyPicture ? "" : ", one per patient"),
       remarks: [QueryRemarks.note(summary)]

@@ -93,7 +93,7 @@ package enum Files {
   /// Why a file is not sent for which `looksLikeImage` is false.
   package static let noImage = "the file is not a \(ImageFormat.list) image"
 
-  /// Whether the first bytes are those of a PNG, JPEG or DICOM image.
+  /// Whether the first bytes are those of an image.
   package static func looksLikeImage(_ path: String) throws(FileError) -> Bool {
     let head = try FileReader(path).next(headBytes)
     // An empty file is probably a failed copy: do not skip it silently.

@@ -6,17 +6,23 @@ package enum PictureFiles {
   package static let maximumFileBytes: UInt64 = 256 << 20
   package static let queryAdvice = "the query must be a \(ImageFormat.list) file"
 
-  package static func picture(ofFile path: String) throws -> GrayImage {
+  /// The middle frame, which represents the file.
+  package static func frame(ofFile path: String) throws -> Frame {
     let bytes = try Files.contents(of: path, limitBytes: Int(maximumFileBytes))
     do {
-      return try ImageDecoder.decode(bytes).image
+      return try middleFrame(of: bytes)
     } catch {
       throw CommandFailure(
         .badInput, "\(printable(path)): \(error)", advice: queryAdvice)
     }
   }
 
-  package static func picture(of bytes: [UInt8]) -> GrayImage? {
-    try? ImageDecoder.decode(bytes).image
+  package static func picture(of bytes: [UInt8]) -> ShownImage? {
+    try? middleFrame(of: bytes).shown
+  }
+
+  private static func middleFrame(of bytes: [UInt8]) throws(ImageError) -> Frame {
+    let file = try PictureFile(bytes)
+    return try file.frame(file.frameCount / 2)
   }
 }

@@ -1,0 +1,110 @@
+/// The pixel data of an object and their shape (PS3.3 C.7.6.3), with defaults for attributes that
+/// writers omit. Pictures and pseudonymisation both use it, so they agree on what the pixels are.
+package struct StoredPixels: Sendable {
+  /// The photometric interpretations that can be shown.
+  package static let interpretations = [
+    "MONOCHROME1", "MONOCHROME2", "PALETTE COLOR", "RGB", "YBR_FULL", "YBR_FULL_422", "YBR_ICT",
+    "YBR_RCT",
+  ]
+
+  /// Invariant: these four are in 0...65535.
+  package let rows: Int
+  package let columns: Int
+  package let samplesPerPixel: Int
+  package let bitsAllocated: Int
+  /// Invariant: in 1..<2^32.
+  package let frames: Int
+  /// In capitals, with at most 16 characters.
+  package let photometric: String
+  let element: DataSet.Element
+
+  /// Nil if the object has no pixel data, or if their size is missing or invalid.
+  package init?(_ set: DataSet) {
+    guard let element = set.elements.last(where: \.tag.isPixelData),
+      let rows = set.integer(.rows), let columns = set.integer(.columns),
+      let bits = set.integer(.bitsAllocated),
+      let frames = set.integer(.numberOfFrames) ?? (set.string(.numberOfFrames) == nil ? 1 : nil)
+    else { return nil }
+    let stated = set.string(.photometricInterpretation).map { String($0.uppercased().prefix(16)) }
+    let isColor = ["RGB", "YBR"].contains(stated?.prefix(3))
+    let samples = set.integer(.samplesPerPixel) ?? (isColor ? 3 : 1)
+    guard frames >= 0, [rows, columns, bits, samples].allSatisfy((0...65_535).contains)
+    else { return nil }
+    (self.element, self.rows, self.columns, bitsAllocated) = (element, rows, columns, bits)
+    // Some writers state 0 frames for a single picture.
+    (self.frames, samplesPerPixel) = (max(frames, 1), max(samples, 1))
+    photometric = stated ?? (samples == 3 ? "RGB" : "MONOCHROME2")
+  }
+
+  /// Whether the data set has pixel data, even if they cannot be used.
+  package static func exist(in set: DataSet) -> Bool {
+    set.elements.contains(where: \.tag.isPixelData)
+  }
+
+  /// The samples are floats or doubles.
+  package var isReal: Bool { element.tag != .pixelData }
+
+  /// The uncompressed samples of all frames, or nil if the frames are compressed.
+  package var native: ArraySlice<UInt8>? {
+    if case .bytes(let bytes) = element.value { bytes } else { nil }
+  }
+
+  /// The uncompressed samples of a frame. With YBR_FULL_422, two pixels share four samples.
+  package var frameSamples: Int {
+    rows * columns * (photometric == "YBR_FULL_422" ? 2 : samplesPerPixel)
+  }
+
+  /// Frames with one bit for each pixel are packed without gaps.
+  var nativeBytes: Int128 {
+    (Int128(frameSamples) * Int128(bitsAllocated) * Int128(frames) + 7) / 8
+  }
+
+  /// Whether there are enough bytes or fragments for all frames.
+  package var isComplete: Bool {
+    if case .fragments(let all) = element.value { return all.count > frames }
+    return Int128(native?.count ?? 0) >= nativeBytes
+  }
+
+  /// The fragments of each compressed frame (PS3.5 A.4). Frames at the end may be missing.
+  package func fragments(_ codec: FrameCodec) -> [[ArraySlice<UInt8>]] {
+    guard case .fragments(let all) = element.value else { return [] }
+    var found: [[ArraySlice<UInt8>]] = []
+    // The table of offsets is often empty or wrong, and the signatures say the same. RLE has no
+    // signature, but one fragment for each frame.
+    for fragment in all.dropFirst() {
+      if found.isEmpty || frames > 1 && (codec == .runLength || fragment.startsCodeStream) {
+        if found.count == frames { break }
+        found.append([])
+      }
+      found[found.count - 1].append(fragment)
+    }
+    return found
+  }
+}
+
+/// A compression of single frames that can be decoded.
+package enum FrameCodec: Sendable {
+  case runLength
+  case jpeg
+  case jpegLS
+  /// Includes HTJ2K.
+  case jpeg2000
+
+  package init?(_ transferSyntax: String) {
+    switch TransferSyntax.codec(of: transferSyntax) {
+    case 50, 51, 57, 70: self = .jpeg
+    case 80, 81: self = .jpegLS
+    case 90, 91, 201, 202, 203: self = .jpeg2000
+    case nil where transferSyntax == TransferSyntax.runLength: self = .runLength
+    default: return nil
+    }
+  }
+}
+
+extension ArraySlice<UInt8> {
+  /// Whether the bytes start with the signature of JPEG, JPEG-LS, JPEG 2000 or a JP2 file.
+  var startsCodeStream: Bool {
+    starts(with: [0xFF, 0xD8, 0xFF]) || starts(with: [0xFF, 0x4F, 0xFF, 0x51])
+      || starts(with: [0, 0, 0, 12, 0x6A, 0x50, 0x20, 0x20])
+  }
+}

@@ -1,0 +1,95 @@
+/// One decoded picture of a file, upright and with square pixels.
+///
+/// docs/formats/descriptor.md describes how each format becomes a picture.
+public struct Frame: Sendable {
+  /// The grey picture for the networks. For CT it shows Hounsfield units through a fixed curve.
+  public let measured: GrayImage
+  /// The upright size before the pixels were made square.
+  public let storedWidth: Int
+  public let storedHeight: Int
+  /// Nil if the frame is a case. Includes the reason of the whole file.
+  public let exclusion: Exclusion?
+  private let render: @Sendable () -> ShownImage?
+
+  /// The picture for people, with the file's window and colours. It has the size of ``measured``.
+  /// Each access computes it.
+  public var shown: ShownImage { render() ?? ShownImage(measured) }
+
+  /// - Parameters:
+  ///   - measured: as stored, before the geometry applies.
+  ///   - shown: the one or three channels as stored, or nil if people see `measured`.
+  init(
+    measured: GrayImage, _ geometry: Geometry, exclusion: Exclusion?,
+    shown: @escaping @Sendable () -> [GrayImage]? = { nil }
+  ) {
+    self.measured = geometry.apply(to: measured)
+    (storedWidth, storedHeight) =
+      geometry.isTurned ? (measured.height, measured.width) : (measured.width, measured.height)
+    self.exclusion = exclusion ?? (measured.isBlank ? .blank : nil)
+    render = { shown().map { ShownImage(planes: $0.map(geometry.apply)) } }
+  }
+}
+
+/// How stored pixels are placed on a screen.
+struct Geometry: Sendable {
+  /// No scanner has pixels that are more oblong. Such a header is wrong, and is ignored.
+  private static let shapes = 1.0 / 20...20
+  /// A stretched picture stays within this side. Otherwise its other side shrinks.
+  private static let maximumStretchedSide = 4096.0
+
+  /// The height of a pixel divided by its width.
+  var pixelShape = 1.0
+  /// As in EXIF: 1 to 8.
+  var orientation = 1
+
+  var isTurned: Bool { (5...8).contains(orientation) }
+
+  func apply(to image: GrayImage) -> GrayImage { upright(squared(image)) }
+
+  private func squared(_ image: GrayImage) -> GrayImage {
+    guard Self.shapes.contains(pixelShape), abs(pixelShape - 1) > 0.01 else { return image }
+    let width = Double(image.width) * max(1, 1 / pixelShape)
+    let height = Double(image.height) * max(1, pixelShape)
+    let stretched = pixelShape > 1 ? height : width
+    let stored = Double(pixelShape > 1 ? image.height : image.width)
+    let scale = min(1, max(Self.maximumStretchedSide, stored) / stretched)
+    return Resampler.scaled(
+      image, width: max(1, Int(width * scale + 0.5)), height: max(1, Int(height * scale + 0.5)))
+  }
+
+  private func upright(_ image: GrayImage) -> GrayImage {
+    // The index of the new upper left corner, and the steps to the right and downwards.
+    let width = image.width
+    let (right, bottom) = (width - 1, (image.height - 1) * width)
+    let (start, across, down): (Int, Int, Int)
+    switch orientation {
+    case 2: (start, across, down) = (right, -1, width)
+    case 3: (start, across, down) = (right + bottom, -1, -width)
+    case 4: (start, across, down) = (bottom, 1, -width)
+    case 5: (start, across, down) = (0, width, 1)
+    case 6: (start, across, down) = (bottom, -width, 1)
+    case 7: (start, across, down) = (right + bottom, -width, -1)
+    case 8: (start, across, down) = (right, width, -1)
+    default: return image
+    }
+    let (newWidth, newHeight) = isTurned ? (image.height, width) : (width, image.height)
+    let samples = image.samples
+    let turned = [UInt16](unsafeUninitializedCapacity: samples.count) { out, initialized in
+      for y in 0..<newHeight {
+        for x in 0..<newWidth { out[y * newWidth + x] = samples[start + x * across + y * down] }
+      }
+      initialized = samples.count
+    }
+    return GrayImage(
+      width: newWidth, height: newHeight, bitsPerSample: image.bitsPerSample, samples: turned)
+  }
+}
+
+extension GrayImage {
+  /// Whether all pixels are within 2 of 256 greys of the first. A small structure on a uniform
+  /// background is not blank.
+  fileprivate var isBlank: Bool {
+    let (first, tolerance) = (Int(samples[0]), 2 * maximumValue / 255)
+    return samples.allSatisfy { abs(Int($0) - first) <= tolerance }
+  }
+}

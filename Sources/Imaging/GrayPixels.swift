@@ -1,0 +1,133 @@
+import Glibc
+
+/// The measured values of a grey picture, and how they are displayed (PS3.4 N.2).
+struct GrayPixels: Sendable {
+  var width: Int
+  var height: Int
+  var values: StoredValues
+  /// Converts stored values to those of the modality.
+  var rescale: @Sendable (Double) -> Double = { $0 }
+  var isHounsfield = false
+  /// The file's ways from rescaled values to grey, the preferred one first. 0 is black, 1 is white.
+  var displays: [@Sendable (Double) -> Double] = []
+  /// Stored values that do not belong to the picture.
+  var padding: ClosedRange<Double>?
+  /// The smallest value is white.
+  var isInverted = false
+  /// The values have at most 8 bits, so there are no outliers.
+  var isNarrow = false
+
+  /// - Parameter mayBePhotograph: see ``StoredValues/areLabels(width:mayBePhotograph:)``.
+  func frame(_ geometry: Geometry, exclusion: Exclusion?, mayBePhotograph: Bool) -> Frame {
+    let isMask =
+      exclusion == nil && values.areLabels(width: width, mayBePhotograph: mayBePhotograph)
+    let exclusion = isMask ? .mask : exclusion
+    guard isHounsfield else { return Frame(measured: displayed(), geometry, exclusion: exclusion) }
+    let measured = hounsfield(through: Hounsfield.fraction)
+    let isAir = measured.samples.count { $0 > Hounsfield.airLevel } <= values.count / 1000
+    return Frame(measured: measured, geometry, exclusion: isAir ? exclusion ?? .blank : exclusion) {
+      display(for: GrayRange(black: -1000, white: 3000)).map { display in
+        [hounsfield { isInverted ? 1 - display($0) : display($0) }]
+      }
+    }
+  }
+
+  private func hounsfield(through fraction: (Double) -> Double) -> GrayImage {
+    var samples = values.map { GrayRange.level(fraction: fraction(rescale($0))) }
+    // The padding value may also occur in tissue, so only padding at the ends of a row counts.
+    guard let padding else { return image(samples) }
+    for start in stride(from: 0, to: samples.count, by: width) {
+      var row = start..<start + width
+      while let at = row.first, padding.contains(values[at]) { samples[row.removeFirst()] = 0 }
+      while let at = row.last, padding.contains(values[at]) { samples[row.removeLast()] = 0 }
+    }
+    return image(samples)
+  }
+
+  private func displayed() -> GrayImage {
+    let range = range()
+    let display = display(for: range)
+    let padding = isNarrow ? nil : padding
+    return image(
+      values.map { stored in
+        let value = rescale(stored)
+        // Some files declare a padding value that also occurs in tissue. Keep these pixels.
+        let isPadding = padding?.contains(stored) == true
+        if value.isNaN || isPadding && (value < range.black || value > range.white) { return 0 }
+        if display == nil, range.fill?.contains(value) == true { return 0 }
+        let level = GrayRange.level(fraction: display?(value) ?? range.fraction(value))
+        return isInverted ? 65_535 - level : level
+      })
+  }
+
+  /// 8-bit pictures are scaled from their minimum to their maximum, as in the training pictures of
+  /// the first models. Pictures with more bits may have padding and outliers.
+  private func range() -> GrayRange {
+    if isNarrow {
+      let extremes = values.extremes
+      let all = stride(from: extremes.lowerBound, through: extremes.upperBound, by: 1).map(rescale)
+      return GrayRange(black: all.min() ?? 0, white: all.max() ?? 0)
+    }
+    func robust(without padding: ClosedRange<Double>?) -> GrayRange? {
+      let counts = ValueCounts(pixels: values.count) { at in
+        let value = values[at]
+        return padding?.contains(value) == true ? nil : value
+      }
+      return GrayRange.robust(counts.mapped(rescale))
+    }
+    return robust(without: padding) ?? robust(without: nil) ?? GrayRange(black: 0, white: 0)
+  }
+
+  /// Skips a window or table that was made for other values, and gives a uniform square.
+  private func display(for range: GrayRange) -> (@Sendable (Double) -> Double)? {
+    displays.first { display in
+      func level(_ value: Double) -> Double { min(max(display(value), 0), 1) }
+      return range.black == range.white || abs(level(range.white) - level(range.black)) >= 1 / 16
+    }
+  }
+
+  private func image(_ samples: [UInt16]) -> GrayImage {
+    GrayImage(width: width, height: height, bitsPerSample: 16, samples: samples)
+  }
+}
+
+/// The scale of CT: air is -1000, and water is 0.
+enum Hounsfield {
+  /// Pixels up to this grey are air.
+  static let airLevel = GrayRange.level(fraction: fraction(-850))
+
+  /// The fixed curve. It gives most greys to soft tissue, and keeps lung and bone visible.
+  static func fraction(_ units: Double) -> Double {
+    if units < -160 { return 0.3 * (units + 1000) / 840 }
+    return units < 240 ? 0.3 + 0.55 * (units + 160) / 400 : 0.85 + 0.15 * (units - 240) / 960
+  }
+
+  /// Whether values without a stated unit have the peaks of air and soft tissue. Phase and
+  /// difference pictures have negative values too, but these spread evenly or symmetrically.
+  static func isEvident(in values: [Double]) -> Bool {
+    func count(_ range: ClosedRange<Double>) -> Int { values.count(where: range.contains) }
+    let air = count(-1050 ... -750)
+    return 50 * air > values.count && 100 * count(-200...200) > values.count
+      && air > 3 * max(count(-1400 ... -1100), count(750...1050))
+  }
+}
+
+/// The range of displayed values (PS3.3 C.11.2.1).
+struct Window: Sendable {
+  var center: Double
+  var width: Double
+  /// The VOI LUT Function.
+  var function = "LINEAR_EXACT"
+
+  /// The function from values to grey, or nil if the window has no width.
+  var display: (@Sendable (Double) -> Double)? {
+    guard width > 0 else { return nil }
+    switch function {
+    case "SIGMOID": return { 1 / (1 + exp(-4 * ($0 - center) / width)) }
+    case "LINEAR_EXACT": return { ($0 - center) / width + 0.5 }
+    case _ where width < 1: return nil
+    case _ where width == 1: return { $0 <= center - 0.5 ? 0 : 1 }
+    default: return { ($0 - (center - 0.5)) / (width - 1) + 0.5 }
+    }
+  }
+}

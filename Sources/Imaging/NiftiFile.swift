@@ -1,0 +1,157 @@
+import CImage
+import Dicom
+
+/// A NIfTI-1 or NIfTI-2 file, with or without gzip. The slices of its first volume are the frames.
+struct NiftiFile: FrameSource {
+  private static let headerBytes = 540
+  /// The largest ratio that deflate achieves.
+  private static let maximumExpansion = 1032.0
+
+  /// An axis of the volume.
+  private struct Axis {
+    let count: Int
+    let spacing: Double
+    /// 0 from right to left, 1 from front to back, 2 from head to feet.
+    let line: Int
+    /// The index grows against the direction of `line`.
+    let isReversed: Bool
+    /// The distance of two neighbours, in voxels.
+    let stride: Int
+
+    func offset(_ position: Int) -> Int { (isReversed ? count - 1 - position : position) * stride }
+  }
+
+  private let header: SfmedirNiftiHeader
+  private let voxels: ArraySlice<UInt8>
+  private let across: Axis
+  private let down: Axis
+  private let through: Axis
+  private var isHounsfield = false
+
+  var frameCount: Int { through.count }
+  var exclusion: Exclusion? { Exclusion(intent: header.intent) }
+
+  /// Accepts only single files. A pair of `.hdr` and `.img` has another magic word.
+  static func recognizes(_ file: [UInt8]) -> Bool {
+    let head = head(of: file)
+    let size = head.prefix(4)
+    let sizes = [size.unsigned(bigEndian: false), size.unsigned(bigEndian: true)]
+    return sizes.contains(348) && head.dropFirst(344).starts(with: "n+1\0".utf8)
+      || sizes.contains(540) && head.dropFirst(4).starts(with: "n+2\0".utf8)
+  }
+
+  private static func isGzip(_ file: [UInt8]) -> Bool { file.starts(with: [0x1F, 0x8B]) }
+
+  private static func head(of file: [UInt8]) -> [UInt8] {
+    guard isGzip(file) else { return Array(file.prefix(headerBytes)) }
+    return Deflate.gunzip(file.prefix(64 << 10), limit: headerBytes).bytes
+  }
+
+  init(_ file: [UInt8], limits: ImageLimits) throws(ImageError) {
+    var (header, message) = (SfmedirNiftiHeader(), SfmedirImageMessage())
+    let head = Self.head(of: file)
+    let status = sfmedir_nifti_header(head, head.count, &header, &message)
+    try message.check(status)
+    self.header = header
+    (across, down, through) = Self.axes(header)
+    let (voxelBytes, isGzip) = (Int(header.channels * header.sample_bytes), Self.isGzip(file))
+    try limits.check(
+      width: across.count, height: down.count, frames: through.count,
+      pixelBytes: isGzip ? voxelBytes : 0)
+    let size = across.count * down.count * through.count * voxelBytes
+    guard header.offset >= 0, header.offset <= Double(limits.maximumInflatedBytes / 8) else {
+      throw .corrupt("the offset of the NIfTI voxels is invalid")
+    }
+    let available = Double(file.count) * (isGzip ? Self.maximumExpansion : 1)
+    guard header.offset + Double(size) * header.volumes <= available else { throw .truncated }
+    let range = Int(header.offset)..<Int(header.offset) + size
+    var content = file
+    if isGzip {
+      let result = Deflate.gunzip(file[...], limit: range.upperBound)
+      if case .malformed = result.failure { throw .corrupt("the gzip stream is invalid") }
+      // Only `tooLarge` shows that something follows the first volume.
+      guard result.bytes.count == range.upperBound,
+        header.volumes == 1 || result.failure == .tooLarge
+      else { throw .truncated }
+      content = result.bytes
+    }
+    voxels = content[range]
+    if header.channels == 1, exclusion == nil { isHounsfield = Hounsfield.isEvident(in: sample()) }
+  }
+
+  /// Chooses the slices as they were acquired, and shows them as radiologists do: the patient's
+  /// left or back is at the right, and the head or the front is at the top.
+  private static func axes(_ header: SfmedirNiftiHeader) -> (Axis, Axis, Axis) {
+    let stored = [header.i, header.j, header.k]
+    let isOriented = Set(stored.map { ($0.direction + 1) / 2 }) == [1, 2, 3]
+    var stride = 1
+    var axes = stored.enumerated().map { index, axis in
+      // The default is that of Analyze: towards left, anterior and superior.
+      let direction = isOriented ? Int(axis.direction) : [2, 3, 5][index]
+      // This overflows only for sizes that the limits refuse.
+      defer { stride &*= Int(axis.count) }
+      return Axis(
+        count: Int(axis.count), spacing: axis.spacing, line: (direction - 1) / 2,
+        isReversed: direction % 2 == 1, stride: stride)
+    }
+    // Tools reorder the axes of a stack. The one with the thick slices is still its normal.
+    let thick = axes.firstIndex { axis in axes.count { axis.spacing > 2 * $0.spacing } == 2 }
+    let isThick = thick.map { axes[$0].count < axes[2].count } ?? false
+    let through = axes.remove(at: axes.lastIndex { $0.count == 1 } ?? (isThick ? thick : nil) ?? 2)
+    axes.sort { $0.line < $1.line }
+    return (axes[0], axes[1], through)
+  }
+
+  private var format: SampleFormat {
+    SampleFormat(kind: header.kind, bytes: Int(header.sample_bytes))
+  }
+
+  /// Copies voxels in little endian order, without alpha.
+  private func gather(rows: [Int], columns: [Int]) -> [UInt8] {
+    let step = Int(header.channels) * format.bytes
+    let size = min(Int(header.channels), 3) * format.bytes
+    var bytes = [UInt8](unsafeUninitializedCapacity: rows.count * columns.count * size) {
+      out, count in
+      var next = 0
+      for row in rows {
+        for column in columns {
+          let first = voxels.startIndex + (row + column) * step
+          for byte in 0..<size { out[next + byte] = voxels[first + byte] }
+          next += size
+        }
+      }
+      count = next
+    }
+    if header.is_swapped { format.swap(&bytes) }
+    return bytes
+  }
+
+  /// Rescaled values from all parts of the volume.
+  private func sample() -> [Double] {
+    let count = across.count * down.count * through.count
+    // A prime step visits all rows and columns.
+    let places = (0..<8192).map { $0 * 2_654_435_761 % count }
+    let values = StoredValues(gather(rows: [0], columns: places), format)
+    return places.indices.map { values[$0] * header.slope + header.intercept }
+  }
+
+  func frame(_ index: Int) -> Frame {
+    let (width, height) = (across.count, down.count)
+    let bytes = gather(
+      rows: (0..<height).map { index * through.stride + down.offset($0) },
+      columns: (0..<width).map(across.offset))
+    let geometry = Geometry(pixelShape: down.spacing / across.spacing)
+    guard header.channels == 1 else {
+      return RasterPixels(width: width, height: height, bytes, format)
+        .frame(geometry, exclusion: exclusion)
+    }
+    let (slope, intercept) = (header.slope, header.intercept)
+    let window = Window(
+      center: (header.black + header.white) / 2, width: header.white - header.black)
+    return GrayPixels(
+      width: width, height: height, values: StoredValues(bytes, format),
+      rescale: { $0 * slope + intercept }, isHounsfield: isHounsfield,
+      displays: window.display.map { [$0] } ?? [], isNarrow: format.bytes == 1
+    ).frame(geometry, exclusion: exclusion, mayBePhotograph: false)
+  }
+}
