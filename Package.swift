@@ -76,6 +76,7 @@ let package = Package(
     .target(name: "SegmentStore", dependencies: ["Base", metrics], swiftSettings: fast),
     .target(name: "Dicom", dependencies: ["Base", "CZlib"], swiftSettings: fast),
     .target(name: "Processes", dependencies: ["Base"], swiftSettings: house),
+    .target(name: "SQLite", dependencies: ["CSQLite"], swiftSettings: fast),
     .target(name: "Raft", swiftSettings: fast),
     .target(name: "Campaigns", dependencies: ["Base"], swiftSettings: fast),
     .target(
@@ -138,6 +139,13 @@ let package = Package(
       ],
       swiftSettings: house),
     .target(
+      name: "Catalogue",
+      dependencies: [
+        "Base", "Dicom", "Enrollment", "ImageCipher", "ImagePipeline", "Messages", "RPC", "SQLite",
+        "Similarity",
+      ],
+      swiftSettings: fast),
+    .target(
       name: "ModelRollout",
       dependencies: [
         "Base", "Campaigns", "DaemonSupport", "Enrollment", "ImagePipeline", "Messages", "RPC",
@@ -157,7 +165,7 @@ let package = Package(
       name: "MasterCloud",
       dependencies: [
         "Base", "CSQLite", "Consensus", "Enrollment", "HammingIndex", "Messages", "Monitoring",
-        "RPC", "Raft", "Replication", "Shadows", logging,
+        "RPC", "Raft", "Replication", "SQLite", "Shadows", logging,
       ],
       swiftSettings: house),
     .target(
@@ -174,7 +182,8 @@ let package = Package(
     .target(
       name: "ImageUser",
       dependencies: [
-        "Base", "Dicom", "Enrollment", "ImageCipher", "ImagePipeline", "Imaging", "Messages",
+        "Base", "Catalogue", "Dicom", "Enrollment", "ImageCipher", "ImagePipeline", "Imaging",
+        "Messages",
         "Monitoring", "PictureReading", "RPC", "Similarity", logging,
       ],
       resources: ["ohif.js", "page.css", "page.html", "page.js", "viewport.js"].map {
@@ -199,7 +208,7 @@ let package = Package(
       name: "sfmedir-mcs",
       dependencies: [
         "Base", "DaemonSupport", "Enrollment", "MasterCloud", "Messages", "RPC", "Raft",
-        "Replication", "Shadows", argumentParser, logging,
+        "Replication", "SQLite", "Shadows", argumentParser, logging,
       ],
       swiftSettings: house),
     .executableTarget(
@@ -237,7 +246,8 @@ let package = Package(
     .target(
       name: "ClusterClient",
       dependencies: [
-        "Base", "DaemonSupport", "Enrollment", "ImagePipeline", "Imaging", "Messages", "RPC",
+        "Base", "DaemonSupport", "Dicom", "Enrollment", "ImagePipeline", "Imaging", "Messages",
+        "RPC",
         "Terminal", argumentParser, crypto, logging,
       ],
       swiftSettings: cold),
@@ -263,8 +273,9 @@ let package = Package(
     .target(
       name: "Benchmarks",
       dependencies: [
-        "Base", "CKernels", "ClusterClient", "DeepHash", "DevCluster", "Federation", "HashTraining",
-        "ImageCipher", "Imaging", "Messages", "ModelCommands", "Processes", "RPC", "SegmentStore",
+        "Base", "CKernels", "Catalogue", "ClusterClient", "DeepHash", "DevCluster", "Enrollment",
+        "Federation", "HashTraining", "ImageCipher", "ImagePipeline", "Imaging", "Messages",
+        "ModelCommands", "Processes", "RPC", "SegmentStore",
         "Shadows", "Similarity", "Terminal", argumentParser, histogram,
       ],
       swiftSettings: house),
@@ -428,7 +439,8 @@ let package = Package(
     .testTarget(
       name: "ImageUserTests",
       dependencies: [
-        "Base", "Dicom", "Enrollment", "ImageCipher", "ImagePipeline", "ImageTestSupport",
+        "Base", "Catalogue", "Dicom", "Enrollment", "ImageCipher", "ImagePipeline",
+        "ImageTestSupport",
         "ImageUser", "Imaging", "Messages", "Monitoring", "RPC", "Similarity", "TestSupport",
         "Transport",
       ],
@@ -454,7 +466,7 @@ let package = Package(
       name: "MasterCloudTests",
       dependencies: [
         "Base", "Consensus", "Enrollment", "MasterCloud", "Messages", "RPC", "RPCTesting", "Raft",
-        "Replication", "SegmentStore", "Shadows", "SlaveCloud", "TestSupport", logging,
+        "Replication", "SQLite", "SegmentStore", "Shadows", "SlaveCloud", "TestSupport", logging,
       ],
       swiftSettings: house),
     .testTarget(

@@ -19,7 +19,8 @@ package struct BenchCommand: AsyncParsableCommand {
       BenchEndToEndCommand.self, BenchRepairCommand.self, BenchCipherCommand.self,
       BenchShadowsCommand.self,
       BenchSegmentsCommand.self, BenchMetadataCommand.self, BenchFailoverCommand.self,
-      BenchModelCommand.self, BenchSearchCommand.self, BenchAuditCommand.self,
+      BenchModelCommand.self, BenchSearchCommand.self, BenchCatalogueCommand.self,
+      BenchAuditCommand.self,
       BenchTheoremsCommand.self,
     ])
 

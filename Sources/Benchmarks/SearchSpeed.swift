@@ -51,7 +51,7 @@ struct SearchSpeed {
       }, content: [Int8](repeating: 48, count: Descriptor.contentBytes))
     let times = (0..<7).map { _ in
       let begin = Self.processorSeconds()
-      _ = table.pictures.nearest(to: query, patients: 10)
+      _ = table.pictures.nearest(10, oneFor: .patient, to: query)
       return Self.processorSeconds() - begin
     }
     queryMilliseconds = times.sorted()[times.count / 2] * 1000

@@ -637,51 +637,6 @@ void   sfmedir__v1__image_change__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__image_change__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
-void   sfmedir__v1__described_picture__init
-                     (Sfmedir__V1__DescribedPicture         *message)
-{
-  static const Sfmedir__V1__DescribedPicture init_value = SFMEDIR__V1__DESCRIBED_PICTURE__INIT;
-  *message = init_value;
-}
-size_t sfmedir__v1__described_picture__get_packed_size
-                     (const Sfmedir__V1__DescribedPicture *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__described_picture__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__described_picture__pack
-                     (const Sfmedir__V1__DescribedPicture *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__described_picture__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__described_picture__pack_to_buffer
-                     (const Sfmedir__V1__DescribedPicture *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__described_picture__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__DescribedPicture *
-       sfmedir__v1__described_picture__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__DescribedPicture *)
-     protobuf_c_message_unpack (&sfmedir__v1__described_picture__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__described_picture__free_unpacked
-                     (Sfmedir__V1__DescribedPicture *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__described_picture__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__image_changes__init
                      (Sfmedir__V1__ImageChanges         *message)
 {
@@ -2882,7 +2837,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__stream_changes_request__descriptor
   (ProtobufCMessageInit) sfmedir__v1__stream_changes_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__image_change__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__image_change__field_descriptors[2] =
 {
   {
     "image_id",
@@ -2897,65 +2852,27 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_change__field_descripto
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "deleted",
-    2,
+    "record",
+    6,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageChange, deleted),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "owner",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageChange, owner),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "pictures",
-    4,
-    PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__ImageChange, n_pictures),
-    offsetof(Sfmedir__V1__ImageChange, pictures),
-    &sfmedir__v1__described_picture__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "collection",
-    5,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageChange, collection),
+    offsetof(Sfmedir__V1__ImageChange, record),
+    &sfmedir__v1__image_record__descriptor,
     NULL,
-    &protobuf_c_empty_string,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
 static const unsigned sfmedir__v1__image_change__field_indices_by_name[] = {
-  4,   /* field[4] = collection */
-  1,   /* field[1] = deleted */
   0,   /* field[0] = image_id */
-  2,   /* field[2] = owner */
-  3,   /* field[3] = pictures */
+  1,   /* field[1] = record */
 };
-static const ProtobufCIntRange sfmedir__v1__image_change__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__image_change__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 6, 1 },
+  { 0, 2 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__image_change__descriptor =
 {
@@ -2965,101 +2882,11 @@ const ProtobufCMessageDescriptor sfmedir__v1__image_change__descriptor =
   "Sfmedir__V1__ImageChange",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ImageChange),
-  5,
+  2,
   sfmedir__v1__image_change__field_descriptors,
   sfmedir__v1__image_change__field_indices_by_name,
-  1,  sfmedir__v1__image_change__number_ranges,
+  2,  sfmedir__v1__image_change__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__image_change__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor sfmedir__v1__described_picture__field_descriptors[5] =
-{
-  {
-    "frame",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DescribedPicture, frame),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "code_space",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DescribedPicture, code_space),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "sealed_descriptor",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DescribedPicture, sealed_descriptor),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "second_space",
-    4,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DescribedPicture, second_space),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "second_descriptor",
-    5,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DescribedPicture, second_descriptor),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned sfmedir__v1__described_picture__field_indices_by_name[] = {
-  1,   /* field[1] = code_space */
-  0,   /* field[0] = frame */
-  2,   /* field[2] = sealed_descriptor */
-  4,   /* field[4] = second_descriptor */
-  3,   /* field[3] = second_space */
-};
-static const ProtobufCIntRange sfmedir__v1__described_picture__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 5 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__described_picture__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.DescribedPicture",
-  "DescribedPicture",
-  "Sfmedir__V1__DescribedPicture",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__DescribedPicture),
-  5,
-  sfmedir__v1__described_picture__field_descriptors,
-  sfmedir__v1__described_picture__field_indices_by_name,
-  1,  sfmedir__v1__described_picture__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__described_picture__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__image_changes__field_descriptors[4] =

@@ -7,49 +7,49 @@
 #endif
 
 #include "mo.pb-c.h"
-void   sfmedir__v1__tag_entry__init
-                     (Sfmedir__V1__TagEntry         *message)
+void   sfmedir__v1__label__init
+                     (Sfmedir__V1__Label         *message)
 {
-  static const Sfmedir__V1__TagEntry init_value = SFMEDIR__V1__TAG_ENTRY__INIT;
+  static const Sfmedir__V1__Label init_value = SFMEDIR__V1__LABEL__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__tag_entry__get_packed_size
-                     (const Sfmedir__V1__TagEntry *message)
+size_t sfmedir__v1__label__get_packed_size
+                     (const Sfmedir__V1__Label *message)
 {
-  assert(message->base.descriptor == &sfmedir__v1__tag_entry__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__label__descriptor);
   return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
 }
-size_t sfmedir__v1__tag_entry__pack
-                     (const Sfmedir__V1__TagEntry *message,
+size_t sfmedir__v1__label__pack
+                     (const Sfmedir__V1__Label *message,
                       uint8_t       *out)
 {
-  assert(message->base.descriptor == &sfmedir__v1__tag_entry__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__label__descriptor);
   return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
 }
-size_t sfmedir__v1__tag_entry__pack_to_buffer
-                     (const Sfmedir__V1__TagEntry *message,
+size_t sfmedir__v1__label__pack_to_buffer
+                     (const Sfmedir__V1__Label *message,
                       ProtobufCBuffer *buffer)
 {
-  assert(message->base.descriptor == &sfmedir__v1__tag_entry__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__label__descriptor);
   return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
 }
-Sfmedir__V1__TagEntry *
-       sfmedir__v1__tag_entry__unpack
+Sfmedir__V1__Label *
+       sfmedir__v1__label__unpack
                      (ProtobufCAllocator  *allocator,
                       size_t               len,
                       const uint8_t       *data)
 {
-  return (Sfmedir__V1__TagEntry *)
-     protobuf_c_message_unpack (&sfmedir__v1__tag_entry__descriptor,
+  return (Sfmedir__V1__Label *)
+     protobuf_c_message_unpack (&sfmedir__v1__label__descriptor,
                                 allocator, len, data);
 }
-void   sfmedir__v1__tag_entry__free_unpacked
-                     (Sfmedir__V1__TagEntry *message,
+void   sfmedir__v1__label__free_unpacked
+                     (Sfmedir__V1__Label *message,
                       ProtobufCAllocator *allocator)
 {
   if(!message)
     return;
-  assert(message->base.descriptor == &sfmedir__v1__tag_entry__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__label__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__dicom_tags__init
@@ -95,51 +95,6 @@ void   sfmedir__v1__dicom_tags__free_unpacked
   if(!message)
     return;
   assert(message->base.descriptor == &sfmedir__v1__dicom_tags__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
-void   sfmedir__v1__case_outcome__init
-                     (Sfmedir__V1__CaseOutcome         *message)
-{
-  static const Sfmedir__V1__CaseOutcome init_value = SFMEDIR__V1__CASE_OUTCOME__INIT;
-  *message = init_value;
-}
-size_t sfmedir__v1__case_outcome__get_packed_size
-                     (const Sfmedir__V1__CaseOutcome *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__case_outcome__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__case_outcome__pack
-                     (const Sfmedir__V1__CaseOutcome *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__case_outcome__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__case_outcome__pack_to_buffer
-                     (const Sfmedir__V1__CaseOutcome *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__case_outcome__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__CaseOutcome *
-       sfmedir__v1__case_outcome__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__CaseOutcome *)
-     protobuf_c_message_unpack (&sfmedir__v1__case_outcome__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__case_outcome__free_unpacked
-                     (Sfmedir__V1__CaseOutcome *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__case_outcome__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__image_tags__init
@@ -502,94 +457,94 @@ void   sfmedir__v1__check_instances_reply__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__check_instances_reply__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
-void   sfmedir__v1__import_outcome_request__init
-                     (Sfmedir__V1__ImportOutcomeRequest         *message)
+void   sfmedir__v1__label_images_request__init
+                     (Sfmedir__V1__LabelImagesRequest         *message)
 {
-  static const Sfmedir__V1__ImportOutcomeRequest init_value = SFMEDIR__V1__IMPORT_OUTCOME_REQUEST__INIT;
+  static const Sfmedir__V1__LabelImagesRequest init_value = SFMEDIR__V1__LABEL_IMAGES_REQUEST__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__import_outcome_request__get_packed_size
-                     (const Sfmedir__V1__ImportOutcomeRequest *message)
+size_t sfmedir__v1__label_images_request__get_packed_size
+                     (const Sfmedir__V1__LabelImagesRequest *message)
 {
-  assert(message->base.descriptor == &sfmedir__v1__import_outcome_request__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__label_images_request__descriptor);
   return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
 }
-size_t sfmedir__v1__import_outcome_request__pack
-                     (const Sfmedir__V1__ImportOutcomeRequest *message,
+size_t sfmedir__v1__label_images_request__pack
+                     (const Sfmedir__V1__LabelImagesRequest *message,
                       uint8_t       *out)
 {
-  assert(message->base.descriptor == &sfmedir__v1__import_outcome_request__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__label_images_request__descriptor);
   return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
 }
-size_t sfmedir__v1__import_outcome_request__pack_to_buffer
-                     (const Sfmedir__V1__ImportOutcomeRequest *message,
+size_t sfmedir__v1__label_images_request__pack_to_buffer
+                     (const Sfmedir__V1__LabelImagesRequest *message,
                       ProtobufCBuffer *buffer)
 {
-  assert(message->base.descriptor == &sfmedir__v1__import_outcome_request__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__label_images_request__descriptor);
   return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
 }
-Sfmedir__V1__ImportOutcomeRequest *
-       sfmedir__v1__import_outcome_request__unpack
+Sfmedir__V1__LabelImagesRequest *
+       sfmedir__v1__label_images_request__unpack
                      (ProtobufCAllocator  *allocator,
                       size_t               len,
                       const uint8_t       *data)
 {
-  return (Sfmedir__V1__ImportOutcomeRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__import_outcome_request__descriptor,
+  return (Sfmedir__V1__LabelImagesRequest *)
+     protobuf_c_message_unpack (&sfmedir__v1__label_images_request__descriptor,
                                 allocator, len, data);
 }
-void   sfmedir__v1__import_outcome_request__free_unpacked
-                     (Sfmedir__V1__ImportOutcomeRequest *message,
+void   sfmedir__v1__label_images_request__free_unpacked
+                     (Sfmedir__V1__LabelImagesRequest *message,
                       ProtobufCAllocator *allocator)
 {
   if(!message)
     return;
-  assert(message->base.descriptor == &sfmedir__v1__import_outcome_request__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__label_images_request__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
-void   sfmedir__v1__import_outcome_reply__init
-                     (Sfmedir__V1__ImportOutcomeReply         *message)
+void   sfmedir__v1__label_images_reply__init
+                     (Sfmedir__V1__LabelImagesReply         *message)
 {
-  static const Sfmedir__V1__ImportOutcomeReply init_value = SFMEDIR__V1__IMPORT_OUTCOME_REPLY__INIT;
+  static const Sfmedir__V1__LabelImagesReply init_value = SFMEDIR__V1__LABEL_IMAGES_REPLY__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__import_outcome_reply__get_packed_size
-                     (const Sfmedir__V1__ImportOutcomeReply *message)
+size_t sfmedir__v1__label_images_reply__get_packed_size
+                     (const Sfmedir__V1__LabelImagesReply *message)
 {
-  assert(message->base.descriptor == &sfmedir__v1__import_outcome_reply__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__label_images_reply__descriptor);
   return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
 }
-size_t sfmedir__v1__import_outcome_reply__pack
-                     (const Sfmedir__V1__ImportOutcomeReply *message,
+size_t sfmedir__v1__label_images_reply__pack
+                     (const Sfmedir__V1__LabelImagesReply *message,
                       uint8_t       *out)
 {
-  assert(message->base.descriptor == &sfmedir__v1__import_outcome_reply__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__label_images_reply__descriptor);
   return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
 }
-size_t sfmedir__v1__import_outcome_reply__pack_to_buffer
-                     (const Sfmedir__V1__ImportOutcomeReply *message,
+size_t sfmedir__v1__label_images_reply__pack_to_buffer
+                     (const Sfmedir__V1__LabelImagesReply *message,
                       ProtobufCBuffer *buffer)
 {
-  assert(message->base.descriptor == &sfmedir__v1__import_outcome_reply__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__label_images_reply__descriptor);
   return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
 }
-Sfmedir__V1__ImportOutcomeReply *
-       sfmedir__v1__import_outcome_reply__unpack
+Sfmedir__V1__LabelImagesReply *
+       sfmedir__v1__label_images_reply__unpack
                      (ProtobufCAllocator  *allocator,
                       size_t               len,
                       const uint8_t       *data)
 {
-  return (Sfmedir__V1__ImportOutcomeReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__import_outcome_reply__descriptor,
+  return (Sfmedir__V1__LabelImagesReply *)
+     protobuf_c_message_unpack (&sfmedir__v1__label_images_reply__descriptor,
                                 allocator, len, data);
 }
-void   sfmedir__v1__import_outcome_reply__free_unpacked
-                     (Sfmedir__V1__ImportOutcomeReply *message,
+void   sfmedir__v1__label_images_reply__free_unpacked
+                     (Sfmedir__V1__LabelImagesReply *message,
                       ProtobufCAllocator *allocator)
 {
   if(!message)
     return;
-  assert(message->base.descriptor == &sfmedir__v1__import_outcome_reply__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__label_images_reply__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__remove_image_request__init
@@ -997,7 +952,7 @@ void   sfmedir__v1__node_status_reply__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__node_status_reply__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
-static const ProtobufCFieldDescriptor sfmedir__v1__tag_entry__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__label__field_descriptors[3] =
 {
   {
     "key",
@@ -1005,7 +960,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__tag_entry__field_descriptors[
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__TagEntry, key),
+    offsetof(Sfmedir__V1__Label, key),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -1017,38 +972,51 @@ static const ProtobufCFieldDescriptor sfmedir__v1__tag_entry__field_descriptors[
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__TagEntry, value),
+    offsetof(Sfmedir__V1__Label, value),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "of_study",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__Label, of_study),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
-static const unsigned sfmedir__v1__tag_entry__field_indices_by_name[] = {
+static const unsigned sfmedir__v1__label__field_indices_by_name[] = {
   0,   /* field[0] = key */
+  2,   /* field[2] = of_study */
   1,   /* field[1] = value */
 };
-static const ProtobufCIntRange sfmedir__v1__tag_entry__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__label__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 0, 3 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__tag_entry__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__label__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.TagEntry",
-  "TagEntry",
-  "Sfmedir__V1__TagEntry",
+  "sfmedir.v1.Label",
+  "Label",
+  "Sfmedir__V1__Label",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__TagEntry),
-  2,
-  sfmedir__v1__tag_entry__field_descriptors,
-  sfmedir__v1__tag_entry__field_indices_by_name,
-  1,  sfmedir__v1__tag_entry__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__tag_entry__init,
+  sizeof(Sfmedir__V1__Label),
+  3,
+  sfmedir__v1__label__field_descriptors,
+  sfmedir__v1__label__field_indices_by_name,
+  1,  sfmedir__v1__label__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__label__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__dicom_tags__field_descriptors[15] =
+static const ProtobufCFieldDescriptor sfmedir__v1__dicom_tags__field_descriptors[17] =
 {
   {
     "patient_id",
@@ -1230,6 +1198,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__dicom_tags__field_descriptors
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "plane",
+    16,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DicomTags, plane),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "study_description",
+    17,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DicomTags, study_description),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__dicom_tags__field_indices_by_name[] = {
   2,   /* field[2] = accession */
@@ -1241,17 +1233,19 @@ static const unsigned sfmedir__v1__dicom_tags__field_indices_by_name[] = {
   8,   /* field[8] = modality */
   0,   /* field[0] = patient_id */
   1,   /* field[1] = patient_name */
+  15,   /* field[15] = plane */
   13,   /* field[13] = series_description */
   4,   /* field[4] = series_uid */
   11,   /* field[11] = sex */
   12,   /* field[12] = study_date */
+  16,   /* field[16] = study_description */
   3,   /* field[3] = study_uid */
   7,   /* field[7] = transfer_syntax */
 };
 static const ProtobufCIntRange sfmedir__v1__dicom_tags__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 15 }
+  { 0, 17 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__dicom_tags__descriptor =
 {
@@ -1261,104 +1255,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__dicom_tags__descriptor =
   "Sfmedir__V1__DicomTags",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__DicomTags),
-  15,
+  17,
   sfmedir__v1__dicom_tags__field_descriptors,
   sfmedir__v1__dicom_tags__field_indices_by_name,
   1,  sfmedir__v1__dicom_tags__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__dicom_tags__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__case_outcome__field_descriptors[5] =
-{
-  {
-    "code",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__CaseOutcome, code),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "system",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__CaseOutcome, system),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "source",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__CaseOutcome, source),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "date",
-    4,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__CaseOutcome, date),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "text",
-    5,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__CaseOutcome, text),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned sfmedir__v1__case_outcome__field_indices_by_name[] = {
-  0,   /* field[0] = code */
-  3,   /* field[3] = date */
-  2,   /* field[2] = source */
-  1,   /* field[1] = system */
-  4,   /* field[4] = text */
-};
-static const ProtobufCIntRange sfmedir__v1__case_outcome__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 5 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__case_outcome__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.CaseOutcome",
-  "CaseOutcome",
-  "Sfmedir__V1__CaseOutcome",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__CaseOutcome),
-  5,
-  sfmedir__v1__case_outcome__field_descriptors,
-  sfmedir__v1__case_outcome__field_indices_by_name,
-  1,  sfmedir__v1__case_outcome__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__case_outcome__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors[14] =
+static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors[13] =
 {
   {
     "file_name",
@@ -1445,13 +1349,13 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "tags",
+    "labels",
     8,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__ImageTags, n_tags),
-    offsetof(Sfmedir__V1__ImageTags, tags),
-    &sfmedir__v1__tag_entry__descriptor,
+    offsetof(Sfmedir__V1__ImageTags, n_labels),
+    offsetof(Sfmedir__V1__ImageTags, labels),
+    &sfmedir__v1__label__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -1464,18 +1368,6 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors
     0,   /* quantifier_offset */
     offsetof(Sfmedir__V1__ImageTags, dicom),
     &sfmedir__v1__dicom_tags__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "outcome",
-    10,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_MESSAGE,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageTags, outcome),
-    &sfmedir__v1__case_outcome__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -1530,7 +1422,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors
   },
 };
 static const unsigned sfmedir__v1__image_tags__field_indices_by_name[] = {
-  12,   /* field[12] = burnt_in_text */
+  11,   /* field[11] = burnt_in_text */
   8,   /* field[8] = dicom */
   5,   /* field[5] = file_bytes */
   6,   /* field[6] = file_digest */
@@ -1538,17 +1430,17 @@ static const unsigned sfmedir__v1__image_tags__field_indices_by_name[] = {
   1,   /* field[1] = format */
   4,   /* field[4] = frames */
   3,   /* field[3] = height */
-  13,   /* field[13] = no_case */
-  9,   /* field[9] = outcome */
-  10,   /* field[10] = pseudonymised */
-  11,   /* field[11] = stays_at_site */
-  7,   /* field[7] = tags */
+  7,   /* field[7] = labels */
+  12,   /* field[12] = no_case */
+  9,   /* field[9] = pseudonymised */
+  10,   /* field[10] = stays_at_site */
   2,   /* field[2] = width */
 };
-static const ProtobufCIntRange sfmedir__v1__image_tags__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__image_tags__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 14 }
+  { 11, 9 },
+  { 0, 13 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__image_tags__descriptor =
 {
@@ -1558,10 +1450,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__image_tags__descriptor =
   "Sfmedir__V1__ImageTags",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ImageTags),
-  14,
+  13,
   sfmedir__v1__image_tags__field_descriptors,
   sfmedir__v1__image_tags__field_indices_by_name,
-  1,  sfmedir__v1__image_tags__number_ranges,
+  2,  sfmedir__v1__image_tags__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__image_tags__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -1682,13 +1574,13 @@ static const ProtobufCFieldDescriptor sfmedir__v1__store_image_header__field_des
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "tags",
+    "labels",
     3,
     PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_MESSAGE,
-    offsetof(Sfmedir__V1__StoreImageHeader, n_tags),
-    offsetof(Sfmedir__V1__StoreImageHeader, tags),
-    &sfmedir__v1__tag_entry__descriptor,
+    offsetof(Sfmedir__V1__StoreImageHeader, n_labels),
+    offsetof(Sfmedir__V1__StoreImageHeader, labels),
+    &sfmedir__v1__label__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -1710,7 +1602,7 @@ static const unsigned sfmedir__v1__store_image_header__field_indices_by_name[] =
   3,   /* field[3] = collection */
   1,   /* field[1] = file_bytes */
   0,   /* field[0] = file_name */
-  2,   /* field[2] = tags */
+  2,   /* field[2] = labels */
 };
 static const ProtobufCIntRange sfmedir__v1__store_image_header__number_ranges[1 + 1] =
 {
@@ -2039,58 +1931,110 @@ const ProtobufCMessageDescriptor sfmedir__v1__check_instances_reply__descriptor 
   (ProtobufCMessageInit) sfmedir__v1__check_instances_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__import_outcome_request__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__label_images_request__field_descriptors[6] =
 {
   {
-    "accession",
+    "image_id",
     1,
     PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__LabelImagesRequest, target_case),
+    offsetof(Sfmedir__V1__LabelImagesRequest, image_id),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "file_digest",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__LabelImagesRequest, target_case),
+    offsetof(Sfmedir__V1__LabelImagesRequest, file_digest),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "uid",
+    3,
+    PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImportOutcomeRequest, accession),
+    offsetof(Sfmedir__V1__LabelImagesRequest, target_case),
+    offsetof(Sfmedir__V1__LabelImagesRequest, uid),
+    NULL,
+    &protobuf_c_empty_string,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "accession",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__LabelImagesRequest, target_case),
+    offsetof(Sfmedir__V1__LabelImagesRequest, accession),
+    NULL,
+    &protobuf_c_empty_string,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "labels",
+    5,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__LabelImagesRequest, n_labels),
+    offsetof(Sfmedir__V1__LabelImagesRequest, labels),
+    &sfmedir__v1__label__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "patient_ids",
+    6,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__LabelImagesRequest, n_patient_ids),
+    offsetof(Sfmedir__V1__LabelImagesRequest, patient_ids),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
-  {
-    "outcome",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_MESSAGE,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImportOutcomeRequest, outcome),
-    &sfmedir__v1__case_outcome__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
 };
-static const unsigned sfmedir__v1__import_outcome_request__field_indices_by_name[] = {
-  0,   /* field[0] = accession */
-  1,   /* field[1] = outcome */
+static const unsigned sfmedir__v1__label_images_request__field_indices_by_name[] = {
+  3,   /* field[3] = accession */
+  1,   /* field[1] = file_digest */
+  0,   /* field[0] = image_id */
+  4,   /* field[4] = labels */
+  5,   /* field[5] = patient_ids */
+  2,   /* field[2] = uid */
 };
-static const ProtobufCIntRange sfmedir__v1__import_outcome_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__label_images_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 0, 6 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__import_outcome_request__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__label_images_request__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.ImportOutcomeRequest",
-  "ImportOutcomeRequest",
-  "Sfmedir__V1__ImportOutcomeRequest",
+  "sfmedir.v1.LabelImagesRequest",
+  "LabelImagesRequest",
+  "Sfmedir__V1__LabelImagesRequest",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__ImportOutcomeRequest),
-  2,
-  sfmedir__v1__import_outcome_request__field_descriptors,
-  sfmedir__v1__import_outcome_request__field_indices_by_name,
-  1,  sfmedir__v1__import_outcome_request__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__import_outcome_request__init,
+  sizeof(Sfmedir__V1__LabelImagesRequest),
+  6,
+  sfmedir__v1__label_images_request__field_descriptors,
+  sfmedir__v1__label_images_request__field_indices_by_name,
+  1,  sfmedir__v1__label_images_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__label_images_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__import_outcome_reply__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__label_images_reply__field_descriptors[2] =
 {
   {
     "images",
@@ -2098,7 +2042,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__import_outcome_reply__field_d
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImportOutcomeReply, images),
+    offsetof(Sfmedir__V1__LabelImagesReply, images),
     NULL,
     NULL,
     0,             /* flags */
@@ -2110,35 +2054,35 @@ static const ProtobufCFieldDescriptor sfmedir__v1__import_outcome_reply__field_d
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImportOutcomeReply, changed),
+    offsetof(Sfmedir__V1__LabelImagesReply, changed),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__import_outcome_reply__field_indices_by_name[] = {
+static const unsigned sfmedir__v1__label_images_reply__field_indices_by_name[] = {
   1,   /* field[1] = changed */
   0,   /* field[0] = images */
 };
-static const ProtobufCIntRange sfmedir__v1__import_outcome_reply__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__label_images_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 2 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__import_outcome_reply__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__label_images_reply__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.ImportOutcomeReply",
-  "ImportOutcomeReply",
-  "Sfmedir__V1__ImportOutcomeReply",
+  "sfmedir.v1.LabelImagesReply",
+  "LabelImagesReply",
+  "Sfmedir__V1__LabelImagesReply",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__ImportOutcomeReply),
+  sizeof(Sfmedir__V1__LabelImagesReply),
   2,
-  sfmedir__v1__import_outcome_reply__field_descriptors,
-  sfmedir__v1__import_outcome_reply__field_indices_by_name,
-  1,  sfmedir__v1__import_outcome_reply__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__import_outcome_reply__init,
+  sfmedir__v1__label_images_reply__field_descriptors,
+  sfmedir__v1__label_images_reply__field_indices_by_name,
+  1,  sfmedir__v1__label_images_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__label_images_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__remove_image_request__field_descriptors[1] =
@@ -2869,14 +2813,14 @@ static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descript
   { "RestoreImage", &sfmedir__v1__remove_image_request__descriptor, &sfmedir__v1__remove_image_reply__descriptor },
   { "MoveImage", &sfmedir__v1__move_image_request__descriptor, &sfmedir__v1__empty__descriptor },
   { "WithholdPatient", &sfmedir__v1__withhold_request__descriptor, &sfmedir__v1__withhold_reply__descriptor },
-  { "ImportOutcome", &sfmedir__v1__import_outcome_request__descriptor, &sfmedir__v1__import_outcome_reply__descriptor },
+  { "LabelImages", &sfmedir__v1__label_images_request__descriptor, &sfmedir__v1__label_images_reply__descriptor },
   { "ListOwnImages", &sfmedir__v1__list_own_images_request__descriptor, &sfmedir__v1__list_own_images_reply__descriptor },
   { "OwnerStatus", &sfmedir__v1__empty__descriptor, &sfmedir__v1__node_status_reply__descriptor },
 };
 const unsigned sfmedir__v1__image_owner__method_indices_by_name[] = {
   1,        /* CheckImages */
   2,        /* CheckInstances */
-  7,        /* ImportOutcome */
+  7,        /* LabelImages */
   8,        /* ListOwnImages */
   5,        /* MoveImage */
   9,        /* OwnerStatus */
@@ -2952,10 +2896,10 @@ void sfmedir__v1__image_owner__withhold_patient(ProtobufCService *service,
   assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
   service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
-void sfmedir__v1__image_owner__import_outcome(ProtobufCService *service,
-                                              const Sfmedir__V1__ImportOutcomeRequest *input,
-                                              Sfmedir__V1__ImportOutcomeReply_Closure closure,
-                                              void *closure_data)
+void sfmedir__v1__image_owner__label_images(ProtobufCService *service,
+                                            const Sfmedir__V1__LabelImagesRequest *input,
+                                            Sfmedir__V1__LabelImagesReply_Closure closure,
+                                            void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
   service->invoke(service, 7, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);

@@ -52,6 +52,321 @@ void   sfmedir__v1__picture_region__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__picture_region__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   sfmedir__v1__age_range__init
+                     (Sfmedir__V1__AgeRange         *message)
+{
+  static const Sfmedir__V1__AgeRange init_value = SFMEDIR__V1__AGE_RANGE__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__age_range__get_packed_size
+                     (const Sfmedir__V1__AgeRange *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__age_range__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__age_range__pack
+                     (const Sfmedir__V1__AgeRange *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__age_range__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__age_range__pack_to_buffer
+                     (const Sfmedir__V1__AgeRange *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__age_range__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__AgeRange *
+       sfmedir__v1__age_range__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__AgeRange *)
+     protobuf_c_message_unpack (&sfmedir__v1__age_range__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__age_range__free_unpacked
+                     (Sfmedir__V1__AgeRange *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__age_range__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__series_filter__init
+                     (Sfmedir__V1__SeriesFilter         *message)
+{
+  static const Sfmedir__V1__SeriesFilter init_value = SFMEDIR__V1__SERIES_FILTER__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__series_filter__get_packed_size
+                     (const Sfmedir__V1__SeriesFilter *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__series_filter__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__series_filter__pack
+                     (const Sfmedir__V1__SeriesFilter *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__series_filter__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__series_filter__pack_to_buffer
+                     (const Sfmedir__V1__SeriesFilter *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__series_filter__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__SeriesFilter *
+       sfmedir__v1__series_filter__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__SeriesFilter *)
+     protobuf_c_message_unpack (&sfmedir__v1__series_filter__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__series_filter__free_unpacked
+                     (Sfmedir__V1__SeriesFilter *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__series_filter__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__series_entry__init
+                     (Sfmedir__V1__SeriesEntry         *message)
+{
+  static const Sfmedir__V1__SeriesEntry init_value = SFMEDIR__V1__SERIES_ENTRY__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__series_entry__get_packed_size
+                     (const Sfmedir__V1__SeriesEntry *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__series_entry__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__series_entry__pack
+                     (const Sfmedir__V1__SeriesEntry *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__series_entry__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__series_entry__pack_to_buffer
+                     (const Sfmedir__V1__SeriesEntry *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__series_entry__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__SeriesEntry *
+       sfmedir__v1__series_entry__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__SeriesEntry *)
+     protobuf_c_message_unpack (&sfmedir__v1__series_entry__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__series_entry__free_unpacked
+                     (Sfmedir__V1__SeriesEntry *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__series_entry__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__list_series_request__init
+                     (Sfmedir__V1__ListSeriesRequest         *message)
+{
+  static const Sfmedir__V1__ListSeriesRequest init_value = SFMEDIR__V1__LIST_SERIES_REQUEST__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__list_series_request__get_packed_size
+                     (const Sfmedir__V1__ListSeriesRequest *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__list_series_request__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__list_series_request__pack
+                     (const Sfmedir__V1__ListSeriesRequest *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__list_series_request__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__list_series_request__pack_to_buffer
+                     (const Sfmedir__V1__ListSeriesRequest *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__list_series_request__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__ListSeriesRequest *
+       sfmedir__v1__list_series_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__ListSeriesRequest *)
+     protobuf_c_message_unpack (&sfmedir__v1__list_series_request__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__list_series_request__free_unpacked
+                     (Sfmedir__V1__ListSeriesRequest *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__list_series_request__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__listed_item__init
+                     (Sfmedir__V1__ListedItem         *message)
+{
+  static const Sfmedir__V1__ListedItem init_value = SFMEDIR__V1__LISTED_ITEM__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__listed_item__get_packed_size
+                     (const Sfmedir__V1__ListedItem *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__listed_item__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__listed_item__pack
+                     (const Sfmedir__V1__ListedItem *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__listed_item__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__listed_item__pack_to_buffer
+                     (const Sfmedir__V1__ListedItem *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__listed_item__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__ListedItem *
+       sfmedir__v1__listed_item__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__ListedItem *)
+     protobuf_c_message_unpack (&sfmedir__v1__listed_item__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__listed_item__free_unpacked
+                     (Sfmedir__V1__ListedItem *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__listed_item__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__list_series_reply__init
+                     (Sfmedir__V1__ListSeriesReply         *message)
+{
+  static const Sfmedir__V1__ListSeriesReply init_value = SFMEDIR__V1__LIST_SERIES_REPLY__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__list_series_reply__get_packed_size
+                     (const Sfmedir__V1__ListSeriesReply *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__list_series_reply__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__list_series_reply__pack
+                     (const Sfmedir__V1__ListSeriesReply *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__list_series_reply__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__list_series_reply__pack_to_buffer
+                     (const Sfmedir__V1__ListSeriesReply *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__list_series_reply__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__ListSeriesReply *
+       sfmedir__v1__list_series_reply__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__ListSeriesReply *)
+     protobuf_c_message_unpack (&sfmedir__v1__list_series_reply__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__list_series_reply__free_unpacked
+                     (Sfmedir__V1__ListSeriesReply *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__list_series_reply__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__preview__init
+                     (Sfmedir__V1__Preview         *message)
+{
+  static const Sfmedir__V1__Preview init_value = SFMEDIR__V1__PREVIEW__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__preview__get_packed_size
+                     (const Sfmedir__V1__Preview *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__preview__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__preview__pack
+                     (const Sfmedir__V1__Preview *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__preview__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__preview__pack_to_buffer
+                     (const Sfmedir__V1__Preview *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__preview__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__Preview *
+       sfmedir__v1__preview__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__Preview *)
+     protobuf_c_message_unpack (&sfmedir__v1__preview__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__preview__free_unpacked
+                     (Sfmedir__V1__Preview *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__preview__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   sfmedir__v1__query_images_header__init
                      (Sfmedir__V1__QueryImagesHeader         *message)
 {
@@ -367,51 +682,6 @@ void   sfmedir__v1__similar_header__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__similar_header__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
-void   sfmedir__v1__open_page_header__init
-                     (Sfmedir__V1__OpenPageHeader         *message)
-{
-  static const Sfmedir__V1__OpenPageHeader init_value = SFMEDIR__V1__OPEN_PAGE_HEADER__INIT;
-  *message = init_value;
-}
-size_t sfmedir__v1__open_page_header__get_packed_size
-                     (const Sfmedir__V1__OpenPageHeader *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__open_page_header__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__open_page_header__pack
-                     (const Sfmedir__V1__OpenPageHeader *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__open_page_header__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__open_page_header__pack_to_buffer
-                     (const Sfmedir__V1__OpenPageHeader *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__open_page_header__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__OpenPageHeader *
-       sfmedir__v1__open_page_header__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__OpenPageHeader *)
-     protobuf_c_message_unpack (&sfmedir__v1__open_page_header__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__open_page_header__free_unpacked
-                     (Sfmedir__V1__OpenPageHeader *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__open_page_header__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__open_page_reply__init
                      (Sfmedir__V1__OpenPageReply         *message)
 {
@@ -534,7 +804,585 @@ const ProtobufCMessageDescriptor sfmedir__v1__picture_region__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__picture_region__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__query_images_header__field_descriptors[7] =
+static const ProtobufCFieldDescriptor sfmedir__v1__age_range__field_descriptors[2] =
+{
+  {
+    "least",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__AgeRange, least),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "most",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__AgeRange, most),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__age_range__field_indices_by_name[] = {
+  0,   /* field[0] = least */
+  1,   /* field[1] = most */
+};
+static const ProtobufCIntRange sfmedir__v1__age_range__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__age_range__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.AgeRange",
+  "AgeRange",
+  "Sfmedir__V1__AgeRange",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__AgeRange),
+  2,
+  sfmedir__v1__age_range__field_descriptors,
+  sfmedir__v1__age_range__field_indices_by_name,
+  1,  sfmedir__v1__age_range__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__age_range__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__series_filter__field_descriptors[13] =
+{
+  {
+    "modalities",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__SeriesFilter, n_modalities),
+    offsetof(Sfmedir__V1__SeriesFilter, modalities),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "planes",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__SeriesFilter, n_planes),
+    offsetof(Sfmedir__V1__SeriesFilter, planes),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "body_parts",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__SeriesFilter, n_body_parts),
+    offsetof(Sfmedir__V1__SeriesFilter, body_parts),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "sexes",
+    4,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__SeriesFilter, n_sexes),
+    offsetof(Sfmedir__V1__SeriesFilter, sexes),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "owners",
+    5,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__SeriesFilter, n_owners),
+    offsetof(Sfmedir__V1__SeriesFilter, owners),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "collections",
+    6,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__SeriesFilter, n_collections),
+    offsetof(Sfmedir__V1__SeriesFilter, collections),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "patients",
+    7,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__SeriesFilter, n_patients),
+    offsetof(Sfmedir__V1__SeriesFilter, patients),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "names",
+    8,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__SeriesFilter, n_names),
+    offsetof(Sfmedir__V1__SeriesFilter, names),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "labels",
+    9,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__SeriesFilter, n_labels),
+    offsetof(Sfmedir__V1__SeriesFilter, labels),
+    &sfmedir__v1__label__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "ages",
+    10,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SeriesFilter, ages),
+    &sfmedir__v1__age_range__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "since",
+    11,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SeriesFilter, since),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "until",
+    12,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SeriesFilter, until),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "text",
+    13,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SeriesFilter, text),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__series_filter__field_indices_by_name[] = {
+  9,   /* field[9] = ages */
+  2,   /* field[2] = body_parts */
+  5,   /* field[5] = collections */
+  8,   /* field[8] = labels */
+  0,   /* field[0] = modalities */
+  7,   /* field[7] = names */
+  4,   /* field[4] = owners */
+  6,   /* field[6] = patients */
+  1,   /* field[1] = planes */
+  3,   /* field[3] = sexes */
+  10,   /* field[10] = since */
+  12,   /* field[12] = text */
+  11,   /* field[11] = until */
+};
+static const ProtobufCIntRange sfmedir__v1__series_filter__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 13 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__series_filter__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.SeriesFilter",
+  "SeriesFilter",
+  "Sfmedir__V1__SeriesFilter",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__SeriesFilter),
+  13,
+  sfmedir__v1__series_filter__field_descriptors,
+  sfmedir__v1__series_filter__field_indices_by_name,
+  1,  sfmedir__v1__series_filter__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__series_filter__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__series_entry__field_descriptors[5] =
+{
+  {
+    "central",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SeriesEntry, central),
+    &sfmedir__v1__own_image__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "files",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SeriesEntry, files),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "bytes",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SeriesEntry, bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "slices",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SeriesEntry, slices),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "labels",
+    5,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__SeriesEntry, n_labels),
+    offsetof(Sfmedir__V1__SeriesEntry, labels),
+    &sfmedir__v1__label__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__series_entry__field_indices_by_name[] = {
+  2,   /* field[2] = bytes */
+  0,   /* field[0] = central */
+  1,   /* field[1] = files */
+  4,   /* field[4] = labels */
+  3,   /* field[3] = slices */
+};
+static const ProtobufCIntRange sfmedir__v1__series_entry__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 5 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__series_entry__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.SeriesEntry",
+  "SeriesEntry",
+  "Sfmedir__V1__SeriesEntry",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__SeriesEntry),
+  5,
+  sfmedir__v1__series_entry__field_descriptors,
+  sfmedir__v1__series_entry__field_indices_by_name,
+  1,  sfmedir__v1__series_entry__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__series_entry__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_descriptors[4] =
+{
+  {
+    "filter",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListSeriesRequest, filter),
+    &sfmedir__v1__series_filter__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "limit",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListSeriesRequest, limit),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "with_files",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListSeriesRequest, with_files),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "maximum_age_milliseconds",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListSeriesRequest, maximum_age_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__list_series_request__field_indices_by_name[] = {
+  0,   /* field[0] = filter */
+  1,   /* field[1] = limit */
+  3,   /* field[3] = maximum_age_milliseconds */
+  2,   /* field[2] = with_files */
+};
+static const ProtobufCIntRange sfmedir__v1__list_series_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__list_series_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ListSeriesRequest",
+  "ListSeriesRequest",
+  "Sfmedir__V1__ListSeriesRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ListSeriesRequest),
+  4,
+  sfmedir__v1__list_series_request__field_descriptors,
+  sfmedir__v1__list_series_request__field_indices_by_name,
+  1,  sfmedir__v1__list_series_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__list_series_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__listed_item__field_descriptors[2] =
+{
+  {
+    "series",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ListedItem, item_case),
+    offsetof(Sfmedir__V1__ListedItem, series),
+    &sfmedir__v1__series_entry__descriptor,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "file",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ListedItem, item_case),
+    offsetof(Sfmedir__V1__ListedItem, file),
+    &sfmedir__v1__own_image__descriptor,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__listed_item__field_indices_by_name[] = {
+  1,   /* field[1] = file */
+  0,   /* field[0] = series */
+};
+static const ProtobufCIntRange sfmedir__v1__listed_item__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__listed_item__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ListedItem",
+  "ListedItem",
+  "Sfmedir__V1__ListedItem",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ListedItem),
+  2,
+  sfmedir__v1__listed_item__field_descriptors,
+  sfmedir__v1__listed_item__field_indices_by_name,
+  1,  sfmedir__v1__listed_item__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__listed_item__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__list_series_reply__field_descriptors[2] =
+{
+  {
+    "items",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ListSeriesReply, n_items),
+    offsetof(Sfmedir__V1__ListSeriesReply, items),
+    &sfmedir__v1__listed_item__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "more",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListSeriesReply, more),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__list_series_reply__field_indices_by_name[] = {
+  0,   /* field[0] = items */
+  1,   /* field[1] = more */
+};
+static const ProtobufCIntRange sfmedir__v1__list_series_reply__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__list_series_reply__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ListSeriesReply",
+  "ListSeriesReply",
+  "Sfmedir__V1__ListSeriesReply",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ListSeriesReply),
+  2,
+  sfmedir__v1__list_series_reply__field_descriptors,
+  sfmedir__v1__list_series_reply__field_indices_by_name,
+  1,  sfmedir__v1__list_series_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__list_series_reply__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__preview__field_descriptors[3] =
+{
+  {
+    "width",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__Preview, width),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "height",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__Preview, height),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "samples",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__Preview, samples),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__preview__field_indices_by_name[] = {
+  1,   /* field[1] = height */
+  2,   /* field[2] = samples */
+  0,   /* field[0] = width */
+};
+static const ProtobufCIntRange sfmedir__v1__preview__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__preview__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.Preview",
+  "Preview",
+  "Sfmedir__V1__Preview",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__Preview),
+  3,
+  sfmedir__v1__preview__field_descriptors,
+  sfmedir__v1__preview__field_indices_by_name,
+  1,  sfmedir__v1__preview__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__preview__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__query_images_header__field_descriptors[13] =
 {
   {
     "count",
@@ -609,12 +1457,84 @@ static const ProtobufCFieldDescriptor sfmedir__v1__query_images_header__field_de
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "every_picture",
+    "every_series",
     7,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__QueryImagesHeader, every_picture),
+    offsetof(Sfmedir__V1__QueryImagesHeader, every_series),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "filter",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QueryImagesHeader, filter),
+    &sfmedir__v1__series_filter__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "any_kind",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QueryImagesHeader, any_kind),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "image_id",
+    10,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__QueryImagesHeader, stored_case),
+    offsetof(Sfmedir__V1__QueryImagesHeader, image_id),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "series_uid",
+    11,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__QueryImagesHeader, stored_case),
+    offsetof(Sfmedir__V1__QueryImagesHeader, series_uid),
+    NULL,
+    &protobuf_c_empty_string,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "frame_number",
+    12,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QueryImagesHeader, frame_number),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "with_previews",
+    13,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QueryImagesHeader, with_previews),
     NULL,
     NULL,
     0,             /* flags */
@@ -622,18 +1542,24 @@ static const ProtobufCFieldDescriptor sfmedir__v1__query_images_header__field_de
   },
 };
 static const unsigned sfmedir__v1__query_images_header__field_indices_by_name[] = {
+  8,   /* field[8] = any_kind */
   4,   /* field[4] = by_code */
   0,   /* field[0] = count */
-  6,   /* field[6] = every_picture */
+  6,   /* field[6] = every_series */
   2,   /* field[2] = file_bytes */
+  7,   /* field[7] = filter */
+  11,   /* field[11] = frame_number */
+  9,   /* field[9] = image_id */
   3,   /* field[3] = maximum_age_milliseconds */
   5,   /* field[5] = region */
+  10,   /* field[10] = series_uid */
   1,   /* field[1] = with_images */
+  12,   /* field[12] = with_previews */
 };
 static const ProtobufCIntRange sfmedir__v1__query_images_header__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 0, 13 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__query_images_header__descriptor =
 {
@@ -643,14 +1569,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_images_header__descriptor =
   "Sfmedir__V1__QueryImagesHeader",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__QueryImagesHeader),
-  7,
+  13,
   sfmedir__v1__query_images_header__field_descriptors,
   sfmedir__v1__query_images_header__field_indices_by_name,
   1,  sfmedir__v1__query_images_header__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__query_images_header__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__query_summary__field_descriptors[8] =
+static const ProtobufCFieldDescriptor sfmedir__v1__query_summary__field_descriptors[11] =
 {
   {
     "by_code",
@@ -748,12 +1674,51 @@ static const ProtobufCFieldDescriptor sfmedir__v1__query_summary__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "own_kind",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QuerySummary, own_kind),
+    &sfmedir__v1__series_filter__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "query",
+    10,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QuerySummary, query),
+    &sfmedir__v1__image_tags__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "preview",
+    11,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QuerySummary, preview),
+    &sfmedir__v1__preview__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__query_summary__field_indices_by_name[] = {
   0,   /* field[0] = by_code */
   3,   /* field[3] = diagnosis_by_chance */
   2,   /* field[2] = kind */
+  8,   /* field[8] = own_kind */
+  10,   /* field[10] = preview */
   7,   /* field[7] = problem */
+  9,   /* field[9] = query */
   4,   /* field[4] = ranked_images */
   1,   /* field[1] = remarks */
   5,   /* field[5] = stored_images */
@@ -762,7 +1727,7 @@ static const unsigned sfmedir__v1__query_summary__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__query_summary__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 8 }
+  { 0, 11 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__query_summary__descriptor =
 {
@@ -772,7 +1737,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_summary__descriptor =
   "Sfmedir__V1__QuerySummary",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__QuerySummary),
-  8,
+  11,
   sfmedir__v1__query_summary__field_descriptors,
   sfmedir__v1__query_summary__field_indices_by_name,
   1,  sfmedir__v1__query_summary__number_ranges,
@@ -830,7 +1795,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__query_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__query_result__field_descriptors[11] =
+static const ProtobufCFieldDescriptor sfmedir__v1__query_result__field_descriptors[14] =
 {
   {
     "rank",
@@ -964,6 +1929,42 @@ static const ProtobufCFieldDescriptor sfmedir__v1__query_result__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "series",
+    12,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QueryResult, series),
+    &sfmedir__v1__series_entry__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "slice",
+    13,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QueryResult, slice),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "preview",
+    14,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QueryResult, preview),
+    &sfmedir__v1__preview__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__query_result__field_indices_by_name[] = {
   1,   /* field[1] = distance */
@@ -973,15 +1974,18 @@ static const unsigned sfmedir__v1__query_result__field_indices_by_name[] = {
   6,   /* field[6] = image_status */
   8,   /* field[8] = likeness */
   3,   /* field[3] = owner */
+  13,   /* field[13] = preview */
   7,   /* field[7] = problem */
   0,   /* field[0] = rank */
+  11,   /* field[11] = series */
   9,   /* field[9] = similarity */
+  12,   /* field[12] = slice */
   4,   /* field[4] = tags */
 };
 static const ProtobufCIntRange sfmedir__v1__query_result__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 11 }
+  { 0, 14 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__query_result__descriptor =
 {
@@ -991,7 +1995,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_result__descriptor =
   "Sfmedir__V1__QueryResult",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__QueryResult),
-  11,
+  14,
   sfmedir__v1__query_result__field_descriptors,
   sfmedir__v1__query_result__field_indices_by_name,
   1,  sfmedir__v1__query_result__number_ranges,
@@ -1164,57 +2168,6 @@ const ProtobufCMessageDescriptor sfmedir__v1__similar_header__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__similar_header__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__open_page_header__field_descriptors[2] =
-{
-  {
-    "file_bytes",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT64,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__OpenPageHeader, file_bytes),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "region",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_MESSAGE,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__OpenPageHeader, region),
-    &sfmedir__v1__picture_region__descriptor,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned sfmedir__v1__open_page_header__field_indices_by_name[] = {
-  0,   /* field[0] = file_bytes */
-  1,   /* field[1] = region */
-};
-static const ProtobufCIntRange sfmedir__v1__open_page_header__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 2 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__open_page_header__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.OpenPageHeader",
-  "OpenPageHeader",
-  "Sfmedir__V1__OpenPageHeader",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__OpenPageHeader),
-  2,
-  sfmedir__v1__open_page_header__field_descriptors,
-  sfmedir__v1__open_page_header__field_indices_by_name,
-  1,  sfmedir__v1__open_page_header__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__open_page_header__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
 static const ProtobufCFieldDescriptor sfmedir__v1__open_page_reply__field_descriptors[3] =
 {
   {
@@ -1315,17 +2268,17 @@ const ProtobufCEnumDescriptor sfmedir__v1__likeness__descriptor =
 };
 static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descriptors[7] =
 {
-  { "OpenPage", &sfmedir__v1__open_page_header__descriptor, &sfmedir__v1__open_page_reply__descriptor },
+  { "OpenPage", &sfmedir__v1__query_images_header__descriptor, &sfmedir__v1__open_page_reply__descriptor },
   { "Similar", &sfmedir__v1__similar_header__descriptor, &sfmedir__v1__similar_header__descriptor },
   { "QueryImages", &sfmedir__v1__query_images_header__descriptor, &sfmedir__v1__query_reply__descriptor },
   { "GetImage", &sfmedir__v1__get_image_request__descriptor, &sfmedir__v1__get_image_header__descriptor },
-  { "ListImages", &sfmedir__v1__list_own_images_request__descriptor, &sfmedir__v1__list_own_images_reply__descriptor },
+  { "ListSeries", &sfmedir__v1__list_series_request__descriptor, &sfmedir__v1__list_series_reply__descriptor },
   { "MasterStatus", &sfmedir__v1__empty__descriptor, &sfmedir__v1__cluster_status_reply__descriptor },
   { "UserStatus", &sfmedir__v1__empty__descriptor, &sfmedir__v1__node_status_reply__descriptor },
 };
 const unsigned sfmedir__v1__image_user__method_indices_by_name[] = {
   3,        /* GetImage */
-  4,        /* ListImages */
+  4,        /* ListSeries */
   5,        /* MasterStatus */
   0,        /* OpenPage */
   2,        /* QueryImages */
@@ -1344,7 +2297,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__image_user__descriptor =
   sfmedir__v1__image_user__method_indices_by_name
 };
 void sfmedir__v1__image_user__open_page(ProtobufCService *service,
-                                        const Sfmedir__V1__OpenPageHeader *input,
+                                        const Sfmedir__V1__QueryImagesHeader *input,
                                         Sfmedir__V1__OpenPageReply_Closure closure,
                                         void *closure_data)
 {
@@ -1375,9 +2328,9 @@ void sfmedir__v1__image_user__get_image(ProtobufCService *service,
   assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
   service->invoke(service, 3, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
-void sfmedir__v1__image_user__list_images(ProtobufCService *service,
-                                          const Sfmedir__V1__ListOwnImagesRequest *input,
-                                          Sfmedir__V1__ListOwnImagesReply_Closure closure,
+void sfmedir__v1__image_user__list_series(ProtobufCService *service,
+                                          const Sfmedir__V1__ListSeriesRequest *input,
+                                          Sfmedir__V1__ListSeriesReply_Closure closure,
                                           void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_user__descriptor);

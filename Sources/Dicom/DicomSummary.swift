@@ -14,7 +14,9 @@ public struct DicomSummary: Sendable, Equatable {
   public var age = ""
   public var sex = ""
   public var studyDate = ""
+  public var studyDescription = ""
   public var seriesDescription = ""
+  public var plane: ImagePlane?
   public var instanceNumber: UInt32 = 0
   /// The pixels have lost information in this or an earlier compression.
   public var isLossy = false
@@ -37,6 +39,8 @@ public struct DicomSummary: Sendable, Equatable {
     bodyPart = set.string(.bodyPart) ?? ""
     sex = set.string(.sex) ?? ""
     seriesDescription = set.string(.seriesDescription) ?? ""
+    studyDescription = set.string(.studyDescription) ?? ""
+    plane = ImagePlane(of: set)
     self.transferSyntax = transferSyntax
     age = Self.age(in: set) ?? ""
     studyDate = CalendarDay(set.string(.studyDate))?.text ?? ""
@@ -45,7 +49,7 @@ public struct DicomSummary: Sendable, Equatable {
     let isLossless = TransferSyntax.codec(of: transferSyntax).map(Self.losslessCodecs.contains)
     isLossy = isLossless == false || set.string(DicomTag(0x0028, 0x2110, .cs)) == "01"
     let words = Vocabulary.words(
-      in: "\(bodyPart) \(seriesDescription) \(set.string(.studyDescription) ?? "")")
+      in: "\(bodyPart) \(seriesDescription) \(studyDescription)")
     isHead =
       words.contains(where: Vocabulary.head.contains) || set.string(.recognizableFeatures) == "YES"
       || ["CT", "MR", "PT", "NM"].contains(modality)

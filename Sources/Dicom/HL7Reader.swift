@@ -1,7 +1,33 @@
 import Base
 
-/// Reads one outcome from each order (OBR) in the result messages (ORU) of an HL7 v2 file.
-struct HL7Reader {
+/// The diagnosis and the report of one order (OBR) in an HL7 v2 result (docs/formats/labels.md).
+public struct HL7Result: Sendable, Equatable {
+  /// Of the OBR segment, from 1.
+  public var line = 0
+  public var accession = ""
+  /// Both are empty, or one word each.
+  public var code = ""
+  public var system = ""
+  public var isPathology = false
+  /// YYYYMMDD, or empty.
+  public var date = ""
+  public var text = ""
+  /// The ids of the patient in the message. The study must have one of them.
+  public var patientIDs: [String] = []
+
+  /// Reads the result messages (ORU) of a file in UTF-8 or Latin-1.
+  public static func read(_ file: ArraySlice<UInt8>) throws(HL7Error) -> [HL7Result] {
+    try HL7Reader.read(file)
+  }
+}
+
+/// A defect of an HL7 file. It contains no values of the file.
+public struct HL7Error: Error, Equatable, Sendable {
+  public let line: Int
+  public let rule: String
+}
+
+private struct HL7Reader {
   private typealias Bytes = ArraySlice<UInt8>
 
   /// Field, component, repetition, escape and subcomponent.
@@ -9,10 +35,11 @@ struct HL7Reader {
   private var isResult = false
   private var patientIDs: [String] = []
   private var fields: [Bytes] = []
-  private var order: (line: Int, outcome: ImportedOutcome)?
-  private var outcomes: [ImportedOutcome] = []
+  private var order: HL7Result?
+  private var results: [HL7Result] = []
+  private static let maximumResults = 1 << 20
 
-  static func read(_ file: ArraySlice<UInt8>) throws(OutcomeError) -> [ImportedOutcome] {
+  static func read(_ file: ArraySlice<UInt8>) throws(HL7Error) -> [HL7Result] {
     var (reader, rest, line) = (HL7Reader(), file, 0)
     while !rest.isEmpty {
       let segment = rest.prefix { $0 != 10 && $0 != 13 }
@@ -23,15 +50,17 @@ struct HL7Reader {
       try reader.read(segment: segment.drop { $0 <= 0x20 }, line: line)
     }
     try reader.finishOrder()
-    return reader.outcomes
+    return reader.results
   }
 
-  private mutating func read(segment: Bytes, line: Int) throws(OutcomeError) {
+  private mutating func read(segment: Bytes, line: Int) throws(HL7Error) {
     let name = String(decoding: segment.prefix(3), as: UTF8.self)
     if ["MSH", "PID", "OBR"].contains(name) { try finishOrder() }
     if name == "MSH" {
       delimiters = Array(segment.dropFirst(3).prefix(5))
-      guard Set(delimiters).count == 5 else { throw .invalid(line: line, "MSH needs 5 delimiters") }
+      guard Set(delimiters).count == 5 else {
+        throw HL7Error(line: line, rule: "MSH needs 5 delimiters")
+      }
     }
     fields = segment.split(
       separator: delimiters[0], maxSplits: 32, omittingEmptySubsequences: false)
@@ -44,11 +73,10 @@ struct HL7Reader {
         unescaped(id.prefix { $0 != delimiters[1] }).printable(limit: 256)
       }.filter { !$0.isEmpty }
     case "OBR" where isResult && isFinal(25):
-      var outcome = ImportedOutcome(patientIDs: patientIDs)
-      outcome.accession = [18, 3, 2].map { value($0) }.first { !$0.isEmpty } ?? ""
-      outcome.date = (CalendarDay(value(22)) ?? CalendarDay(value(7)))?.text ?? ""
-      if ["SP", "CP", "PAT"].contains(value(24)) { outcome.source = "pathology" }
-      order = (line, outcome)
+      order = HL7Result(
+        line: line, accession: [18, 3, 2].map { value($0) }.first { !$0.isEmpty } ?? "",
+        isPathology: ["SP", "CP", "PAT"].contains(value(24)),
+        date: (CalendarDay(value(22)) ?? CalendarDay(value(7)))?.text ?? "", patientIDs: patientIDs)
     case "OBX" where isFinal(11):
       if ["CE", "CWE", "CNE"].contains(value(2)) { addCode(5) }
       if ["TX", "FT", "ST"].contains(value(2)), fields.count > 5 { add(unescaped(fields[5])) }
@@ -62,26 +90,33 @@ struct HL7Reader {
 
   private mutating func addCode(_ field: Int) {
     let (code, system) = (value(field), value(field, component: 2))
-    let isCode = ImportedOutcome.isCode(code) && ImportedOutcome.isCode(system) && !system.isEmpty
-    if isCode, order?.outcome.code == "" {
-      order?.outcome.code = code
-      order?.outcome.system = ["I10": "ICD-10", "SCT": "SNOMED-CT"][system] ?? system
+    let isCode = code.isCode && system.isCode
+    if isCode, order?.code == "" {
+      order?.code = code
+      order?.system = ["I10": "ICD-10", "SCT": "SNOMED-CT"][system] ?? system
     }
     let meaning = value(field, component: 1)
     add(meaning.isEmpty && !isCode ? code : meaning)
   }
 
   private mutating func add(_ text: String) {
-    guard order?.outcome.text.utf8.count ?? 0 < DicomObject.maximumTextBytes else { return }
-    order?.outcome.text += text + "\n"
+    guard order?.text.utf8.count ?? 0 < DicomObject.maximumTextBytes else { return }
+    order?.text += text + "\n"
   }
 
-  private mutating func finishOrder() throws(OutcomeError) {
-    guard let (line, outcome) = order else { return }
+  private mutating func finishOrder() throws(HL7Error) {
+    guard var result = order else { return }
     order = nil
-    guard !(outcome.code + outcome.text).printable(limit: 4).isEmpty else { return }
-    guard outcomes.count < ImportedOutcome.maximumCount else { throw .tooLarge }
-    outcomes.append(try outcome.checked(line: line))
+    result.accession = result.accession.printable(limit: 256)
+    result.text = result.text.printable(limit: DicomObject.maximumTextBytes)
+    if result.code.isEmpty, result.text.isEmpty { return }
+    guard (1...64).contains(result.accession.utf8.count) else {
+      throw HL7Error(line: result.line, rule: "the accession number needs 1 to 64 bytes")
+    }
+    guard results.count < Self.maximumResults else {
+      throw HL7Error(line: result.line, rule: "a file may have \(Self.maximumResults) results")
+    }
+    results.append(result)
   }
 
   private func value(_ field: Int, component: Int = 0) -> String {
@@ -113,5 +148,13 @@ struct HL7Reader {
       }
     }
     return TextEncoding.utf8.decode(result[...])
+  }
+}
+
+extension String {
+  /// Whether this is one word of at most 32 ASCII characters, such as C71.1.
+  public var isCode: Bool {
+    (1...32).contains(utf8.count)
+      && allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || ".-_/:+*!".contains($0)) }
   }
 }

@@ -154,7 +154,7 @@ extension PermissionTable {
 
       ImageOwnerMethods.storeImage.name: [.uploader, .gateway],
       ImageOwnerMethods.checkImages.name: [.uploader],
-      ImageOwnerMethods.importOutcome.name: [.uploader],
+      ImageOwnerMethods.labelImages.name: [.uploader],
       ImageOwnerMethods.checkInstances.name: [.uploader, .gateway],
       ImageOwnerMethods.removeImage.name: [.uploader],
       ImageOwnerMethods.restoreImage.name: [.uploader],
@@ -173,7 +173,7 @@ extension PermissionTable {
       ImageUserMethods.openPage.name: [.reader],
       ImageUserMethods.similar.name: [.gateway],
       ImageUserMethods.getImage.name: [.reader],
-      ImageUserMethods.listImages.name: [.reader],
+      ImageUserMethods.listSeries.name: [.reader, .uploader],
       ImageUserMethods.masterStatus.name: [.operator],
       ImageUserMethods.userStatus.name: [.reader, .operator],
 

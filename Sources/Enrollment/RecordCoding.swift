@@ -22,13 +22,3 @@ extension Coding {
 extension MaskedCode {
   public var origin: CodeOrigin { CodeOrigin(codeSpace: codeSpace, model: model) }
 }
-
-extension DescribedPicture {
-  public init(_ picture: SearchablePicture) {
-    self.init(
-      frame: picture.frame, codeSpace: picture.codes.first?.codeSpace ?? "",
-      sealedDescriptor: picture.sealedDescriptor)
-    guard picture.codes.count > 1, !picture.secondDescriptor.isEmpty else { return }
-    (secondSpace, secondDescriptor) = (picture.codes[1].codeSpace, picture.secondDescriptor)
-  }
-}

@@ -109,7 +109,7 @@ public struct SearchEvaluation: Sendable {
     let picture = try folder.picture(number)
     let (description, query) = model.query(for: picture)
     var answer = Answer()
-    let nearest = database.pictures.nearestPictures(to: query, resultCount + 1)
+    let nearest = database.pictures.nearest(resultCount + 1, oneFor: .picture, to: query)
     func isSame(_ match: DescriptorSet.Match) -> Bool {
       database.stored[Int(match.frame)].digest == database.stored[number].digest
     }
@@ -118,7 +118,7 @@ public struct SearchEvaluation: Sendable {
     answer.otherKind =
       Double(others.count { database.kinds[Int($0.frame)] != database.kinds[number] })
       / Double(max(others.count, 1))
-    let patients = database.pictures.nearest(to: query, patients: resultCount + 1).filter {
+    let patients = database.pictures.nearest(resultCount + 1, oneFor: .patient, to: query).filter {
       $0.patient != database.patients[number]
     }.prefix(resultCount).map { Int($0.frame) }
     answer.sameClass = database.share(of: patients, like: number)
@@ -128,7 +128,7 @@ public struct SearchEvaluation: Sendable {
       JpegEncoder.encode(changed(picture), quality: 60)
     ).image
     let (_, changedQuery) = model.query(for: copy)
-    let found = database.pictures.nearestPictures(to: changedQuery, resultCount)
+    let found = database.pictures.nearest(resultCount, oneFor: .picture, to: changedQuery)
     answer.isChangedFound = found.contains(where: isSame)
     answer.changedDistance = changedQuery.distance(to: database.stored[number].descriptor)
     return answer

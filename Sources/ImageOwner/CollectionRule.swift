@@ -1,19 +1,20 @@
 import Enrollment
+import ImagePipeline
 import Messages
 
 /// Sends new images that meet all its conditions to a collection.
 public struct CollectionRule: Sendable {
-  private let tag: TagEntry?
+  private let label: Label?
   private let modality: String?
   private let bodyPart: String?
   fileprivate let collection: String
   fileprivate let allowsBurntInText: Bool
 
   public init(
-    tag: String? = nil, value: String = "", modality: String? = nil, bodyPart: String? = nil,
+    label: String? = nil, value: String = "", modality: String? = nil, bodyPart: String? = nil,
     collection: String, allowsBurntInText: Bool = false
   ) {
-    self.tag = tag.map { TagEntry(key: $0, value: value) }
+    self.label = label.map { Label(key: Label.key(from: $0), value: value) }
     self.modality = modality?.uppercased()
     self.bodyPart = bodyPart?.uppercased()
     self.collection = collection
@@ -21,7 +22,7 @@ public struct CollectionRule: Sendable {
   }
 
   fileprivate func matches(_ image: ImageTags) -> Bool {
-    if let tag, !image.tags.contains(tag) { return false }
+    if let label, image.labels[label.key] != label.value { return false }
     if let modality, modality != image.dicom?.modality.uppercased() { return false }
     return bodyPart == nil || bodyPart == image.dicom?.bodyPart.uppercased()
   }

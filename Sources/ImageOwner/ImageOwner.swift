@@ -30,8 +30,8 @@ public final class ImageOwner: Sendable {
   let readers: ReaderPool
   /// The images that re-coding does not try again.
   let unreadable = Locked<Set<[UInt8]>>([])
-  /// Counts the passes that spread an outcome, so that a concurrent upload notices them.
-  let outcomePasses = Locked<UInt64>(0)
+  /// Counts the passes that spread labels, so that a concurrent upload notices them.
+  let labelPasses = Locked<UInt64>(0)
   /// Identifies this process in requests to the masters, which detect repeated requests.
   private let requests: [UInt8]
   private let nextRequest = Locked<UInt64>(1)
@@ -96,7 +96,9 @@ public final class ImageOwner: Sendable {
     router.streaming(ImageOwnerMethods.storeImage) { [self] in try await storeImage($0) }
     router.unary(ImageOwnerMethods.checkImages) { [self] in try await checkImages($0, $1) }
     router.unary(ImageOwnerMethods.checkInstances) { [self] in try await checkInstances($0, $1) }
-    router.unary(ImageOwnerMethods.importOutcome) { [self] in try await importOutcome($0, $1) }
+    router.unary(ImageOwnerMethods.labelImages) { [self] in
+      try await Labelling(owner: self, context: $1).run($0)
+    }
     router.unary(ImageOwnerMethods.removeImage) { [self] in
       try await change($0.imageID, by: MasterCloudMethods.deleteImage, $1)
     }

@@ -32,8 +32,8 @@ extension ImageOwner {
   func withholdPatient(_ request: WithholdRequest, _ context: CallContext) async throws
     -> WithholdReply
   {
-    guard (1...TagLimits.maximumTagBytes).contains(request.patient.utf8.count) else {
-      throw RPCError(.invalidArgument, "a patient's id has 1 to \(TagLimits.maximumTagBytes) bytes")
+    guard (1...Label.maximumValueBytes).contains(request.patient.utf8.count) else {
+      throw RPCError(.invalidArgument, "a patient's id has 1 to \(Label.maximumValueBytes) bytes")
     }
     let token = try naming.patientToken(Array(request.patient.utf8))
     context.audit(detail: "\(request.withheld ? "withheld" : "released") patient \(token.hex)")
@@ -114,14 +114,14 @@ extension ImageOwner {
   /// A withheld record always goes to the default collection.
   func resealed(
     _ record: ImageRecord, into collection: String, keyOf stored: ImageRecord? = nil,
-    outcome: CaseOutcome? = nil
+    labels: [Label]? = nil
   )
     async throws -> ImageRecord
   {
     let target = record.withheld ? CollectionName.defaultName : collection
     let resealer = RecordResealer(keys: try await ring(with: target), entropy: entropy)
     return try await offload {
-      try resealer.resealed(record, into: target, keyOf: stored, outcome: outcome)
+      try resealer.resealed(record, into: target, keyOf: stored, labels: labels)
     }
   }
 

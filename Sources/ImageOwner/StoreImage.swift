@@ -11,8 +11,8 @@ extension ImageOwner {
   /// always gets the same identifier.
   func storeImage(_ call: ServerCall<StoreImageHeader, StoreImageReply>) async throws {
     let header = try await call.receiveMessage()
-    guard !call.context.isFromGateway || (header.collection.isEmpty && header.tags.isEmpty) else {
-      throw RPCError(.permissionDenied, "a gateway may choose neither a collection nor tags")
+    guard !call.context.isFromGateway || (header.collection.isEmpty && header.labels.isEmpty) else {
+      throw RPCError(.permissionDenied, "a gateway may choose neither a collection nor labels")
     }
     guard header.fileBytes <= UInt64(limits.maximumImageBytes) else {
       throw PipelineError.imageTooLarge(
@@ -25,7 +25,7 @@ extension ImageOwner {
       workBytes: ImageOwnerLimits.memoryBytes(ofFile: Int(header.fileBytes)))
     defer { pass.leave() }
     let file = try await offload {
-      try PlainImage(bytes: bytes, path: header.fileName, tags: header.tags)
+      try PlainImage(bytes: bytes, path: header.fileName, labels: header.labels)
     }
     let reply: StoreImageReply
     do {
@@ -54,11 +54,13 @@ extension ImageOwner {
     let collection = objection == nil ? chosen : CollectionName.defaultName
     // An uploader does not send a stored file again. So its effects must come before its commit.
     var removed = try await removeInstances(rejectedBy: image, context)
-    let passes = outcomePasses.withLock { $0 }
-    let outcome = try await outcome(for: image, context)
-    if outcome != nil || collection != image.record.collection {
-      image.record = try await resealed(image.record, into: collection, outcome: outcome)
+    let (passes, labelling) = (
+      labelPasses.withLock { $0 }, Labelling(owner: self, context: context)
+    )
+    if collection != image.record.collection {
+      image.record = try await resealed(image.record, into: collection)
     }
+    image.record = try await labelling.inheriting(image.record, tags: image.tags) ?? image.record
     inputs?.expect(image.record.imageID)
     defer { inputs?.stopExpecting(image.record.imageID) }
     var reply = try await commit(image, followsRules: requested.isEmpty, context)
@@ -67,10 +69,10 @@ extension ImageOwner {
     for id in reply.removedIDs { await inputs?.remove(id) }
     // Other uploads and imports may have committed meanwhile.
     removed += try await removeInstances(rejectedBy: image, context)
-    if outcomePasses.withLock({ $0 }) != passes,
-      let late = try await self.outcome(for: image, context)
-    {
-      try await update(record(reply.imageID, context), context) { try await adding(late, to: $0) }
+    if labelPasses.withLock({ $0 }) != passes, image.record.tokens != nil {
+      try await update(record(reply.imageID, context), context) {
+        try await labelling.inheriting($0, tags: image.tags)
+      }
     }
     reply.removedIDs += removed
     if !reply.existed { reply.staysAtSite = objection ?? "" }
@@ -133,6 +135,8 @@ extension ImageOwner {
           }
           try await admitRemoval(of: present.imageID, context)
           replaced = present.imageID
+          image.record = try await Labelling(owner: self, context: context)
+            .keepingLabels(of: present, in: image.record)
           // A correction in the PACS must not share what a person has taken back.
           if present.withheld { image.record.withheld = true }
           if followsRules, present.isInDefault { collection = present.collection }
@@ -161,7 +165,7 @@ extension ImageOwner {
     }
   }
 
-  /// Restores a removed image with the tags and the collection of its new upload.
+  /// Restores a removed image with the labels and the collection of its new upload.
   private func restore(as new: ImageRecord, replacing replaced: [UInt8], _ context: CallContext)
     async throws
   {

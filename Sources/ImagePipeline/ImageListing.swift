@@ -18,10 +18,10 @@ public struct ImageListing: Sendable {
   }
 
   /// - Parameters:
-  ///   - owner: lists only images of this owner, or all images if nil.
+  ///   - owner: lists only images of this owner.
   ///   - study: a token from a record. If it is not empty, lists only that study.
   public func page(
-    _ request: ListOwnImagesRequest, owner: String?, study: [UInt8] = [], _ context: CallContext
+    _ request: ListOwnImagesRequest, owner: String, study: [UInt8] = [], _ context: CallContext
   ) async throws -> ListOwnImagesReply {
     guard request.after.isEmpty || request.after.count == ImageID.byteCount else {
       throw RPCError(
@@ -34,9 +34,6 @@ public struct ImageListing: Sendable {
       after: request.after, maximumAgeMilliseconds: request.maximumAgeMilliseconds,
       removed: request.removed, studyToken: study)
     if !request.studyUid.isEmpty || !request.patient.isEmpty {
-      guard let owner else {
-        throw RPCError(.invalidArgument, "only an owner can list a study or a patient")
-      }
       let naming = try ImageNaming(owner: owner, keys: keys.ring)
       question.studyToken = naming.token(.study, request.studyUid)
       if !request.patient.isEmpty {
@@ -46,8 +43,8 @@ public struct ImageListing: Sendable {
     repeat {
       question.limit = limit
       let records = try await ask(question, context)
-      for record in records.records where owner == nil || record.owner == owner {
-        let image = await opened(record)
+      for record in records.records where record.owner == owner {
+        let image = await ImageOpener(for: record, keys: keys).entry(for: record)
         // A master could list any record. An entry without tags reports its problem.
         if let tags = image.tags, !request.selects(tags) { continue }
         let size = image.encoded().count
@@ -77,26 +74,12 @@ public struct ImageListing: Sendable {
     }
   }
 
-  /// Decrypts the tags of a record. A failure is reported in the entry, so that the rest of the
-  /// list stays usable.
-  private func opened(_ record: ImageRecord) async -> OwnImage {
-    var image = OwnImage(
-      imageID: record.imageID, owner: record.owner, sealedBytes: record.sealedBytes,
-      storedAtMilliseconds: record.storedAtMilliseconds, collection: record.collection,
-      withheld: record.withheld, removedAtMilliseconds: record.removedAtMilliseconds)
-    do {
-      image.tags = try await ImageOpener(for: record, keys: keys).open(record).tags
-    } catch {
-      image.problem = "\(error)"
-    }
-    return image
-  }
 }
 
 extension ListOwnImagesRequest {
   fileprivate func selects(_ image: ImageTags) -> Bool {
     guard studyUid.isEmpty || image.dicom?.studyUid == studyUid else { return false }
     return patient.isEmpty || image.dicom?.patientID == patient
-      || image.tags.contains(TagEntry(key: SubjectTokens.patientTag, value: patient))
+      || image.labels[Label.patient] == patient
   }
 }

@@ -46,6 +46,17 @@ public struct ImageOpener: Sendable {
       owner: record.owner, contents: contents, sealedBytes: record.sealedBytes, dataKey: dataKey)
   }
 
+  /// The record for a list. A failure is reported in the entry, so that the rest of the list stays
+  /// usable.
+  public func entry(for record: ImageRecord) -> OwnImage {
+    var image = OwnImage(
+      imageID: record.imageID, owner: record.owner, sealedBytes: record.sealedBytes,
+      storedAtMilliseconds: record.storedAtMilliseconds, collection: record.collection,
+      withheld: record.withheld, removedAtMilliseconds: record.removedAtMilliseconds)
+    do { image.tags = try open(record).tags } catch { image.problem = "\(error)" }
+    return image
+  }
+
   /// Decrypts the file that the record's tags describe. This takes time in proportion to its size,
   /// so do not call it on an event loop.
   public func file(
@@ -147,8 +158,8 @@ public struct ImageOpener: Sendable {
       throw .malformedRecord("its tags claim a file of \(tags.fileBytes) bytes")
     }
     do throws(PipelineError) {
-      try TagLimits.checkFileName(tags.fileName)
-      try TagLimits.check(tags.tags)
+      try FileName.check(tags.fileName)
+      try tags.labels.check()
     } catch {
       throw .malformedRecord("its tags: \(error)")
     }

@@ -15,16 +15,16 @@ public struct PlainImage: Sendable {
   public let isDeflated: Bool
   /// The name without folders. May be empty.
   public let fileName: String
-  public let tags: [TagEntry]
+  public let labels: [Label]
 
-  /// Throws ``PipelineError/unusableTags(_:)``.
+  /// Throws ``PipelineError/unusableLabels(_:)``.
   /// - Parameter path: name or path of the file. Only the last component is stored.
   public init(
-    bytes: [UInt8], path: String, tags: [TagEntry]
+    bytes: [UInt8], path: String, labels: [Label]
   ) throws(PipelineError) {
-    fileName = try TagLimits.fileName(ofPath: path)
-    try TagLimits.check(tags)
-    self.tags = tags
+    fileName = try FileName.last(in: path)
+    try labels.check()
+    self.labels = [Label]().changed(by: labels.map { Label(key: $0.key, value: $0.value) })
     self.bytes = bytes
     digest = sha256(bytes)
     isDeflated = (try? DicomObject(prefix: bytes))?.transferSyntax == TransferSyntax.deflated
@@ -86,7 +86,7 @@ public struct ImageSealer: Sendable {
     guard let current = keys.current(name) else { throw .keyMissing(name, version: 0) }
     let prepared = try PreparedFile(file, reading, naming: naming, pseudonymises: pseudonymises)
     let tokens = SubjectTokens(
-      of: prepared.subject, tags: file.tags, owner: owner, imageID: imageID, naming: naming)
+      of: prepared.contents, owner: owner, imageID: imageID, naming: naming)
     let dataKey = SecretBytes(randomCount: QMS1.keyBytes, entropy: entropy)
     var record = ImageRecord(
       imageID: imageID.bytes, owner: owner,

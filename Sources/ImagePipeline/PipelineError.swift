@@ -10,8 +10,8 @@ public enum PipelineError: Error, Equatable, Sendable, CustomStringConvertible {
   case undecodable(Unreadable)
   /// The file or its encrypted form is larger than the limit.
   case imageTooLarge(sizeBytes: UInt64, maximumBytes: Int)
-  /// A file name or a tag violates ``TagLimits``.
-  case unusableTags(String)
+  /// A file name or a label violates its limits.
+  case unusableLabels(String)
   /// This node lacks the version of a key, or every version if that is 0.
   case keyMissing(KeyName, version: UInt32)
   /// The key with that version is not the one that wrapped the image's key, because a key store was
@@ -34,7 +34,7 @@ public enum PipelineError: Error, Equatable, Sendable, CustomStringConvertible {
     case .undecodable(let verdict): verdict.rpcError.message
     case .imageTooLarge(let size, let maximum):
       "the image has \(size) bytes; the limit is \(maximum)"
-    case .unusableTags(let why): why
+    case .unusableLabels(let why): why
     case .keyMissing(let name, 0): "this node has no key \(name)"
     case .keyMissing(let name, let version): "this node has no key \(KeyID(name, version))"
     case .otherKey(let name, let version):
@@ -56,7 +56,7 @@ extension PipelineError: RPCErrorConvertible {
     switch self {
     case .undecodable(let verdict): verdict.rpcError
     case .imageTooLarge: RPCError(.resourceExhausted, description, reason: "ImageTooLarge")
-    case .unusableTags: RPCError(.invalidArgument, description, reason: "UnusableTags")
+    case .unusableLabels: RPCError(.invalidArgument, description, reason: "UnusableLabels")
     case .otherKey: RPCError(.failedPrecondition, description, reason: "OtherKey")
     case .keyMissing: RPCError(.failedPrecondition, description, reason: "KeyMissing")
     case .sealBroken: RPCError(.dataLoss, description, reason: "SealBroken")

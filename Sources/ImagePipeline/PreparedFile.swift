@@ -10,9 +10,10 @@ struct PreparedFile {
   /// What the shadows will hold.
   private(set) var bytes: [UInt8]
   private(set) var contents: RecordContents
-  private(set) var subject: DicomSummary?
   private(set) var tokens: StudyTokens?
   private(set) var effects = StudyEffects()
+  /// The text of a report, as a label of its own file.
+  private var report: [Label] = []
 
   /// The masters' limit for the instances that one note keeps out.
   private static let maximumRejected = 10_000
@@ -28,24 +29,17 @@ struct PreparedFile {
     contents = RecordContents(
       shared: ImageTags(
         fileName: file.fileName, format: format.rawValue, frames: reading.frameCount,
-        fileBytes: UInt64(bytes.count), fileDigest: file.digest, tags: file.tags))
+        fileBytes: UInt64(bytes.count), fileDigest: file.digest))
     let id = naming.imageID(fileDigest: file.digest)
     if format == .dicom {
       try describeDicom(pixels: reading.pixelDigest, naming)
       if pseudonymises { pseudonymise(as: id, naming) }
-    } else if pseudonymises, file.tags.contains(where: { $0.key == SubjectTokens.patientTag }) {
-      contents.identity = ImageIdentity(tags: contents.shared)
-      contents.shared.tags.removeAll {
-        [SubjectTokens.patientTag, SubjectTokens.studyTag].contains($0.key)
-      }
-      // File names often repeat the patient's id.
-      contents.shared.fileName = "\(id).\(format.rawValue)"
-      contents.shared.pseudonymised = true
     }
     describePictures(reading)
     if ![.png, .jpeg, .dicom].contains(format) {
       keepAtSite("its header may name the patient, and a volume may show a face")
     }
+    try contents.set(labels: report.changed(by: file.labels), of: id)
   }
 
   private mutating func describePictures(_ reading: Reading) {
@@ -69,13 +63,8 @@ struct PreparedFile {
     guard let object = whole ?? (try? DicomObject(prefix: bytes)) else { return }
     guard !object.dataSet.isAnswer else { throw .ownAnswer }
     let summary = object.summary
-    subject = summary
     contents.shared.dicom = DicomTags(summary)
     contents.shared.burntInText = object.mayShowText
-    guard contents.shared.encoded().count <= TagLimits.maximumDicomBytes else {
-      throw .unusableTags(
-        "the tags of a DICOM object may have \(TagLimits.maximumDicomBytes) bytes")
-    }
     contents.identity = ImageIdentity(
       tags: contents.shared,
       contentDigest: pixels ?? sha256(Array(bytes.dropFirst(object.dataSetOffset))),
@@ -98,7 +87,7 @@ struct PreparedFile {
         tokens?.rejected = Array(effects.rejected.prefix(Self.maximumRejected))
       }
     } else if let text = whole?.reportText {
-      effects.report = CaseOutcome(source: "report", date: summary.studyDate, text: text)
+      report = [Label(report: text)]
     }
   }
 
@@ -139,8 +128,6 @@ struct PreparedFile {
 public struct StudyEffects: Sendable {
   /// The tokens of the instances that a rejection note removes.
   public internal(set) var rejected: [[UInt8]] = []
-  /// The text of a report, for the report's own record.
-  public internal(set) var report: CaseOutcome?
 }
 
 extension DataSet {
@@ -167,13 +154,14 @@ extension DataSet {
 }
 
 extension DicomTags {
-  fileprivate init(_ summary: DicomSummary) {
+  public init(_ summary: DicomSummary) {
     self.init(
       patientID: summary.patientID, patientName: summary.patientName, accession: summary.accession,
       studyUid: summary.studyUID, seriesUid: summary.seriesUID, instanceUid: summary.instanceUID,
       classUid: summary.classUID, transferSyntax: summary.transferSyntax,
       modality: summary.modality,
       bodyPart: summary.bodyPart, age: summary.age, sex: summary.sex, studyDate: summary.studyDate,
-      seriesDescription: summary.seriesDescription, instanceNumber: summary.instanceNumber)
+      seriesDescription: summary.seriesDescription, instanceNumber: summary.instanceNumber,
+      plane: summary.plane?.rawValue ?? "", studyDescription: summary.studyDescription)
   }
 }

@@ -1,5 +1,4 @@
 import Base
-import Dicom
 import Enrollment
 import ImageCipher
 import Messages
@@ -17,19 +16,22 @@ struct RecordContents: Sendable {
   /// Whether `tags` describe another file than the shadows hold.
   var needsRemainder: Bool { tags.fileDigest != shared.fileDigest }
 
-  /// Other sites get the outcome without its text, and with a date that is shifted like the file's.
-  mutating func set(_ outcome: CaseOutcome, naming: ImageNaming) {
-    guard let dicom = identity?.tags?.dicom, let issuer = identity?.patientIssuer else { return }
-    identity?.tags?.outcome = outcome
-    var coded = outcome
-    coded.text = ""
-    if shared.pseudonymised {
-      var patient = DicomSummary()
-      (patient.patientID, patient.studyUID) = (dicom.patientID, dicom.studyUid)
-      patient.issuer = String(decoding: issuer, as: UTF8.self)
-      coded.date = naming.pseudonymiser().shifted(date: outcome.date, of: patient)
+  /// Gives the own site all labels, and other sites only a coded diagnosis.
+  mutating func set(labels: [Label], of id: ImageID) throws(PipelineError) {
+    try labels.check()
+    if identity == nil, labels.isEmpty { return }
+    var own = tags
+    own.labels = labels
+    identity = identity ?? ImageIdentity()
+    identity?.tags = own
+    shared.labels = own.sharedLabels
+    // File names often repeat the patient's id.
+    if own.dicom == nil, labels[Label.patient] != nil {
+      (shared.fileName, shared.pseudonymised) = ("\(id).\(own.format)", true)
     }
-    shared.outcome = coded.code.isEmpty ? nil : coded
+    guard identity?.encoded().count ?? 0 <= SealedIdentity.maximumTextBytes else {
+      throw .unusableLabels("the labels and attributes of a file may have 64 KiB")
+    }
   }
 
   /// Describes the shadows of an earlier upload of the same original. They hold another file if the
@@ -37,6 +39,7 @@ struct RecordContents: Sendable {
   mutating func adoptFile(of stored: RecordContents) {
     guard shared.fileDigest != stored.shared.fileDigest else { return }
     (shared, remainder) = (stored.shared, stored.remainder)
+    shared.labels = tags.sharedLabels
     if !shared.pseudonymised { shared.staysAtSite = "it was first stored without pseudonymisation" }
     identity?.tags?.staysAtSite = shared.staysAtSite
     identity?.tags?.burntInText = shared.burntInText

@@ -2,6 +2,7 @@ import Base
 import Enrollment
 import ImageCipher
 import Messages
+import Similarity
 
 /// Seals a record anew under the current keys. The data key stays, and so do the shadows.
 public struct RecordResealer: Sendable {
@@ -31,10 +32,10 @@ public struct RecordResealer: Sendable {
   ///   - collection: the record's own, or another one of its owner. A file that could not be
   ///     pseudonymised goes to the default collection instead.
   ///   - stored: a record of the same file. The result gets its data key, and so opens its shadows.
-  ///   - outcome: replaces the outcome of a DICOM object.
+  ///   - labels: replace all labels.
   public func resealed(
     _ record: ImageRecord, into collection: String, keyOf stored: ImageRecord? = nil,
-    outcome: CaseOutcome? = nil
+    labels: [Label]? = nil
   ) throws(PipelineError) -> ImageRecord {
     let opener = ImageOpener(keys: keys)
     let opened = try opener.open(record)
@@ -45,14 +46,24 @@ public struct RecordResealer: Sendable {
       dataKey = earlier.dataKey
       contents.adoptFile(of: earlier.contents)
     }
-    if let outcome {
-      contents.set(outcome, naming: try ImageNaming(owner: record.owner, keys: keys))
+    guard let id = ImageID(record.imageID) else { throw .malformedRecord("it has no id") }
+    var subject: SubjectTokens?
+    if let labels {
+      let before = contents.tags.labels
+      try contents.set(labels: labels, of: id)
+      if [Label.patient, Label.study].contains(where: { before[$0] != labels[$0] }) {
+        let naming = try ImageNaming(owner: record.owner, keys: keys)
+        subject = SubjectTokens(of: contents, owner: record.owner, imageID: id, naming: naming)
+      }
+    }
+    if let subject {
+      // A withheld image must keep a token by which it can be released.
+      if !record.withheld || !subject.withholding.isEmpty { new.patientToken = subject.withholding }
+      if !record.withheld || !subject.alias.isEmpty { new.aliasToken = subject.alias }
     }
     new.collection = contents.shared.staysAtSite.isEmpty ? collection : CollectionName.defaultName
     let name = KeyName.image(new.collectionName)
-    guard let id = ImageID(record.imageID), let (version, key) = keys.current(name) else {
-      throw .keyMissing(name, version: 0)
-    }
+    guard let (version, key) = keys.current(name) else { throw .keyMissing(name, version: 0) }
     new.wrappedDataKey = DataKeyWrap.wrap(
       dataKey, under: key, keyVersion: version, imageID: id, entropy: entropy)
     (new.imageKeyVersion, new.imageKeyFingerprint) = (version, KeyRing.fingerprint(of: key))
@@ -63,6 +74,8 @@ public struct RecordResealer: Sendable {
       for (index, code) in plain.coded.map(\.code).enumerated() {
         plain.coded[index].code = try CodeMasker(codeSpace: code.codeSpace, keys: keys).renewed(
           code)
+        guard let subject, !plain.coded[index].text.isEmpty else { continue }
+        plain.coded[index].text[Descriptor.byteCount...] = (subject.patient + subject.study)[...]
       }
       new.pictures[number] = plain.sealed(
         in: id, owner: record.owner, under: (version, key), entropy: entropy)

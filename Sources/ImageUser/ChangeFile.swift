@@ -1,7 +1,7 @@
 import Base
 import Messages
 
-/// A cache of the masters' changes with sealed descriptors, so that a restart fetches only later
+/// A cache of the masters' changes with sealed records, so that a restart fetches only later
 /// changes.
 ///
 /// Writes are not synchronized: anything that cannot be read is fetched again. Each record has a

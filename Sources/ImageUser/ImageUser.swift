@@ -79,7 +79,7 @@ public final class ImageUser: Sendable {
 
   public func stop() { following.withLock { $0 }?.cancel() }
 
-  /// Writes the index file anew, without the descriptors of erased images and retired keys.
+  /// Writes the index file anew, without the records of erased images and retired keys.
   public func purge(through logIndex: UInt64) async throws -> [String] {
     try await index.listAgain()
     return []
@@ -129,8 +129,8 @@ public final class ImageUser: Sendable {
     }
     router.streaming(ImageUserMethods.queryImages) { [self] in try await queryImages($0) }
     router.streaming(ImageUserMethods.getImage) { [self] in try await getImage($0) }
-    router.unary(ImageUserMethods.listImages) { [self] request, context in
-      try await listing.page(request, owner: nil, context)
+    router.streaming(ImageUserMethods.listSeries) { [self] in
+      try await SeriesListing.run($0, at: self)
     }
     router.unary(ImageUserMethods.masterStatus) { [self] _, context in
       try await Retry.briefly.run(within: context) {

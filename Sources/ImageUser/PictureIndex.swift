@@ -1,18 +1,16 @@
 import Base
+import Catalogue
 import Enrollment
-import ImageCipher
 import ImagePipeline
 import Logging
 import Messages
 import RPC
-import Similarity
 
-/// The descriptors of all images that this user can open. The masters' stream of changes keeps it
-/// up to date.
+/// Keeps the descriptors and the catalogue up to date, from the masters' stream of changes.
 actor PictureIndex {
   /// The state of the index for one search.
   struct Snapshot: Sendable {
-    var pictures: SpaceTables.Pictures
+    var index: ImageIndex
     var images: Int
     /// False during the initial fill.
     var isComplete: Bool
@@ -21,6 +19,13 @@ actor PictureIndex {
     var unreadablePictures: UInt64
     /// Why the last update failed. Empty if it succeeded.
     var problem = ""
+  }
+
+  private struct Filling {
+    let index: ImageIndex
+    var counts = ImageIndex.Counts()
+
+    var images: Int { counts.searchable + counts.others }
   }
 
   /// Requests changes from a master and passes each message to `take`.
@@ -35,16 +40,11 @@ actor PictureIndex {
   private let file: ChangeFile?
   private let logger: Logger
 
-  private var table: SpaceTables
+  private var latest: Filling
   /// The previous index. Searches use it while a complete listing is fetched again.
-  private var previous: SpaceTables?
+  private var previous: Filling?
   private var position = ChangePosition()
   private var storedImages: UInt64 = 0
-  /// For each image, the number of pictures whose descriptors cannot be decrypted. 0 for an image
-  /// without descriptors. Invariant: every stored image is here or in `table`.
-  private var unreadable: [ImageID: UInt64] = [:]
-  /// Limits the memory, because a malicious master could send any number of images.
-  private static let maximumUnreadable = 1_000_000
   /// Whether the initial fill is complete.
   private var isComplete = false
   private var completedAtMilliseconds: UInt64 = 0
@@ -57,7 +57,7 @@ actor PictureIndex {
   private var mustListAgain = false
   /// How often the file was replaced for ``mustListAgain``.
   private var replacements = 0
-  /// Keys that descriptors needed and this node lacked. If one arrives, the index is listed again.
+  /// Keys that records needed and this node lacked. If one arrives, the index is listed again.
   private var missingKeys: Set<KeyID> = []
   private var nextListingNanoseconds: UInt64 = 0
   private static let listingInterval = Duration.seconds(600)
@@ -69,7 +69,7 @@ actor PictureIndex {
     models: ModelSource, keys: KeySource, path: String?, sources: [Source], logger: Logger
   ) {
     (self.models, self.keys, self.sources, self.logger) = (models, keys, sources, logger)
-    table = SpaceTables(codeSpaces: models.set.searchedSpaces)
+    latest = Filling(index: ImageIndex(codeSpaces: models.set.searchedSpaces))
     do {
       file = try path.map { try ChangeFile(path: $0) }
     } catch {
@@ -103,20 +103,22 @@ actor PictureIndex {
 
   /// Reports and other objects without a picture are not missing from the index.
   private var searchableImages: UInt64 {
-    storedImages - min(storedImages, UInt64(unreadable.values.count { $0 == 0 }))
+    storedImages - min(storedImages, UInt64(latest.counts.withoutPictures))
   }
 
-  private var snapshot: Snapshot {
-    let searched = previous ?? table
+  /// The index as it is, without a call to the masters.
+  var snapshot: Snapshot {
+    let searched = previous ?? latest
     return Snapshot(
-      pictures: searched.pictures, images: searched.imageCount,
+      index: searched.index, images: searched.counts.searchable,
       isComplete: isComplete || previous != nil, storedImages: searchableImages,
-      unreadablePictures: unreadable.values.reduce(0, +), problem: problem)
+      unreadablePictures: latest.counts.unreadablePictures,
+      problem: problem.isEmpty && previous != nil ? Self.catchingUp : problem)
   }
 
   /// For the daemon's status.
   func describe(in reply: inout NodeStatusReply) {
-    reply.indexedImages = UInt64(table.imageCount)
+    reply.indexedImages = UInt64(latest.counts.searchable)
     reply.storedImages = searchableImages
     reply.indexCompleteMilliseconds = completedAtMilliseconds
     reply.indexProblem = problem
@@ -177,7 +179,7 @@ actor PictureIndex {
       StreamChangesRequest(position: listsAgain ? ChangePosition() : position), timeout
     ) { changes in
       let hasNews = await self.hasNews(changes)
-      await self.take(changes)
+      try await self.take(changes)
       if hasNews { await self.keep(changes, replacing: listsAgain && changes.startsAgain) }
     }
   }
@@ -192,7 +194,7 @@ actor PictureIndex {
     if missingKeys.contains(where: { keys.ring.key($0.name, version: $0.version) != nil }) {
       mustListAgain = true
     }
-    if table.codeSpaces != models.set.searchedSpaces { mustListAgain = true }
+    if latest.index.codeSpaces != models.set.searchedSpaces { mustListAgain = true }
     // If the leader was unreachable, first read from the other masters. They have most of the
     // changes.
     let wasAway = !problem.isEmpty && problem != Self.catchingUp
@@ -247,16 +249,11 @@ actor PictureIndex {
     position = ChangePosition()
     logger.warning(
       "the index does not match the stored images and is fetched again",
-      metadata: ["indexed": "\(knownImages)", "stored": "\(storedImages)"])
-  }
-
-  private var knownImages: Int {
-    table.imageCount + unreadable.keys.count { !table.contains($0) }
+      metadata: ["indexed": "\(latest.images)", "stored": "\(storedImages)"])
   }
 
   private var isIncomplete: Bool {
-    position.listedThrough.isEmpty && unreadable.count < Self.maximumUnreadable
-      && UInt64(knownImages) != storedImages
+    position.listedThrough.isEmpty && !latest.counts.isFull && UInt64(latest.images) != storedImages
   }
 
   /// Marks the index as complete if no listing is in progress. A master may end a listing early,
@@ -283,73 +280,60 @@ actor PictureIndex {
     var changes = 0
     do {
       while let message = try await offload({ try file.next() }) {
-        await take(message)
+        try await take(message)
         changes += message.changes.count
       }
+      try await latest.index.commit()
     } catch {
       logger.warning("the index on disk cannot be read", metadata: ["reason": "\(error)"])
     }
     if position.index > 0 { noteComplete() }
     // Most changes are for deleted images. Fetch a new listing to shorten the file.
-    if changes > 2 * table.imageCount + 10_000 { position = ChangePosition() }
+    if changes > 2 * latest.images + 10_000 { position = ChangePosition() }
     logger.notice(
       "the index was read from disk",
       metadata: [
-        "images": "\(table.imageCount)",
+        "images": "\(latest.images)",
         "after_milliseconds": "\((SystemClock().monotonicNanoseconds() - begin) / 1_000_000)",
       ])
   }
 
   /// Applies a message. Applying it twice has no effect.
-  private func take(_ message: ImageChanges) async {
+  private func take(_ message: ImageChanges) async throws {
     if message.startsAgain {
-      if isComplete { previous = table }
-      table = SpaceTables(codeSpaces: models.set.searchedSpaces)
-      (unreadable, missingKeys) = ([:], [])
-      (isComplete, completedAtMilliseconds) = (false, 0)
+      if isComplete { previous = latest }
+      latest = Filling(index: ImageIndex(codeSpaces: models.set.searchedSpaces))
+      (missingKeys, isComplete, completedAtMilliseconds) = ([], false, 0)
     }
-    let opener = DescriptorOpener(await keysOpening(message))
-    for change in message.changes {
-      guard let id = ImageID(change.imageID) else { continue }
-      table.remove(id)
-      unreadable[id] = nil
-      for picture in change.pictures.prefix(RecordLimits.pictures) {
-        do throws(SealedRecordError) {
-          try table.insert(picture, of: id, in: change.collectionName, opener: opener)
-        } catch {
-          noteUnreadable(id, pictures: 1)
-        }
-      }
-      if !change.deleted && !table.contains(id) { noteUnreadable(id, pictures: 0) }
-    }
-    position = message.position ?? ChangePosition()
+    let (index, next) = (latest.index, message.position ?? ChangePosition())
     // The file may be much older than the masters' state, so the index is complete only after the
     // whole file has been read.
-    if hasReplayed, position.index > 0 { noteComplete() }
-    storedImages = message.images
-  }
-
-  private func noteUnreadable(_ image: ImageID, pictures: UInt64) {
-    guard unreadable.count < Self.maximumUnreadable || unreadable[image] != nil else { return }
-    unreadable[image, default: 0] += pictures
-  }
-
-  /// The keys for a message. Fetches newer keys if a descriptor needs them.
-  private func keysOpening(_ message: ImageChanges) async -> KeyRing {
-    var versions: [CollectionName: Set<UInt32>] = [:]
-    for change in message.changes {
-      for picture in change.pictures {
-        if let version = try? SealedDescriptor.keyVersion(of: picture.sealedDescriptor, .whole) {
-          versions[change.collectionName, default: []].insert(version)
-        }
+    let isListed = hasReplayed && next.index > 0
+    do {
+      if !message.changes.isEmpty {
+        latest.counts = try await index.apply(message.changes, keys: keysOpening(message))
       }
+      if isListed, next.listedThrough.isEmpty, hasNews(message) { try await index.commit() }
+    } catch {
+      position = ChangePosition()
+      throw error
     }
-    for key in versions.flatMap({ name, numbers in numbers.map { KeyID(.image(name), $0) } })
-    where await keys.ring(holding: key.name, version: key.version).key(
-      key.name, version: key.version) == nil && missingKeys.count < 1000
-      && key.name.collection != nil
-    {
-      missingKeys.insert(key)
+    (position, storedImages) = (next, message.images)
+    if isListed { noteComplete() }
+  }
+
+  /// The keys for a message. Fetches newer keys if a record needs them.
+  private func keysOpening(_ message: ImageChanges) async -> KeyRing {
+    let needed = message.changes.compactMap(\.record).flatMap {
+      [KeyID(.image($0.collectionName), $0.imageKeyVersion), $0.siteKey]
+    }
+    for case let key? in Set(needed) {
+      let ring = await keys.ring(holding: key.name, version: key.version)
+      if ring.key(key.name, version: key.version) == nil, missingKeys.count < 1000,
+        key.name.collection != nil
+      {
+        missingKeys.insert(key)
+      }
     }
     return keys.ring
   }
@@ -358,8 +342,4 @@ actor PictureIndex {
 /// Limits of a record (docs/formats/replicated-log.md).
 enum RecordLimits {
   static let pictures = 64
-}
-
-extension ImageChange {
-  fileprivate var collectionName: CollectionName { CollectionName(owner: owner, name: collection) }
 }

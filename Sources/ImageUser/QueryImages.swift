@@ -20,6 +20,8 @@ extension ImageUser {
     var remarks: [PictureRemark]
     var kind: KnownKind?
     var preview: ShownImage?
+    /// Of the picture as it is displayed.
+    var size: (width: Int, height: Int)
 
     /// The index may still have a space that the daemon has left. Only appearance counts there.
     func descriptor(in codeSpace: String) -> DescriptorQuery {
@@ -35,26 +37,30 @@ extension ImageUser {
         .invalidArgument,
         "\(header.count) results were requested; 1 to \(ImageUserLimits.maximumCount) are possible")
     }
-    guard !header.byCode || header.region == nil else {
-      throw RPCError(.invalidArgument, "a search by codes cannot compare regions")
+    guard !header.byCode || (header.region == nil && header.filter == nil) else {
+      throw RPCError(.invalidArgument, "a search by codes knows neither regions nor filters")
     }
-    let query = try await receiveQuery(header.fileBytes, of: call) { [self] in
-      try await analyse($0, region: header.region, byCode: header.byCode, for: call.context.caller)
-    }
-    let ranking = try await ranking(for: query, header, call.context)
+    let query = try await Query(
+      header, previewSide: header.withPreviews ? Preview.side : 0, of: call, at: self)
+    var ranking = try await ranking(for: query, header, call.context)
+    ranking.summary.query = query.tags
+    ranking.summary.query?.width = UInt32(query.analysed.size.width)
+    ranking.summary.query?.height = UInt32(query.analysed.size.height)
+    ranking.summary.preview = query.analysed.preview.map(Preview.init)
     call.context.audit(
       images: ranking.candidates.prefix(Int(header.count)).map(\.image.bytes),
-      detail: header.withImages ? "with originals" : "tags only")
+      detail: header.withImages
+        ? "with originals" : header.withPreviews ? "with previews" : "tags only")
     try await call.send(QueryReply(content: .summary(ranking.summary)))
     let relay = ResultRelay(user: self, ranking: ranking, header: header, context: call.context)
     try await relay.run(to: call)
   }
 
   /// Receives the file of a query, and reads it within the limit for memory.
-  func receiveQuery<Request, Reply, Query: Sendable>(
+  func receiveQuery<Request, Reply, Value: Sendable>(
     _ fileBytes: UInt64, of call: ServerCall<Request, Reply>,
-    read: ([UInt8]) async throws -> Query
-  ) async throws -> Query {
+    read: ([UInt8]) async throws -> Value
+  ) async throws -> Value {
     guard fileBytes <= UInt64(limits.maximumImageBytes) else {
       throw PipelineError.imageTooLarge(
         sizeBytes: fileBytes, maximumBytes: limits.maximumImageBytes)
@@ -85,7 +91,7 @@ extension ImageUser {
       AnalysedQuery(
         views: byCode ? DescriptorQuery(first.descriptor) : DescriptorQuery(first),
         region: try region.map { try RegionQuery($0, of: picture.size, canvas: first.canvas) },
-        remarks: first.remarks, kind: first.kind, preview: reading.preview)
+        remarks: first.remarks, kind: first.kind, preview: reading.preview, size: picture.size)
     }
     for (model, description) in zip(set.searched, picture.descriptions) {
       let space = model.codeSpace

@@ -1,4 +1,5 @@
 import Base
+import Catalogue
 import Enrollment
 import ImageCipher
 import ImagePipeline
@@ -18,6 +19,10 @@ struct Ranking: Sendable {
   var summary = QuerySummary()
   /// More than requested, because an image may be deleted before it is fetched.
   var candidates: [Candidate] = []
+  /// The index that has ranked them. Nil for a search by codes.
+  var index: ImageIndex?
+  /// Whether the index has all changes from before the query.
+  var isCurrent = false
 }
 
 extension ImageUser {
@@ -28,18 +33,20 @@ extension ImageUser {
   /// Number of records that the masters rank by code during the initial fill, and number of
   /// pictures whose regions are compared.
   private static let preselected = 1000
+  private static let maximumResultBytes = 32 << 20
 
-  func ranking(
-    for query: AnalysedQuery, _ header: QueryImagesHeader, _ context: CallContext
-  ) async throws -> Ranking {
+  func ranking(for query: Query, _ header: QueryImagesHeader, _ context: CallContext) async throws
+    -> Ranking
+  {
+    let analysed = query.analysed
     var ranking = Ranking()
-    ranking.summary.remarks = query.remarks
-    ranking.summary.kind = query.kind?.name ?? ""
-    ranking.summary.diagnosisByChance = query.kind?.isDiagnosisByChance ?? false
+    ranking.summary.remarks = analysed.remarks
+    ranking.summary.kind = analysed.kind?.name ?? ""
+    ranking.summary.diagnosisByChance = analysed.kind?.isDiagnosisByChance ?? false
     if header.byCode {
       let spares = checks.hasSuspects ? Self.spares : 0
       let records = try await nearestByCode(
-        query, min(Self.preselected, Int(header.count) + spares), header, context)
+        analysed, min(Self.preselected, Int(header.count) + spares), header, context)
       ranking.summary.byCode = true
       ranking.candidates = records.compactMap { result in
         ImageID(result.record?.imageID ?? []).map {
@@ -48,35 +55,55 @@ extension ImageUser {
       }
       return ranking
     }
-    let index = await index.current(timeout: Self.catchUpTimeout)
-    var pictures = index.pictures
-    ranking.summary.storedImages = max(index.storedImages, UInt64(index.images))
-    ranking.summary.rankedImages = UInt64(index.images)
-    ranking.summary.unreadablePictures = index.unreadablePictures
-    ranking.summary.problem = index.problem
-    if !index.isComplete {
-      let table = try await candidatesByCode(query, header, context)
-      ranking.summary.rankedImages = UInt64(table.imageCount)
-      pictures = table.pictures
-    }
-    let count = Int(header.count) + Self.spares
-    let everyPicture = header.everyPicture
-    let searched = pictures
-    let matches: [DescriptorSet.Match]
-    if let region = query.region {
-      let nearby = try await offload {
-        searched.nearest(to: query, Self.preselected, everyPicture: true)
+    var filter = header.filter ?? SeriesFilter()
+    let kind = query.ownKind(for: header)
+    (filter.modalities, filter.planes) = (
+      filter.modalities + kind.modalities, filter.planes + kind.planes
+    )
+    let condition = try Condition(filter)
+    let snapshot = await index.current(timeout: Self.catchUpTimeout)
+    var index = snapshot.index
+    ranking.summary.ownKind = kind
+    ranking.summary.storedImages = max(snapshot.storedImages, UInt64(snapshot.images))
+    ranking.summary.rankedImages = UInt64(snapshot.images)
+    ranking.summary.unreadablePictures = snapshot.unreadablePictures
+    ranking.summary.problem = snapshot.problem
+    if !snapshot.isComplete {
+      // The records that are nearest by code replace the index during the initial fill.
+      let records = try await nearestByCode(analysed, Self.preselected, header, context)
+      index = ImageIndex(codeSpaces: analysed.descriptors.map(\.codeSpace))
+      let changes = records.compactMap(\.record).map {
+        ImageChange(imageID: $0.imageID, record: $0)
       }
-      matches = try await nearest(to: region, among: nearby, count, header, context)
-    } else {
-      matches = try await offload {
-        searched.nearest(to: query, count, everyPicture: everyPicture)
-      }
+      ranking.summary.rankedImages = UInt64(
+        try await index.apply(changes, keys: keys.ring).searchable)
     }
-    ranking.candidates = matches.map {
+    (ranking.index, ranking.isCurrent) = (index, snapshot.problem.isEmpty)
+    ranking.candidates = try await matches(for: query, condition, in: index, header, context).map {
       Ranking.Candidate(image: $0.image, frame: $0.frame, distance: $0.distance)
     }
     return ranking
+  }
+
+  private func matches(
+    for query: Query, _ condition: Condition, in index: ImageIndex, _ header: QueryImagesHeader,
+    _ context: CallContext
+  ) async throws -> [DescriptorSet.Match] {
+    let pictures = try await index.pictures(meeting: condition)
+    let unit: ResultUnit = header.everySeries ? .series : .patient
+    let count = Int(header.count) + Self.spares
+    var matches = try await offload {
+      query.analysed.region == nil
+        ? pictures.nearest(count, oneFor: unit, to: query.analysed.descriptor)
+        : pictures.nearest(Self.preselected, oneFor: .picture, to: query.analysed.descriptor)
+    }
+    if let stored = query.stored, let own = await index.picture(of: stored.image) {
+      matches.removeAll {
+        unit == .series ? $0.series == own.place.series : $0.patient == own.patient
+      }
+    }
+    guard let region = query.analysed.region else { return matches }
+    return unit.first(count, of: try await sorted(matches, by: region, header, context))
   }
 
   /// The search of the paper: the masters compare masked codes.
@@ -92,39 +119,24 @@ extension ImageUser {
       let call = try await master.open(
         MasterCloudMethods.searchImages, CallOptions(within: context))
       try await call.sendLast(request)
-      var results: [SearchResult] = []
+      var (results, bytes) = ([SearchResult](), 0)
       while let result = try await call.receiveMessage() {
         guard results.count < count else {
           throw RPCError(.internalError, "the master sent more than \(count) results")
         }
-        results.append(result.reduced)
+        // A thousand records of the largest size could take a gigabyte.
+        bytes += result.encoded().count
+        if bytes > Self.maximumResultBytes { break }
+        results.append(result)
       }
       return results
     }
   }
 
-  /// The descriptors of the records that are nearest by code. Replaces the index during the initial
-  /// fill.
-  private func candidatesByCode(
-    _ query: AnalysedQuery, _ header: QueryImagesHeader, _ context: CallContext
-  ) async throws -> SpaceTables {
-    let results = try await nearestByCode(query, Self.preselected, header, context)
-    let opener = DescriptorOpener(keys.ring)
-    var table = SpaceTables(codeSpaces: query.descriptors.map(\.codeSpace))
-    for record in results.compactMap(\.record) {
-      guard let id = ImageID(record.imageID), !table.contains(id) else { continue }
-      for picture in record.pictures.prefix(RecordLimits.pictures) {
-        try? table.insert(
-          DescribedPicture(picture), of: id, in: record.collectionName, opener: opener)
-      }
-    }
-    return table
-  }
-
-  /// Ranks pictures by the marked region. Pictures without regions are omitted.
-  private func nearest(
-    to region: RegionQuery, among pictures: [DescriptorSet.Match], _ count: Int,
-    _ header: QueryImagesHeader, _ context: CallContext
+  /// Sorts pictures by the marked region. Pictures without regions are omitted.
+  private func sorted(
+    _ pictures: [DescriptorSet.Match], by region: RegionQuery, _ header: QueryImagesHeader,
+    _ context: CallContext
   ) async throws -> [DescriptorSet.Match] {
     var request = FetchRegionsRequest(maximumAgeMilliseconds: header.maximumAgeMilliseconds)
     let known = Dictionary(pictures.map { ($0.image, $0) }) { first, _ in first }
@@ -163,32 +175,6 @@ extension ImageUser {
     let distances = try await offload { region.distances(to: compared) }
     let ranked = found.indices.sorted { (distances[$0], $0) < (distances[$1], $1) }
     // The results keep the distance of the whole picture.
-    let matches = ranked.map { found[$0].match }
-    return header.everyPicture
-      ? Array(matches.prefix(count)) : DescriptorSet.firstOfEachPatient(matches, count)
-  }
-}
-
-extension SearchResult {
-  /// The parts that a ranking needs. A thousand complete records could take a gigabyte.
-  fileprivate var reduced: SearchResult {
-    guard let record else { return self }
-    let kept = ImageRecord(
-      imageID: record.imageID,
-      owner: record.owner,
-      pictures: record.pictures.prefix(RecordLimits.pictures).map { picture in
-        var descriptor = SearchablePicture(
-          frame: picture.frame, codes: Array(picture.codes.prefix(2)))
-        if picture.sealedDescriptor.count == SealedDescriptor.Part.whole.sealedBytes {
-          descriptor.sealedDescriptor = picture.sealedDescriptor
-        }
-        if picture.secondDescriptor.count == SealedDescriptor.Part.whole.sealedBytes {
-          descriptor.secondDescriptor = picture.secondDescriptor
-        }
-        return descriptor
-      }, collection: record.collection)
-    var result = self
-    result.record = kept
-    return result
+    return ranked.map { found[$0].match }
   }
 }

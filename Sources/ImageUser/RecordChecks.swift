@@ -51,9 +51,11 @@ final class RecordChecks: Sendable {
 
   var hasSuspects: Bool { results.withLock { !$0.suspects.isEmpty || !$0.doubted.isEmpty } }
 
+  func isSuspect(owner: String) -> Bool { results.withLock { $0.suspects.contains(owner) } }
+
   /// Whether a result must be checked even if the reader has not asked for its original.
   func isSuspect(_ record: ImageRecord, byCode: Bool) -> Bool {
-    if results.withLock({ $0.suspects.contains(record.owner) }) { return true }
+    if isSuspect(owner: record.owner) { return true }
     return byCode && results.withLock { $0.doubted.contains(record.owner) }
       && models.set.lacksModel(of: record)
   }

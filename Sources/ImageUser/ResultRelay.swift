@@ -1,4 +1,5 @@
 import Base
+import Catalogue
 import ImagePipeline
 import Messages
 import RPC
@@ -39,10 +40,13 @@ struct ResultRelay: Sendable {
 
     mutating func fail(_ error: RPCError) {
       opened?.file = []
+      result.preview = nil
       (result.fileBytes, result.imageStatus) = (0, error.code.rawValue)
       result.problem = error.reason.isEmpty ? error.message : "\(error.message) (\(error.reason))"
     }
   }
+
+  private var needsFiles: Bool { header.withImages || header.withPreviews }
 
   func run(to call: ImageUser.QueryCall) async throws {
     try await withThrowingTaskGroup(of: (Int, Fetched?).self) { group in
@@ -72,7 +76,7 @@ struct ResultRelay: Sendable {
         startNext()
         guard var fetched else { continue }
         // Counted here, so that the best results get the slices that are left.
-        if header.withImages, let opened = fetched.opened {
+        if needsFiles, let opened = fetched.opened {
           do { try await user.countHeadSlices(of: ranking.candidates[number].image, opened) } catch
           {
             fetched.fail(RPCError(answering: error))
@@ -83,7 +87,7 @@ struct ResultRelay: Sendable {
         // The entry of the search names the first candidates already.
         if number >= Int(header.count) { context.audit(images: [fetched.result.imageID]) }
         try await call.send(QueryReply(content: .result(fetched.result)))
-        try await call.send(bulk: fetched.opened?.file ?? [])
+        if header.withImages { try await call.send(bulk: fetched.opened?.file ?? []) }
         fetched.opened?.memory?.leave()
       }
       group.cancelAll()
@@ -104,9 +108,29 @@ struct ResultRelay: Sendable {
       fetched.result.similarity = UInt32(
         Similarity.Likeness.percent(distance: candidate.distance))
     }
+    if let index = ranking.index {
+      guard let known = try await index.slice(candidate.image) else { return nil }
+      (fetched.result.series, fetched.result.slice) = (
+        known.series, known.slicesBefore + UInt64(candidate.frame) + 1
+      )
+      // An outdated catalogue may have images that this site may no longer open.
+      if !needsFiles, ranking.isCurrent, known.file.problem.isEmpty,
+        !user.checks.isSuspect(owner: known.file.owner)
+      {
+        (fetched.result.owner, fetched.result.tags) = (known.file.owner, known.file.tags)
+        return fetched
+      }
+    }
+    return try await fetch(candidate, into: fetched, turn)
+  }
+
+  private func fetch(_ candidate: Ranking.Candidate, into result: Fetched, _ turn: Turn)
+    async throws -> Fetched?
+  {
+    var fetched = result
     do {
       let opened = try await user.fetch(
-        candidate.image, header.maximumAgeMilliseconds, withFile: header.withImages, context,
+        candidate.image, header.maximumAgeMilliseconds, withFile: needsFiles, context,
         turn: turn
       ) { record in
         (fetched.result.owner, fetched.result.tags) = (record.owner, record.tags)
@@ -123,7 +147,11 @@ struct ResultRelay: Sendable {
         return nil
       }
       fetched.opened = opened
-      fetched.result.fileBytes = UInt64(opened.file.count)
+      if header.withImages { fetched.result.fileBytes = UInt64(opened.file.count) }
+      if header.withPreviews {
+        fetched.result.preview = Preview(
+          try await user.picture(of: opened, candidate.frame, side: Preview.side))
+      }
     } catch {
       let answer = RPCError(answering: error)
       if answer.code == .notFound { return nil }
@@ -131,7 +159,7 @@ struct ResultRelay: Sendable {
       fetched.fail(answer)
       // If the masters cannot reconstruct the original, they do not send the record either. Fetch
       // it separately.
-      if header.withImages, fetched.result.tags == nil,
+      if needsFiles, fetched.result.tags == nil,
         let record = try? await user.fetch(
           candidate.image, header.maximumAgeMilliseconds, withFile: false, context
         ).record

@@ -7,10 +7,11 @@ public enum Montage {
     public var rank: Int
     /// A short note on the similarity to the query.
     public var note: String
-    public var label: String
+    /// The caption.
+    public var lines: [String]
 
-    public init(image: ShownImage?, rank: Int, note: String, label: String) {
-      (self.image, self.rank, self.note, self.label) = (image, rank, note, label)
+    public init(image: ShownImage?, rank: Int, note: String, lines: [String]) {
+      (self.image, self.rank, self.note, self.lines) = (image, rank, note, lines)
     }
   }
 
@@ -27,26 +28,28 @@ public enum Montage {
   }
 
   /// Draws the sheet: the query at the left in its own frame, and the results in a grid beside it,
-  /// each with rank, note and label. Texts that are too long are shortened with dots.
+  /// each with rank, note and caption. Texts that are too long are shortened with dots.
   ///
   /// - Parameters:
+  ///   - lines: the caption of the query.
   ///   - region: marked on the query.
   ///   - results: in the order to draw.
   ///   - title: one line at the top. May be empty.
   ///   - remarks: lines at the bottom.
   /// - Returns: an 8-bit RGB PNG file.
   public static func render(
-    query: ShownImage, region: Region? = nil, results: [Result], title: String, subtitle: String,
+    query: ShownImage, lines: [String] = [], region: Region? = nil, results: [Result],
+    title: String, subtitle: String,
     remarks: [String] = []
   ) -> [UInt8] {
-    let layout = Layout(resultCount: results.count)
+    var layout = Layout(resultCount: results.count)
+    layout.lineCount = max(1, lines.count, results.map(\.lines.count).max() ?? 0)
     let remarkHeight = 20
     var sheet = Sheet(
       layout, title, subtitle,
       height: layout.height + (remarks.isEmpty ? 0 : 8) + remarks.count * remarkHeight)
     let card = layout.queryCard(row: 0)
-    sheet.drawQuery(
-      query, "query", "\(query.width) x \(query.height), \(query.bitsPerSample) bit", in: card)
+    sheet.drawQuery(query, "query", lines, in: card)
     if let region { sheet.canvas.mark(region, of: query, in: layout.picture(in: card)) }
     for (number, remark) in remarks.enumerated() {
       sheet.drawLine(
@@ -89,7 +92,7 @@ public enum Montage {
     let layout = Layout(columns: columns, rows: max(1, rows.count))
     var sheet = Sheet(layout, title, subtitle, height: layout.height)
     for (number, row) in rows.enumerated() {
-      sheet.drawQuery(row.picture, row.name, row.detail, in: layout.queryCard(row: number))
+      sheet.drawQuery(row.picture, row.name, [row.detail], in: layout.queryCard(row: number))
       for (column, result) in row.results.prefix(columns).enumerated() {
         sheet.drawResult(result, in: layout.resultCard(number * columns + column))
       }
@@ -125,10 +128,12 @@ public enum Montage {
     static let queryGap = 40
     static let maximumColumns = 5
     static let cardWidth = pictureSide + 2 * cardPadding
-    static let cardHeight = pictureSide + cardPadding + captionHeight
+    static let lineHeight = 19
 
     let columns: Int
     let rows: Int
+    /// Of the longest caption.
+    var lineCount = 1
 
     init(resultCount: Int) {
       // Distribute results evenly over the rows: three and three, not five and one.
@@ -142,24 +147,28 @@ public enum Montage {
       self.rows = rows
     }
 
+    var cardHeight: Int {
+      Self.pictureSide + Self.cardPadding + Self.captionHeight + (lineCount - 1) * Self.lineHeight
+    }
+
     var resultsLeft: Int { Self.margin + Self.cardWidth + Self.queryGap }
     var top: Int { Self.margin + Self.headingHeight }
     var width: Int {
       resultsLeft + columns * Self.cardWidth + (columns - 1) * Self.gap + Self.margin
     }
-    var height: Int { top + rows * Self.cardHeight + (rows - 1) * Self.gap + Self.margin }
+    var height: Int { top + rows * cardHeight + (rows - 1) * Self.gap + Self.margin }
 
     func queryCard(row: Int) -> Canvas.Rectangle {
       Canvas.Rectangle(
-        x: Self.margin, y: top + row * (Self.cardHeight + Self.gap), width: Self.cardWidth,
-        height: Self.cardHeight)
+        x: Self.margin, y: top + row * (cardHeight + Self.gap), width: Self.cardWidth,
+        height: cardHeight)
     }
 
     func resultCard(_ index: Int) -> Canvas.Rectangle {
       Canvas.Rectangle(
         x: resultsLeft + index % columns * (Self.cardWidth + Self.gap),
-        y: top + index / columns * (Self.cardHeight + Self.gap),
-        width: Self.cardWidth, height: Self.cardHeight)
+        y: top + index / columns * (cardHeight + Self.gap),
+        width: Self.cardWidth, height: cardHeight)
     }
 
     func picture(in card: Canvas.Rectangle) -> Canvas.Rectangle {
@@ -168,7 +177,7 @@ public enum Montage {
         height: Self.pictureSide)
     }
 
-    /// The left edge and the tops of both lines of a caption.
+    /// The left edge and the tops of the heading and of the first line of a caption.
     func captionLines(
       _ card: Canvas.Rectangle
     ) -> (left: Double, first: Double, second: Double) {
@@ -206,17 +215,23 @@ public enum Montage {
     }
 
     mutating func drawQuery(
-      _ query: ShownImage, _ name: String, _ detail: String, in card: Canvas.Rectangle
+      _ query: ShownImage, _ name: String, _ caption: [String], in card: Canvas.Rectangle
     ) {
       canvas.fill(card, Palette.card, cornerRadius: Layout.cornerRadius)
       drawPicture(query, in: layout.picture(in: card))
       canvas.stroke(card, Palette.accent, lineWidth: 3, cornerRadius: Layout.cornerRadius)
       let lines = layout.captionLines(card)
-      for (text, style, y) in [
-        (name, Palette.query, lines.first), (detail, Palette.label, lines.second),
-      ] {
-        let shown = style.shortened(text, to: Double(Layout.pictureSide))
-        canvas.draw(shown, x: lines.left, y: y, style: style)
+      let shown = Palette.query.shortened(name, to: Double(Layout.pictureSide))
+      canvas.draw(shown, x: lines.left, y: lines.first, style: Palette.query)
+      drawCaption(caption, in: card)
+    }
+
+    private mutating func drawCaption(_ caption: [String], in card: Canvas.Rectangle) {
+      let lines = layout.captionLines(card)
+      for (number, text) in caption.enumerated() {
+        canvas.draw(
+          Palette.label.shortened(text, to: Double(Layout.pictureSide)), x: lines.left,
+          y: lines.second + Double(number * Layout.lineHeight), style: Palette.label)
       }
     }
 
@@ -231,8 +246,7 @@ public enum Montage {
       let text = Palette.distance.shortened(result.note, to: room)
       let right = lines.left + side - Palette.distance.width(of: text)
       canvas.draw(text, x: right, y: lines.first + 1.5, style: Palette.distance)
-      let shown = Palette.label.shortened(result.label, to: side)
-      canvas.draw(shown, x: lines.left, y: lines.second, style: Palette.label)
+      drawCaption(result.lines, in: card)
     }
 
     private mutating func drawPicture(_ image: ShownImage?, in rectangle: Canvas.Rectangle) {

@@ -224,7 +224,7 @@ struct ModelAttackCommand: ToolCommand {
         let bytes = try? Files.contents(of: "\(data)/\(result.path)", limitBytes: 256 << 20)
         return Montage.Result(
           image: bytes.flatMap { PictureFiles.picture(of: $0) }, rank: rank + 1,
-          note: "distance \(result.distance)", label: result.name)
+          note: "distance \(result.distance)", lines: [result.name])
       }
     }
     let bits = before.code.hammingDistance(to: after.code)

@@ -12,20 +12,30 @@ public struct DescriptorSet: Sendable {
     /// Index of the frame in the file, starting from 0.
     public var frame: UInt32
     public var descriptor: Descriptor
-    /// Equal for all pictures of a patient. A search returns only one of them.
+    /// Equal for all pictures of a patient.
     public var patient: UInt64
+    public var place: SeriesPlace
 
-    public init(image: ImageID, frame: UInt32, descriptor: Descriptor, patient: UInt64) {
-      (self.image, self.frame, self.descriptor, self.patient) = (image, frame, descriptor, patient)
+    public init(
+      image: ImageID, frame: UInt32, descriptor: Descriptor, patient: UInt64,
+      place: SeriesPlace = SeriesPlace()
+    ) {
+      (self.image, self.frame, self.descriptor) = (image, frame, descriptor)
+      (self.patient, self.place) = (patient, place)
     }
   }
 
   /// A result of a search.
-  public struct Match: Sendable, Equatable {
+  public struct Match: Sendable, Comparable {
     public var image: ImageID
     public var frame: UInt32
     public var patient: UInt64
+    public var series: UInt32
     public var distance: Int
+
+    public static func < (left: Match, right: Match) -> Bool {
+      (left.distance, left.image, left.frame) < (right.distance, right.image, right.frame)
+    }
   }
 
   struct Chunk: Sendable {
@@ -34,6 +44,7 @@ public struct DescriptorSet: Sendable {
     var images: [ImageID] = []
     var frames: [UInt32] = []
     var patients: [UInt64] = []
+    var places: [SeriesPlace] = []
 
     static let entryCount = 4096
     private static let block = SFMEDIR_DESCRIPTOR_BLOCK
@@ -50,7 +61,7 @@ public struct DescriptorSet: Sendable {
           descriptor: Descriptor(
             appearance: values[..<Descriptor.appearanceBytes],
             content: Array(values[Descriptor.appearanceBytes...])),
-          patient: patients[entry])
+          patient: patients[entry], place: places[entry])
       }
       set {
         let first = Self.position(entry, 0)
@@ -63,7 +74,7 @@ public struct DescriptorSet: Sendable {
           }
         }
         (images[entry], frames[entry]) = (newValue.image, newValue.frame)
-        patients[entry] = newValue.patient
+        (patients[entry], places[entry]) = (newValue.patient, newValue.place)
       }
     }
 
@@ -71,6 +82,7 @@ public struct DescriptorSet: Sendable {
       images.append(entry.image)
       frames.append(entry.frame)
       patients.append(entry.patient)
+      places.append(entry.place)
       self[images.count - 1] = entry
     }
 
@@ -78,6 +90,7 @@ public struct DescriptorSet: Sendable {
       images.removeLast()
       frames.removeLast()
       patients.removeLast()
+      places.removeLast()
     }
 
     /// - Parameter distances: memory for ``entryCount`` values.
@@ -113,57 +126,59 @@ public struct DescriptorSet: Sendable {
 
   // MARK: - Searching
 
-  /// The best picture of each of the nearest patients, sorted by distance, image and frame.
-  public func nearest(to query: DescriptorQuery, patients limit: Int) -> [Match] {
+  /// The best picture of each of the nearest units, sorted by distance, image and frame.
+  public func nearest(
+    _ limit: Int, oneFor unit: ResultUnit, to query: DescriptorQuery,
+    in scope: SearchScope = SearchScope()
+  ) -> [Match] {
     guard limit > 0, count > 0 else { return [] }
-    let distances = self.distances(to: query)
+    let distances = self.distances(to: query, in: scope)
     // A patient may have thousands of pictures that are closer than those of any other patient.
-    var wanted = 16 * limit
+    var wanted = unit == .picture ? limit : 16 * limit
     while true {
-      let matches = Self.firstOfEachPatient(nearest(wanted, by: distances), limit)
-      if matches.count == limit || wanted >= count { return matches }
+      let pictures = nearest(wanted, by: distances)
+      let matches = unit.first(limit, of: pictures)
+      if matches.count == limit || pictures.count < wanted { return matches }
       wanted *= 8
     }
   }
 
-  /// The nearest pictures of all patients, sorted by distance, image and frame.
-  public func nearestPictures(to query: DescriptorQuery, _ limit: Int) -> [Match] {
-    guard limit > 0, count > 0 else { return [] }
-    return Array(nearest(limit, by: distances(to: query)).prefix(limit))
-  }
+  /// The distance of a picture outside the scope. The largest real one is 64 * 254^2.
+  private static let excluded: UInt32 = 1 << 23
 
-  private func distances(to query: DescriptorQuery) -> [UInt32] {
+  private func distances(to query: DescriptorQuery, in scope: SearchScope) -> [UInt32] {
     let room = chunks.count * Chunk.entryCount
     return [UInt32](unsafeUninitializedCapacity: room) { distances, written in
       for (number, chunk) in chunks.enumerated() {
-        chunk.distances(
-          to: query, into: distances.baseAddress! + number * Chunk.entryCount)
+        let start = distances.baseAddress! + number * Chunk.entryCount
+        chunk.distances(to: query, into: start)
+        if scope.admitsAll { continue }
+        for (entry, place) in chunk.places.enumerated() where !scope.admits(place) {
+          start[entry] = Self.excluded
+        }
       }
       written = count
     }
   }
 
-  /// At least `wanted` of the nearest pictures, sorted.
+  /// At least `wanted` of the nearest pictures, or all in the scope, sorted.
   private func nearest(_ wanted: Int, by distances: [UInt32]) -> [Match] {
-    let radius = Self.radius(holding: min(wanted, count), distances)
+    let radius = min(Self.radius(holding: wanted, distances), Self.excluded)
     var matches: [Match] = []
     for (position, distance) in distances.enumerated() where distance < radius {
       let (chunk, entry) = (chunks[position / Chunk.entryCount], position % Chunk.entryCount)
       matches.append(
         Match(
           image: chunk.images[entry], frame: chunk.frames[entry], patient: chunk.patients[entry],
-          distance: Int(distance)))
+          series: chunk.places[entry].series, distance: Int(distance)))
     }
-    return matches.sorted {
-      ($0.distance, $0.image, $0.frame) < ($1.distance, $1.image, $1.frame)
-    }
+    return matches.sorted()
   }
 
   /// A radius that contains at least `wanted` pictures and few more.
   private static func radius(holding wanted: Int, _ distances: [UInt32]) -> UInt32 {
-    // The largest distance, 64 * 254^2, is below 2^23.
     let shift: UInt32 = 8
-    var counts = [Int](repeating: 0, count: 1 << (23 - Int(shift)))
+    var counts = [Int](repeating: 0, count: Int(excluded >> shift) + 1)
     for distance in distances { counts[Int(distance >> shift)] += 1 }
     var sum = 0
     for (bucket, count) in counts.enumerated() {
@@ -171,15 +186,5 @@ public struct DescriptorSet: Sendable {
       if sum >= wanted { return UInt32(bucket + 1) << shift }
     }
     return .max
-  }
-
-  /// The first picture of each patient, in the same order.
-  public static func firstOfEachPatient(_ pictures: [Match], _ limit: Int) -> [Match] {
-    var seen: Set<UInt64> = []
-    var first: [Match] = []
-    for picture in pictures where first.count < limit && seen.insert(picture.patient).inserted {
-      first.append(picture)
-    }
-    return first
   }
 }

@@ -19,6 +19,9 @@ public struct DescriptorTable: Sendable {
 
   public func contains(_ image: ImageID) -> Bool { firsts[image] != nil }
 
+  /// One of the image's pictures.
+  public func entry(of image: ImageID) -> Entry? { firsts[image].map { pictures[Int($0)] } }
+
   /// Adds a picture. If the pictures of an image change, remove the image first.
   public mutating func insert(_ entry: Entry) {
     precondition(pictures.count < Self.maximumCount, "\(pictures.count) pictures")

@@ -3,6 +3,7 @@ import DaemonSupport
 import MasterCloud
 import RPC
 import Replication
+import SQLite
 
 extension MasterService: NodeService {}
 extension WitnessService: NodeService {}

@@ -135,12 +135,12 @@ extension ImageOwnerLimits {
 extension CollectionRule {
   fileprivate init(_ table: ConfigurationTable) throws(ConfigurationError) {
     // A forgotten condition would share every image.
-    guard ["tag", "modality", "body_part"].contains(where: table.has) else {
-      throw table.invalid("tag", "a rule needs tag, modality or body_part")
+    guard ["label", "modality", "body_part"].contains(where: table.has) else {
+      throw table.invalid("label", "a rule needs label, modality or body_part")
     }
     self.init(
-      tag: try table.optionalString("tag"),
-      value: table.has("tag") ? try table.string("value") : "",
+      label: try table.optionalString("label"),
+      value: table.has("label") ? try table.string("value") : "",
       modality: try table.optionalString("modality"),
       bodyPart: try table.optionalString("body_part"),
       collection: try table.name("collection"),

@@ -30,7 +30,7 @@ import Testing
         thief.tries(MasterCloudMethods.deleteImage, .init(imageID: id), at: "mcs-1"),
         thief.tries(ImageOwnerMethods.removeImage, .init(imageID: id), at: "mo-2"),
         thief.tries(ImageOwnerMethods.removeImage, .init(imageID: id), at: "mo-1"),
-        thief.tries(ImageUserMethods.listImages, .init(), at: "mu-2"),
+        thief.tries(ImageUserMethods.userStatus, .init(), at: "mu-2"),
       ]
       #expect(attempts.allSatisfy { $0 == .permissionDenied }, "\(attempts)")
       #expect(

@@ -13,7 +13,7 @@ import Testing
         cluster.admin,
         try cluster.files(in: await cluster.phantoms(6)).filter { $0.hasSuffix(".dcm") }
       )
-      let id = try await admin.ids("upload", paths[0], "--tag", "patient=4711")[0]
+      let id = try await admin.ids("upload", paths[0], "--label", "patient=4711")[0]
       try await admin.lines("collection", "add", "research")
       let shared = try await admin.ids("upload", paths[1], "--collection", "research")
       #expect(try await north.ids("ls", "--all") == [])

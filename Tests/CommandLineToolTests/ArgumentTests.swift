@@ -36,7 +36,7 @@ import Testing
 
   @Test func uploadOptions() throws {
     let command = try parse(
-      "upload a b/ -r --tag x=1 --tag y=a=b -j 8 --json --config c.toml --timeout 5",
+      "upload a b/ -r --label x=1 --label y=a=b -j 8 --json --config c.toml --timeout 5",
       UploadCommand.self)
     #expect(command.paths == ["a", "b/"])
     #expect(command.recursive && command.outputOptions.json)
@@ -54,7 +54,7 @@ import Testing
     for tags in [Array(repeating: "a=b", count: 65), [long], ["a=\0"]] {
       #expect(throws: ValidationError.self) { try UploadCommand.tags(tags) }
     }
-    #expect(exitCode("upload a --tag \(long)") == 64)
+    #expect(exitCode("upload a --label \(long)") == 64)
   }
 
   /// "=" and the combining mark after it form one `Character`.
@@ -154,7 +154,7 @@ import Testing
   }
 
   @Test(arguments: [
-    "upload", "upload a --tag novalue", "upload a --tag =x", "upload a -j 0", "query",
+    "upload", "upload a --label novalue", "upload a --label =x", "upload a -j 0", "query",
     "query i -k 0", "query i -k 1001", "query i --region 1,2,3", "query i --region 1,2,3,0",
     "query i --region 1,2,x,4", "query i --region 70000,2,3,4",
     "query i --region 1,2,3,4 --by-code", "get zz -o f", "get 0011 -o f",
@@ -169,7 +169,9 @@ import Testing
     "keys retire authority 1", "keys rotate identity",
     "member add anna --role reader --out f --hours 0",
     "emergency", "study withhold", "study rm", "study rm 1.2 --patient 4", "study get 1.2",
-    "outcome import", "grant add research", "rpc list --address h:1 --role reader",
+    "label", "label a", "label a=b", "label a b=", "ls --plane up", "ls --age 9-3",
+    "ls --since 2026-02-30", "query a --by-code --modality CT", "grant add research",
+    "rpc list --address h:1 --role reader",
     "rpc call", "rpc call A/B --metadata x", "rpc call A/B --metadata =x", "rpc describe",
     "rpc list --node a --address h:1 --role mcs", "rpc list --address h:1", "rpc list --role mcs",
     "rpc list --address h --role mcs", "rpc list --address h:1 --role operator",
@@ -185,8 +187,9 @@ import Testing
   ]) func usageErrorsExitWith64(_ line: String) { #expect(exitCode(line) == 64) }
 
   @Test(arguments: [
-    "collection add research", "study withhold --patient 4711", "study list",
-    "study rm --patient 4", "study get 1.2 --out d", "outcome import a.csv",
+    "collection add research", "study withhold --patient 4711",
+    "ls --modality CT,MR --age 60- --text a --label b",
+    "study rm --patient 4", "study get 1.2 --out d", "label --import a.csv",
     "decision sign 5f0c91ab",
     "erasure receipt 1798171200000 --receipt f", "grant add mo-1:research north/mu-2",
     "grant withdraw research north", "keys rewrap --wait", "keys retire image 1", "login",

@@ -1,15 +1,71 @@
+import Base
+import ClusterClient
 import Messages
+import Terminal
+import TestSupport
 import Testing
 
 @testable import CommandLineTool
 
-@Suite struct LabelTests {
-  @Test func labelsLeaveOutWithheldPatientsAndTexts() {
-    let outcome = CaseOutcome(code: "C71", system: "ICD-10", source: "report", text: "Mr Miller")
-    let tags = ImageTags(width: 8, dicom: DicomTags(patientID: "4711"), outcome: outcome)
-    var labels = OutcomeExportCommand.Labels()
-    labels.add(OwnImage(imageID: [1], tags: tags, withheld: true))
-    labels.add(OwnImage(imageID: [2], tags: tags))
-    #expect(labels.rows == ["02,1,\"C71\",\"ICD-10\",\"report\"\n"])
+@Suite struct LabelFileTests {
+  private func rows(_ text: String, path: String = "a.csv") throws -> [LabelRow] {
+    try LabelFile.rows(of: Array(text.utf8), path: path)
+  }
+
+  @Test func aSpreadsheetIsRead() throws {
+    let text =
+      "\u{FEFF}Report;Accession Number;SeriesInstanceUID;Tumour Grade;\r\n"
+      + "\"a;\"\"b\"\"\r\nc\"; A1 ;;;7\r\n;;;;\r\n;A1;1.2.3;(none);\r\n"
+    let rows = try rows(text)
+    #expect(rows.map(\.target) == [.accession("A1"), .uid("1.2.3")])
+    #expect(rows.map(\.origin) == ["a.csv line 2", "a.csv line 5"])
+    #expect(
+      rows.map(\.labels) == [
+        [Label(key: "report", value: "a;\"b\"\nc")], [Label(key: "tumour_grade")],
+      ])
+  }
+
+  @Test func pathsAreRelativeToTheFile() throws {
+    let folder = try TemporaryDirectory()
+    try folder.write("a.png", text: "")
+    let rows = try rows("path,a\na.png,1\nb.png,1", path: folder.path("labels.csv"))
+    #expect(rows.map(\.target) == [.path(folder.path("a.png")), .path("b.png")])
+  }
+
+  @Test(arguments: [
+    ",,C1", "A,,C1,", "A,\"", ",17,C1", "A,," + String(repeating: "x", count: 2000),
+  ])
+  func aWrongRowIsNamedByItsLine(row: String) {
+    let failure = #expect(throws: CommandFailure.self) {
+      try rows("accession,id,diagnosis\n\n\(row)")
+    }
+    #expect(failure?.message.hasPrefix("a.csv line 3: ") == true && failure?.status == .badInput)
+  }
+
+  @Test func anHL7ResultBecomesLabels() throws {
+    let order =
+      ["OBR", "1", "", "A1"] + Array(repeating: "", count: 18) + ["20260305", "", "SP", "F"]
+    let message = [
+      "MSH|^~\\&|LIS|H|X|H|20260305||ORU^R01|1|P|2.5", "PID|1||P1", order.joined(separator: "|"),
+      "OBX|1|CE|dx||C64^Kidney cancer^I10||||||F",
+    ]
+    let row = try #require(try rows(message.joined(separator: "\r")).first)
+    #expect(
+      row.target == .accession("A1") && row.patientIDs == ["P1"] && row.origin == "a.csv line 3")
+    #expect(row.labels.map(\.value) == ["C64", "ICD-10", "pathology", "20260305", "Kidney cancer"])
+  }
+
+  @Test func theExportLeavesOutWithheldPatientsAndReportsAndCanBeImported() throws {
+    let labels = [
+      Label(key: "diagnosis", value: "a, \"b\""), Label(key: "report", value: "Miller"),
+    ]
+    let tags = ImageTags(labels: labels, dicom: DicomTags(patientID: "4711"))
+    let id = try #require(ImageID([UInt8](repeating: 2, count: 16)))
+    var sheet = LabelSheet()
+    sheet.add(OwnImage(imageID: [1], tags: tags, withheld: true))
+    sheet.add(OwnImage(imageID: id.bytes, tags: tags))
+    let rows = try rows(sheet.text)
+    #expect(rows.map(\.target) == [.id(id)])
+    #expect(rows.first?.labels == [Label(key: "group", value: "1"), labels[0]])
   }
 }

@@ -12,11 +12,12 @@ import Testing
   private func tags() -> ImageTags {
     ImageTags(
       fileName: "a.dcm", format: "dicom", width: 512, height: 256, frames: 3, fileBytes: 7,
-      fileDigest: [0xAB], tags: [TagEntry(key: "study", value: "x")])
+      fileDigest: [0xAB], labels: [Label(key: "study", value: "x")])
   }
 
   private let tagKeys = [
-    "file_name", "format", "width", "height", "frames", "file_bytes", "file_sha256", "tags",
+    "file_name", "format", "width", "height", "frames", "file_bytes", "file_sha256", "modality",
+    "plane", "patient", "labels",
   ]
 
   @Test func queryResultsHaveStableKeys() {
@@ -31,8 +32,8 @@ import Testing
     #expect(answer.line.string("path") == "out/x")
     #expect(answer.safeName == "01-s087-01010101-a.dcm")
     #expect(
-      QueryAnswer.table([answer], withPaths: false).lines()[1]
-        == "   1  very alike  01010101010101010101010101010101  a.dcm         dicom 512x256x3   7 B"
+      QueryAnswer.table([answer]).lines()[1]
+        == "   1  very alike  01010101010101010101010101010101  dicom     a.dcm   out/x       study=x"
     )
     let byCode = QueryAnswer(result: result, byCode: true)
     #expect(byCode.line.keys == common + ["distance"] + tagKeys)

@@ -83,7 +83,7 @@ import Testing
         default: file[index] = random.next()
         }
       }
-      _ = try? ImportedOutcome.read(file)
+      _ = try? HL7Result.read(file[...])
       _ = try? DicomObject(prefix: file).reportText
       guard let result = try? pseudonymiser.pseudonymise(file) else { continue }
       try #require(Pseudonymiser.restore(result.file, remainder: result.remainder) == file)

@@ -31,28 +31,28 @@ import Testing
     }
   }
 
-  @Test(arguments: ["\r", "\n", "\r\n"]) func onlyFinalResultsAreOutcomes(end: String) throws {
+  @Test(arguments: ["\r", "\n", "\r\n"]) func onlyFinalResultsAreRead(end: String) throws {
     let expected = [
-      ImportedOutcome(
-        accession: "A1", code: "C71.1", system: "ICD-10", source: "pathology", date: "20240305",
+      HL7Result(
+        accession: "A1", code: "C71.1", system: "ICD-10", isPathology: true, date: "20240305",
         text: "Glioma\nH&E stain\nGrade 4\nDone", patientIDs: ["7", "8"]),
-      ImportedOutcome(accession: "A3", source: "report", text: "Normal", patientIDs: ["7", "8"]),
+      HL7Result(accession: "A3", text: "Normal", patientIDs: ["7", "8"]),
     ]
-    #expect(try ImportedOutcome.read(Array(hl7.replacing("\n", with: end).utf8)) == expected)
+    var results = try HL7Result.read(Array(hl7.replacing("\n", with: end).utf8)[...])
+    for index in results.indices { results[index].line = 0 }
+    #expect(results == expected)
   }
 
-  @Test func aSpreadsheetIsRead() throws {
-    let text = "\u{FEFF}Text;Accession;date\r\n\"a;\"\"b\"\"\r\nc\"; A1 ;2024-02-29\r\n;;\r\n"
-    let expected = ImportedOutcome(
-      accession: "A1", source: "report", date: "20240229", text: "a;\"b\"\nc")
-    #expect(try ImportedOutcome.read(Array(text.utf8)) == [expected])
-  }
-
-  @Test(arguments: [",C1,,", "A,,,", "A,Ann Miller,,", "A,C1,rumour,", "A,C1,,2023-02-29", "A,\""])
-  func aWrongRowIsNamedByItsLine(row: String) {
-    let error = #expect(throws: OutcomeError.self) {
-      try ImportedOutcome.read(Array("accession,code,source,date\n\n\(row)".utf8))
-    }
-    #expect(error?.description.hasPrefix("line 3: ") == true)
+  @Test(arguments: [
+    ("1\\0\\0\\0\\1\\0", ImagePlane.axial), ("1\\0\\0\\0\\0.87\\-0.5", .axial),
+    ("1\\0\\0\\0\\0\\-1", .coronal), ("0\\1\\0\\0\\0\\-1", .sagittal),
+    ("1\\0\\0\\0\\0.71\\0.71", .oblique), ("0\\0\\0\\0\\0\\0", nil), ("1\\0\\0\\0\\nan\\0", nil),
+    ("1\\0", nil),
+  ]) func theOrientationGivesThePlane(cosines: String, plane: ImagePlane?) {
+    let slice = DataSet([DicomTag(0x0020, 0x0037, .ds): cosines])
+    var (group, enhanced) = (DataSet(), DataSet())
+    group.set(DicomTag(0x0020, 0x9116, .sq), items: [slice])
+    enhanced.set(DicomTag(0x5200, 0x9230, .sq), items: [DataSet(), group, DataSet()])
+    #expect(ImagePlane(of: slice) == plane && ImagePlane(of: enhanced) == plane)
   }
 }

@@ -40,7 +40,8 @@ import Testing
     mcs witness operator auditor: ConsensusStatus
     mcs operator: ListStateMarks ListBadShadows StartScrub SlaveStatus
     mu: SearchImages StreamChanges FetchRegions
-    reader: QueryImages OpenPage GetImage ImageUser/ListImages
+    reader: QueryImages OpenPage GetImage 
+    reader uploader: ListSeries
     reader operator: UserStatus
     gateway: Similar
     mo mu: FollowModels
@@ -52,7 +53,7 @@ import Testing
     uploader: DiscardRefused SyncDay SendInstance
     uploader: CheckImages RemoveImage ImageOwner/RestoreImage MoveImage ListOwnImages
     uploader operator: OwnerStatus GatewayStatus RetryRefused
-    uploader: ImportOutcome
+    uploader: LabelImages
     uploader officer: WithholdPatient
     mo: CheckExcluded
     operator officer: ShowCampaigns AcceptCampaign LeaveCampaign MemberStatus CheckPictures

@@ -51,13 +51,13 @@ final class OwnerFixture: Sendable {
   }
 
   func open(
-    _ bytes: [UInt8], name: String = "a.png", tags: [TagEntry] = [], into collection: String = "",
+    _ bytes: [UInt8], name: String = "a.png", labels: [Label] = [], into collection: String = "",
     timeout: Duration = .seconds(300)
   ) async throws -> ClientCall<StoreImageHeader, StoreImageReply> {
     let call = try await client.open(
       ImageOwnerMethods.storeImage, CallOptions(timeout: timeout))
     let header = StoreImageHeader(
-      fileName: name, fileBytes: UInt64(bytes.count), tags: tags, collection: collection)
+      fileName: name, fileBytes: UInt64(bytes.count), labels: labels, collection: collection)
     try await call.send(header)
     try await call.send(bulk: bytes)
     try await call.finishSending()
@@ -65,10 +65,11 @@ final class OwnerFixture: Sendable {
   }
 
   func store(
-    _ bytes: [UInt8], name: String = "a.png", tags: [TagEntry] = [], into collection: String = "",
+    _ bytes: [UInt8], name: String = "a.png", labels: [Label] = [], into collection: String = "",
     timeout: Duration = .seconds(300)
   ) async throws -> StoreImageReply {
-    try await open(bytes, name: name, tags: tags, into: collection, timeout: timeout).receiveOnly()
+    try await open(bytes, name: name, labels: labels, into: collection, timeout: timeout)
+      .receiveOnly()
   }
 
   func ask<Request, Reply>(
@@ -142,13 +143,13 @@ final class OwnerFixture: Sendable {
     await fixture.stop()
   }
 
-  @Test func unusableTagsAreRefused() async throws {
+  @Test func unusableLabelsAreRefused() async throws {
     let fixture = try OwnerFixture()
-    let tag = TagEntry(key: "k", value: String(repeating: "v", count: 2000))
+    let tag = Label(key: "k", value: String(repeating: "v", count: 2000))
     let error = await refusalOf {
-      _ = try await fixture.store(TestImages.png(), tags: [tag])
+      _ = try await fixture.store(TestImages.png(), labels: [tag])
     }
-    #expect((error?.code, error?.reason) == (.invalidArgument, "UnusableTags"))
+    #expect((error?.code, error?.reason) == (.invalidArgument, "UnusableLabels"))
     #expect(fixture.master.calls(MasterCloudMethods.putImage) == 0)
     await fixture.stop()
   }
@@ -195,8 +196,8 @@ final class OwnerFixture: Sendable {
   @Test func masterSeesNoPlaintext() async throws {
     let fixture = try OwnerFixture()
     let file = TestImages.dicom(side: 128)
-    let tag = TagEntry(key: "patient", value: "Erika Mustermann")
-    _ = try await fixture.store(file, name: "mustermann-erika.dcm", tags: [tag])
+    let tag = Label(key: "patient", value: "Erika Mustermann")
+    _ = try await fixture.store(file, name: "mustermann-erika.dcm", labels: [tag])
     let received = try #require(fixture.master.received().first)
     let bytes = received.record.encoded() + received.sealed
     for secret in ["mustermann", "Mustermann", "patient", "PHANTOM", "synthetic"] {

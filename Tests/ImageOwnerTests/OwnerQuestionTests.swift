@@ -87,7 +87,7 @@ import Testing
   /// Each image may have 60 KiB of tags, but a page must fit into one message.
   @Test func pagesFitIntoAMessage() async throws {
     let fixture = try OwnerFixture(network: await .withRealMaster())
-    let tag = TagEntry(key: "k", value: String(repeating: "v", count: 1000))
+    let tag = Label(key: "k", value: String(repeating: "v", count: 1000))
     for index in 0..<12 {
       _ = try await fixture.store(
         TestImages.png(index), tags: Array(repeating: tag, count: 60))

@@ -24,7 +24,7 @@ import Testing
     cache = InputCache(folder: folder.path("inputs"), isOn: true, reserveBytes: 0)
     fixture = try OwnerFixture(network: await .withRealMaster(), inputs: cache)
     for file in files {
-      ids.append(try await fixture.store(file, tags: [.init(key: "patient", value: "7")]).imageID)
+      ids.append(try await fixture.store(file, labels: [.init(key: "patient", value: "7")]).imageID)
     }
   }
 

@@ -14,20 +14,20 @@ import Testing
 /// Collections, withheld patients and new keys, with a real master.
 @Suite struct ResealingTests {
   private let fixture: OwnerFixture
-  private let patient = [TagEntry(key: "patient", value: "4711")]
+  private let patient = [Label(key: "patient", value: "4711")]
 
   init() async throws {
     let rules = [
-      CollectionRule(tag: "ward", value: "closed", collection: "default"),
-      CollectionRule(tag: "consent", value: "yes", collection: "research"),
+      CollectionRule(label: "ward", value: "closed", collection: "default"),
+      CollectionRule(label: "consent", value: "yes", collection: "research"),
     ]
     fixture = try OwnerFixture(network: await .withRealMaster(), rules: rules)
   }
 
-  private func store(_ index: Int, _ tags: [TagEntry] = [], into collection: String = "")
+  private func store(_ index: Int, _ labels: [Label] = [], into collection: String = "")
     async throws -> [UInt8]
   {
-    try await fixture.store(TestImages.png(index), tags: tags, into: collection).imageID
+    try await fixture.store(TestImages.png(index), labels: labels, into: collection).imageID
   }
 
   private func record(_ id: [UInt8]) async throws -> ImageRecord {
@@ -57,10 +57,10 @@ import Testing
   }
 
   @Test func theUploaderOrElseTheFirstMatchingRuleChoosesTheCollection() async throws {
-    let consent = TagEntry(key: "consent", value: "yes")
+    let consent = Label(key: "consent", value: "yes")
     let ids = try await [
-      store(0, [consent]), store(1, [TagEntry(key: "consent", value: "no")]),
-      store(2, [consent, TagEntry(key: "ward", value: "closed")]),
+      store(0, [consent]), store(1, [Label(key: "consent", value: "no")]),
+      store(2, [consent, Label(key: "ward", value: "closed")]),
       store(3, [consent], into: "default"),
     ]
     for id in ids {
@@ -83,7 +83,7 @@ import Testing
     #expect(try await store(0, patient, into: "research") == id)
     let after = try await record(id)
     #expect(after.collection == "research" && after.sealedTag == before.sealedTag)
-    #expect(try ImageOpener(keys: TestImages.keys()).open(after).tags.tags == patient)
+    #expect(try ImageOpener(keys: TestImages.keys()).open(after).tags.labels == patient)
     #expect(try await original(id) == TestImages.png(0))
     await fixture.stop()
   }

@@ -93,9 +93,9 @@ import Testing
   @Test func otherSitesGetPseudonymsAndTheOwnSiteGetsTheOriginal() async throws {
     let id = try await store(slice(), into: "research").imageID
     try await store(slice(2))
-    let tags = [TagEntry(key: "patient", value: "P-4711")]
+    let labels = [Label(key: "patient", value: "P-4711")]
     let png = try await fixture.store(
-      TestImages.png(), name: "MILLER.png", tags: tags, into: "research")
+      TestImages.png(), name: "MILLER.png", labels: labels, into: "research")
     for id in [id, png.imageID] {
       let far = try await fetchElsewhere(id)
       #expect(far.record.sealedIdentity.isEmpty && far.record.sealedRemainder.isEmpty)
@@ -158,7 +158,10 @@ import Testing
     let position = try await changes(since: nil).position
     let corrected = try await store(slice(1, [.patientName: "MUELLER"]))
     #expect(corrected.removedIDs == [first])
-    #expect(try await changes(since: position).changes.filter(\.deleted).map(\.imageID) == [first])
+    #expect(
+      try await changes(since: position).changes.filter { $0.record == nil }.map(\.imageID) == [
+        first
+      ])
     try await undo(first)
     #expect(try await listed().map(\.imageID) == [first])
     try await store(slice(1, [.patientName: "MUELLER"]))
@@ -197,7 +200,7 @@ import Testing
     return note
   }
 
-  private func forward(_ set: DataSet, tags: [TagEntry] = [], into collection: String = "") async
+  private func forward(_ set: DataSet, labels: [Label] = [], into collection: String = "") async
     -> RPCError?
   {
     await refusalOf {
@@ -207,7 +210,7 @@ import Testing
       let file = set.file()
       try await call.send(
         StoreImageHeader(
-          fileName: "a.dcm", fileBytes: UInt64(file.count), tags: tags, collection: collection))
+          fileName: "a.dcm", fileBytes: UInt64(file.count), labels: labels, collection: collection))
       // An early refusal arrives as the reply.
       try? await call.send(bulk: file)
       try? await call.finishSending()
@@ -217,7 +220,8 @@ import Testing
 
   @Test func aGatewayRemovesLittleAndChoosesNothing() async {
     #expect(await forward(slice(), into: "research")?.code == .permissionDenied)
-    #expect(await forward(slice(), tags: [.init(key: "a", value: "b")])?.code == .permissionDenied)
+    #expect(
+      await forward(slice(), labels: [.init(key: "a", value: "b")])?.code == .permissionDenied)
     for shade in 1...2 { #expect(await forward(slice(shade: shade)) == nil) }
     for set in [slice(shade: 3), note] { #expect(await forward(set)?.reason == "TooManyRemovals") }
     #expect(fixture.network.audit.alarms.count == 1)
@@ -226,18 +230,16 @@ import Testing
     await fixture.stop()
   }
 
-  @Test func notesCopiesAndOutcomesDoNotReachOtherPatients() async throws {
+  @Test func notesCopiesAndLabelsDoNotReachOtherPatients() async throws {
     let other: [DicomTag: String] = [.studyUID: "1.9", .patientID: "2"]
     try await store(slice(1, other))
     #expect(await fixture.refusal(slice(shade: 2).file())?.reason == "InstanceConflict")
     #expect(try await store(note).removedIDs == [])
     #expect(try await store(slice(2, other)).dropped == "")
-    let request = ImportOutcomeRequest(
-      accession: "A-0815", outcome: .init(code: "C71", source: "report"))
     let refusal = await refusalOf {
-      _ = try await fixture.ask(ImageOwnerMethods.importOutcome, request)
+      _ = try await label(.accession("A-0815"), ["diagnosis": "C71"])
     }
-    #expect(refusal?.reason == "AmbiguousAccession")
+    #expect(refusal?.reason == "SeveralPatients")
     await fixture.stop()
   }
 
@@ -270,7 +272,7 @@ import Testing
     let sealer = ImageSealer(
       owner: "mo-1", models: fixture.owner.models.set, keys: TestImages.keys(), pseudonymises: false
     )
-    let file = try PlainImage(bytes: slice(1, [.modality: "US"]).file(), path: "a.dcm", tags: [])
+    let file = try PlainImage(bytes: slice(1, [.modality: "US"]).file(), path: "a.dcm", labels: [])
     #expect(try sealer.seal(file, into: "default").tags.burntInText)
     await fixture.stop()
   }
@@ -313,32 +315,84 @@ import Testing
     await fixture.stop()
   }
 
-  @Test func theBestOutcomeReachesEarlierAndLaterImagesAndItsTextStays() async throws {
-    func add(_ code: String, _ source: String, to accession: String = "A-0815") async throws
-      -> [UInt64]
-    {
-      let outcome = CaseOutcome(code: code, source: source, date: "20200304")
-      let reply = try await fixture.ask(
-        ImageOwnerMethods.importOutcome, .init(accession: accession, outcome: outcome))
-      return [reply.images, reply.changed]
+  /// Returns the numbers of matching and of changed images.
+  @discardableResult private func label(
+    _ target: LabelImagesRequest.Target, _ labels: KeyValuePairs<String, String>,
+    patients: [String] = []
+  ) async throws -> [UInt64] {
+    let reply = try await fixture.ask(
+      ImageOwnerMethods.labelImages,
+      .init(target: target, labels: .init(labels), patientIDs: patients))
+    return [reply.images, reply.changed]
+  }
+
+  @Test func labelsFindTheirImagesByAnyName() async throws {
+    let first = try await store(slice()).imageID
+    try await store(slice(2))
+    try await store(slice(3, [.seriesUID: "1.2.7"]))
+    #expect(try await label(.imageID(first), ["a": "1"]) == [1, 1])
+    #expect(try await label(.fileDigest(sha256(slice().file())), ["a": "1"]) == [1, 0])
+    #expect(try await label(.uid("1.2.3.2"), ["b": "2"]) == [1, 1])
+    #expect(try await label(.uid("1.2.2"), ["c": "3"]) == [2, 2])
+    #expect(try await label(.uid("1.2.1"), ["d": "4"]) == [3, 3])
+    #expect(try await label(.accession("A-0815"), ["c": "", "d": "5"]) == [3, 3])
+    #expect(try await label(.accession("A-0815"), ["e": "6"], patients: ["other"]) == [0, 0])
+    for target in [
+      LabelImagesRequest.Target.uid("1.9"), .accession("B"),
+      .imageID(.init(repeating: 0, count: 16)),
+    ] {
+      #expect(try await label(target, ["e": "6"]) == [0, 0])
     }
-    try await store(slice())
-    try await store(report("Mr Miller is ill"))
-    #expect(try await add("C71", "pathology") == [2, 2])
-    #expect(try await add("D33", "follow-up") == [2, 0])
-    #expect(try await add("D33", "pathology", to: "other") == [0, 0])
-    #expect(
-      await refusalOf { _ = try await add("Mr Miller", "report") }?.reason == "UnusableOutcome")
-    let later = try await store(slice(2), into: "research").imageID
-    for tags in try await listed().compactMap(\.tags) {
-      let text = tags.width == 0 ? "Mr Miller is ill" : ""
-      #expect(
-        tags.outcome == CaseOutcome(code: "C71", source: "pathology", date: "20200304", text: text))
+    #expect(try await Set(listed().map(\.tags?.labels.text)) == ["a=1 d=5", "b=2 d=5", "d=5"])
+    await fixture.stop()
+  }
+
+  @Test func labelsOfAStudyReachLaterImagesAndCorrectionsKeepTheirOwn() async throws {
+    let first = try await store(slice()).imageID
+    let document = try await store(report("Mr Miller is ill")).imageID
+    try await label(.accession("A-0815"), ["diagnosis": "C71", "report": "imported"])
+    try await label(.imageID(first), ["key": "yes"])
+    let later = try await fetch(store(slice(2)).imageID).tags.labels
+    #expect(later.text == "diagnosis=C71" && later["report"] == "imported")
+    #expect(try await fetch(document).tags.labels["report"] == "Mr Miller is ill")
+    let corrected = try await store(slice(1, [.patientName: "MUELLER"])).imageID
+    #expect(try await fetch(corrected).tags.labels.text == "diagnosis=C71 key=yes")
+    let moved = try await store(slice(1, [.patientID: "2", .studyUID: "1.9"])).imageID
+    #expect(try await fetch(moved).tags.labels == [])
+    await fixture.stop()
+  }
+
+  @Test func otherSitesGetOnlyADiagnosisOfOneWord() async throws {
+    let dicom = try await store(slice(), into: "research").imageID
+    let png = try await fixture.store(TestImages.png(), into: "research").imageID
+    for id in [dicom, png] {
+      try await label(
+        .imageID(id),
+        [
+          "diagnosis": "C71.1", "diagnosis_system": "ICD-10", "diagnosis_date": "20200304",
+          "grade": "4", "patient": "case-17", "report": "ill",
+        ])
+      #expect(try await fetch(id).tags.labels.count == 6)
+      let far = try await fetchElsewhere(id).tags
+      #expect(far.labels == .init(["diagnosis": "C71.1", "diagnosis_system": "ICD-10"]))
+      #expect(far.fileName.hasPrefix(id.hex))
     }
-    let far = try await fetchElsewhere(later).tags
-    #expect(
-      far.outcome == CaseOutcome(code: "C71", source: "pathology", date: far.dicom?.studyDate ?? "")
-    )
+    for value in ["as her sister", "Miller", "P-4711", "see-A-0815"] {
+      try await label(.imageID(dicom), ["diagnosis": value])
+      #expect(try await fetchElsewhere(dicom).tags.labels == [], "\(value)")
+    }
+    await fixture.stop()
+  }
+
+  @Test func aPatientThatALabelNamesLaterCanBeWithheld() async throws {
+    let early = try await fixture.store(TestImages.png(0), into: "research").imageID
+    let late = try await fixture.store(TestImages.png(1), into: "research").imageID
+    try await label(.imageID(early), ["patient": "17"])
+    let reply = try await fixture.ask(
+      ImageOwnerMethods.withholdPatient, .init(patient: "17", withheld: true))
+    #expect(reply.images == 1)
+    try await label(.imageID(late), ["patient": "17"])
+    #expect(try await listed(.init(patient: "17")).map(\.collection) == ["default", "default"])
     await fixture.stop()
   }
 

@@ -15,8 +15,8 @@ import Testing
 
   init() throws {
     let sealer = ImageSealer(owner: "mo-1", models: ModelSet(try TestImages.model()), keys: keys)
-    sealed = try sealer.seal(PlainImage(bytes: TestImages.png(), path: "a.png", tags: []))
-    other = try sealer.seal(PlainImage(bytes: TestImages.png(1), path: "b.png", tags: []))
+    sealed = try sealer.seal(PlainImage(bytes: TestImages.png(), path: "a.png", labels: []))
+    other = try sealer.seal(PlainImage(bytes: TestImages.png(1), path: "b.png", labels: []))
   }
 
   private func refusal(_ change: (inout ImageRecord) -> Void) -> PipelineError? {
@@ -33,7 +33,7 @@ import Testing
   @Test func opensImagesFromBeforeAKeyRotation() throws {
     let old = try ImageSealer(
       owner: "mo-1", models: ModelSet(TestImages.model()), keys: TestImages.keys(imageVersions: 1)
-    ).seal(PlainImage(bytes: TestImages.png16(), path: "a.png", tags: []))
+    ).seal(PlainImage(bytes: TestImages.png16(), path: "a.png", labels: []))
     #expect(old.record.imageKeyVersion == 1)
     #expect(sealed.record.imageKeyVersion == 2)
     #expect(try opener.file(from: old.bytes, of: opener.open(old.record)) == TestImages.png16())

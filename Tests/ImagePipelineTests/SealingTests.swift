@@ -12,18 +12,18 @@ import Testing
   let model = try! TestImages.model()
 
   func seal(
-    _ bytes: [UInt8], path: String = "a.png", tags: [TagEntry] = [], owner: String = "mo-1",
+    _ bytes: [UInt8], path: String = "a.png", labels: [Label] = [], owner: String = "mo-1",
     keys: KeyRing = TestImages.keys()
   ) throws -> SealedImage {
     try ImageSealer(owner: owner, models: ModelSet(model), keys: keys)
-      .seal(try PlainImage(bytes: bytes, path: path, tags: tags))
+      .seal(try PlainImage(bytes: bytes, path: path, labels: labels))
   }
 
   @Test(arguments: TestImages.kinds) func returnsTheOriginal(
     kind: (name: String, bytes: [UInt8])
   ) throws {
-    let tag = TagEntry(key: "study", value: "Kopf, axial")
-    let sealed = try seal(kind.bytes, path: "/home/anna/\(kind.name)", tags: [tag])
+    let tag = Label(key: "study", value: "Kopf, axial")
+    let sealed = try seal(kind.bytes, path: "/home/anna/\(kind.name)", labels: [tag])
     let opener = ImageOpener(keys: TestImages.keys())
     let record = try opener.open(sealed.record)
     #expect(try opener.file(from: sealed.bytes, of: record) == kind.bytes)
@@ -31,7 +31,7 @@ import Testing
     #expect(record.tags.fileName == kind.name)
     #expect(record.tags.fileBytes == UInt64(kind.bytes.count))
     #expect(record.tags.fileDigest == sha256(kind.bytes))
-    #expect(record.tags.tags == [tag])
+    #expect(record.tags.labels == [tag])
     #expect(record.tags.frames == 1)
     #expect(sealed.record.sealedTag == Array(sealed.bytes.suffix(16)))
     #expect(sealed.record.sealedBytes == UInt64(sealed.bytes.count))

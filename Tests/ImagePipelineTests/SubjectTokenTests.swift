@@ -1,5 +1,4 @@
 import Base
-import Dicom
 import Enrollment
 import ImageTestSupport
 import Messages
@@ -16,22 +15,22 @@ import Testing
 
   private static func subject(
     _ patient: String = "", issuer: String = "", study: String = ""
-  ) -> DicomSummary {
-    var subject = DicomSummary()
-    (subject.patientID, subject.issuer, subject.studyUID) = (patient, issuer, study)
-    return subject
+  ) -> ImageIdentity {
+    ImageIdentity(
+      tags: ImageTags(dicom: DicomTags(patientID: patient, studyUid: study)),
+      patientIssuer: Array(issuer.utf8))
   }
 
   /// Tokens for a new image each time.
   private static func tokens(
-    _ subject: DicomSummary? = nil, tags: [String: String] = [:], owner: String = "mo-1",
+    _ subject: ImageIdentity = subject(), labels: [String: String] = [:], owner: String = "mo-1",
     image: UInt8
   ) throws -> SubjectTokens {
-    SubjectTokens(
-      of: subject,
-      tags: tags.map { key, value in
-        TagEntry(key: key, value: value)
-      }, owner: owner, imageID: try #require(ImageID([UInt8](repeating: image, count: 16))),
+    var identity = subject
+    identity.tags?.labels = labels.map { Label(key: $0, value: $1) }
+    return SubjectTokens(
+      of: RecordContents(shared: ImageTags(), identity: identity), owner: owner,
+      imageID: try #require(ImageID([UInt8](repeating: image, count: 16))),
       naming: try ImageNaming(owner: owner, keys: keys))
   }
 
@@ -46,7 +45,7 @@ import Testing
   @Test func withholdingIgnoresTheIssuerAndTheSourceOfTheID() throws {
     let token = try Self.tokens(Self.subject("7", issuer: "A"), image: 1).withholding
     #expect(try Self.tokens(Self.subject("7"), image: 2).withholding == token)
-    #expect(try Self.tokens(tags: ["patient": "7"], image: 3).withholding == token)
+    #expect(try Self.tokens(labels: ["patient": "7"], image: 3).withholding == token)
     #expect(try Self.tokens(Self.subject("8"), image: 4).withholding != token)
     #expect(try Self.tokens(Self.subject(study: "7"), image: 5).withholding == [])
   }
@@ -54,7 +53,7 @@ import Testing
   @Test func patientsWithAnIssuerAreLinkedOnlyWithinAnOwner() throws {
     let here = try Self.tokens(Self.subject("7", issuer: "A", study: "1"), image: 1)
     let there = try Self.tokens(
-      Self.subject("7", issuer: "A", study: "2"), tags: ["patient": "x"], image: 2)
+      Self.subject("7", issuer: "A", study: "2"), labels: ["patient": "x"], image: 2)
     let foreign = try Self.tokens(
       Self.subject("7", issuer: "A", study: "1"), owner: "mo-2", image: 1)
     #expect(foreign.patient != here.patient && foreign.study != here.study)
@@ -73,24 +72,24 @@ import Testing
     #expect(try Self.tokens(Self.subject("7", issuer: "A"), image: 4).patient != first.patient)
   }
 
-  @Test func tagsReplaceMissingAttributes() throws {
-    let patient = try Self.tokens(tags: ["patient": "7"], image: 1)
-    let again = try Self.tokens(Self.subject(study: "1"), tags: ["patient": "7"], image: 2)
+  @Test func labelsReplaceMissingAttributes() throws {
+    let patient = try Self.tokens(labels: ["patient": "7"], image: 1)
+    let again = try Self.tokens(Self.subject(study: "1"), labels: ["patient": "7"], image: 2)
     #expect(patient.patient == again.patient && patient.study != again.study)
     #expect(
-      try Self.tokens(tags: ["patient": "7"], owner: "mo-2", image: 3).patient != patient.patient)
-    // A tag never equals a patient ID, even with the same text.
+      try Self.tokens(labels: ["patient": "7"], owner: "mo-2", image: 3).patient != patient.patient)
+    // A label never equals a patient ID, even with the same text.
     #expect(try Self.tokens(Self.subject("7"), image: 4).patient != patient.patient)
-    let study = try Self.tokens(tags: ["study": "s"], image: 5)
+    let study = try Self.tokens(labels: ["study": "s"], image: 5)
     #expect(study.patient == study.study)
-    #expect(try Self.tokens(tags: ["study": "s"], image: 6) == study)
-    #expect(try Self.tokens(tags: ["study": "s"], owner: "mo-2", image: 7) != study)
+    #expect(try Self.tokens(labels: ["study": "s"], image: 6) == study)
+    #expect(try Self.tokens(labels: ["study": "s"], owner: "mo-2", image: 7) != study)
   }
 
   @Test func picturesWithoutAttributesHaveTheirOwnTokens() throws {
     let first = try Self.tokens(image: 1)
     #expect(try Self.tokens(image: 1) == first)
     #expect(try Self.tokens(image: 2).patient != first.patient)
-    #expect(try Self.tokens(tags: ["study": "", "patient": ""], image: 1) == first)
+    #expect(try Self.tokens(labels: ["study": "", "patient": ""], image: 1) == first)
   }
 }

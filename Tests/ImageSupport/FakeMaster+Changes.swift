@@ -79,7 +79,8 @@ extension FakeMaster {
       func add(_ images: [ImageID], _ position: ChangePosition) {
         let message = ImageChanges(
           startsAgain: messages.isEmpty && !continues,
-          changes: images.map { ImageChange($0, state.images[$0]) }, position: position,
+          changes: images.map { ImageChange(imageID: $0.bytes, record: state.images[$0]?.record) },
+          position: position,
           images: UInt64(state.images.count))
         messages.append(message)
       }
@@ -119,20 +120,5 @@ extension FakeMaster {
       }
     }
     return message
-  }
-}
-
-extension ImageChange {
-  fileprivate init(_ image: ImageID, _ stored: FakeMaster.Stored?) {
-    self.init()
-    imageID = image.bytes
-    guard let record = stored?.record else {
-      deleted = true
-      return
-    }
-    (owner, collection) = (record.owner, record.collection)
-    for picture in record.pictures where !picture.sealedDescriptor.isEmpty {
-      pictures.append(DescribedPicture(picture))
-    }
   }
 }

@@ -117,3 +117,9 @@ public enum TestImages {
       inventory: SignedInventory(inventory: KeyInventory(keys: known).encoded()))
   }
 }
+
+extension [Label] {
+  public init(_ pairs: KeyValuePairs<String, String>) {
+    self = pairs.map { Label(key: $0, value: $1) }
+  }
+}

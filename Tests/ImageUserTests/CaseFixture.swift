@@ -28,7 +28,9 @@ extension UserFixture {
     let context = CallContext(
       method: "test", caller: nil,
       deadlineNanoseconds: SystemClock().monotonicNanoseconds() + 300_000_000_000)
-    return try await user.findCases(like: user.caseQuery(file, region: nil), context).cases
+    let query = try await Query(
+      file: file, QueryImagesHeader(), previewSide: 64, at: user, for: nil)
+    return try await user.findCases(like: query, QueryImagesHeader(anyKind: true), context).cases
   }
 
   func similar(_ file: [UInt8]) async throws -> DataSet {

@@ -12,7 +12,7 @@ import Testing
   private static func changes(_ number: UInt8, startsAgain: Bool = false) -> ImageChanges {
     let change = ImageChange(
       imageID: [UInt8](repeating: number, count: 16),
-      owner: String(repeating: "o", count: 3 * Int(number)))
+      record: ImageRecord(owner: String(repeating: "o", count: 3 * Int(number))))
     return ImageChanges(startsAgain: startsAgain, changes: [change], images: UInt64(number))
   }
 

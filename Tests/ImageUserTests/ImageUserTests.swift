@@ -89,13 +89,9 @@ import Testing
     await fixture.stop()
   }
 
-  @Test func listingAndStatus() async throws {
+  @Test func theStatusNamesTheMasterAndTheDaemon() async throws {
     let fixture = try UserFixture()
-    let id = try await fixture.store(TestImages.png(), name: "x.png")
-    let list = try await fixture.client.unary(
-      ImageUserMethods.listImages, ListOwnImagesRequest(), fixture.options)
-    #expect(list.images.map(\.imageID) == [id.bytes])
-    #expect(list.images.first?.tags?.fileName == "x.png")
+    try await fixture.store(TestImages.png())
     let master = try await fixture.client.unary(
       ImageUserMethods.masterStatus, Empty(), fixture.options)
     #expect((master.node, master.images) == ("mcs-1", 1))

@@ -1,4 +1,5 @@
 import Base
+import Catalogue
 import ImagePipeline
 import ImageTestSupport
 import Imaging
@@ -72,8 +73,10 @@ import Testing
     let byCode = try await fixture.search(query) { $0.byCode = true }.results
     #expect(byCode.count == 3 && byCode.first?.imageID == onlyOld.bytes)
     let images = try (0..<4).map { try ImageDecoder.decode(TestImages.png($0)).image }
-    let matches = try await fixture.user.index.current(timeout: .seconds(300)).pictures.nearest(
-      to: fixture.user.analyse(TestImages.png(0), region: nil, for: nil), 9, everyPicture: true)
+    let analysed = try await fixture.user.analyse(query, region: nil, for: nil)
+    let matches = try await fixture.user.index.current(timeout: .seconds(300)).index
+      .pictures(meeting: Condition(SeriesFilter())).nearest(
+        9, oneFor: .picture, to: analysed.descriptor)
     for (index, id, model) in [(1, onlyOld, old), (2, both, new), (3, onlyNew, new)] {
       let stored = model.description(of: images[index]).descriptor
       let expected = model.query(for: images[0]).1.distance(to: stored)

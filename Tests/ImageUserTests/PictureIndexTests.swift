@@ -193,7 +193,7 @@ import Testing
     let results = try await fixture.search(TestImages.png(2)).results
     #expect(results.count == 2)
     #expect(results[0].likeness == .samePicture && results[1].imageID == other.bytes)
-    let all = try await fixture.search(TestImages.png(2)) { $0.everyPicture = true }.results
+    let all = try await fixture.search(TestImages.png(2)) { $0.everySeries = true }.results
     #expect(Set(all.map(\.imageID)).count == 5)
     await fixture.stop()
   }

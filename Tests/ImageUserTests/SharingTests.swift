@@ -82,7 +82,7 @@ import Testing
     let stranger = try network.channel(
       to: fixture.server.address, of: .imageUser, as: .reader, "north/person")
     let error = await rpcError {
-      try await stranger.unary(ImageUserMethods.listImages, ListOwnImagesRequest(), fixture.options)
+      try await stranger.unary(ImageUserMethods.userStatus, Empty(), fixture.options)
     }
     #expect(error?.reason == "OtherSite")
     await fixture.stop()

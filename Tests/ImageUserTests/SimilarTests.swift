@@ -1,5 +1,6 @@
 import Base
 import Dicom
+import ImagePipeline
 import ImageTestSupport
 import Messages
 import RPC
@@ -66,17 +67,28 @@ import Testing
     var shown: Set<UInt32> = []
     for index in 4..<10 {
       let found = try #require(try await fixture.cases(like: scan(index, patient: 1)).first)
-      let expected = try ImageDecoder.decode(set.file(), frame: Int(found.candidate.frame))
-      #expect(found.thumbnail == expected.image)
+      #expect(
+        found.thumbnail == (try PictureFile(set.file()).frame(Int(found.candidate.frame)).shown))
       shown.insert(found.candidate.frame)
     }
     #expect(shown != [1])
     await fixture.stop()
   }
 
+  @Test func aCardShowsKindAgeAndTheLabelsOfItsSeriesButNoName() async throws {
+    let fixture = try UserFixture()
+    try await fixture.store(
+      scan(1, patient: 2), labels: ["diagnosis": "glioma", "mrn": "20260101"])
+    try await fixture.store(scan(2, patient: 2), labels: ["grade": "4", "note": "Name"])
+    let card = try #require(try await fixture.cases(like: scan(0, patient: 1)).first).card(rank: 1)
+    #expect(card.title == "1.  glioma  grade=4" && card.detail.hasPrefix("MR"))
+    #expect(card.detail.hasSuffix("54 y F"))
+    await fixture.stop()
+  }
+
   @Test func ageAndSexCarryNoOtherText() {
-    #expect(CaseText.patient(age: "054Y", sex: "F") == "54 y F")
-    #expect(CaseText.patient(age: "103Y", sex: "") == "90+ y")
-    #expect(CaseText.patient(age: "Miller", sex: "Anna") == "")
+    #expect(DicomTags(age: "054Y", sex: "F").ageAndSex == "54 y F")
+    #expect(DicomTags(age: "103Y", sex: "").ageAndSex == "90+ y")
+    #expect(DicomTags(age: "Miller", sex: "Anna").ageAndSex == "")
   }
 }

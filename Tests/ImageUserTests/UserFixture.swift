@@ -69,14 +69,15 @@ final class UserFixture: Sendable {
   @discardableResult
   func store(
     _ bytes: [UInt8], name: String = "a.png", patient: String? = nil,
+    labels: KeyValuePairs<String, String> = [:],
     keys: KeyRing = TestImages.keys(), owner: String = "mo-1", into collection: String = "default",
     models: ModelSet? = nil, forge: (inout ImageRecord) throws -> Void = { _ in }
   ) async throws -> ImageID {
     let sealer = ImageSealer(
       owner: owner, models: try models ?? ModelSet(TestImages.model()), keys: keys)
-    let tag = TagEntry(key: "patient", value: patient ?? "")
+    let labels = [Label](labels) + [Label(key: "patient", value: patient ?? "")]
     var sealed = try sealer.seal(
-      PlainImage(bytes: bytes, path: name, tags: patient == nil ? [] : [tag]), into: collection)
+      PlainImage(bytes: bytes, path: name, labels: labels), into: collection)
     try forge(&sealed.record)
     let channel = try network.masterChannel(as: .imageOwner, owner)
     defer { channel.close() }

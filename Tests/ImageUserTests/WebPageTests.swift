@@ -178,7 +178,7 @@ private let lastingKey = PeerKey(digest: [1], expiresAtMilliseconds: .max)
     // Downloads and queries share a limit of the same size.
     for index in [0, 1, 2, 3, 4, 0] { _ = try await browser.fixture.get(ids[index].bytes) }
     let call = try await browser.fixture.open(scan(0, patient: 1), count: 7, withImages: true) {
-      $0.everyPicture = true
+      $0.everySeries = true
     }
     var files = 0
     while let answer = try await browser.fixture.next(call) { files += answer.file.isEmpty ? 0 : 1 }

@@ -10,7 +10,7 @@ import Testing
       Montage.Result(
         image: missing.contains(index)
           ? nil : ShownImage(Phantom.slice(seed: 3, index: index, side: 64).image),
-        rank: index + 1, note: "alike", label: label)
+        rank: index + 1, note: "alike", lines: [label])
     }
     return Montage.render(query: query, results: results, title: "a title", subtitle: "s")
   }
@@ -33,7 +33,7 @@ import Testing
       Montage.Row(
         picture: white, name: "a", detail: "b",
         results: (0..<results).map {
-          Montage.Result(image: white, rank: $0 + 1, note: "n", label: "c")
+          Montage.Result(image: white, rank: $0 + 1, note: "n", lines: ["c"])
         })
     }
     let image = try ImageDecoder.decode(
@@ -61,7 +61,7 @@ import Testing
   @Test func picturesAreDrawnInTheirCells() throws {
     let white = ShownImage(pattern(width: 10, height: 5) { _, _ in 255 })
     let bytes = Montage.render(
-      query: query, results: [Montage.Result(image: white, rank: 1, note: "", label: "wide")],
+      query: query, results: [Montage.Result(image: white, rank: 1, note: "", lines: ["wide"])],
       title: "", subtitle: "")
     let image = try ImageDecoder.decode(bytes).image
     // The picture of the cell starts at (298, 112) with a side of 192. It is twice as wide as high,

@@ -10,7 +10,7 @@ import Testing
 /// The copy that a user's daemon keeps, built from the changes it receives.
 struct ChangeReader {
   var position = ChangePosition()
-  private(set) var images: [[UInt8]: [DescribedPicture]] = [:]
+  private(set) var images: [[UInt8]: [SearchablePicture]] = [:]
   /// How often the reader had to discard its copy.
   private(set) var restarts = 0
   private(set) var messages = 0
@@ -23,7 +23,7 @@ struct ChangeReader {
       restarts += 1
     }
     for change in message.changes {
-      images[change.imageID] = change.deleted ? nil : change.pictures
+      images[change.imageID] = change.record?.pictures
     }
     position = message.position ?? ChangePosition()
   }
@@ -37,7 +37,8 @@ struct ChangeReader {
     let user = try #require(Identity(cluster: "test", role: .imageUser, node: "mu-1"))
     let access = CollectionAccess(of: user, grants: [])
     for _ in 0..<messages {
-      take(try ImageChanges(page, startsAgain: startsAgain, for: access))
+      let changes = try ImageChanges(page, startsAgain: startsAgain, for: user, with: access)
+      for part in changes.parts(after: startsAgain ? nil : position) { take(part) }
       if page.isLast { return }
       try await between()
       page = try await state.changes(at: page.next)
@@ -50,7 +51,7 @@ struct ChangeReader {
 struct ChangingState {
   let folder: TemporaryDirectory
   private(set) var state: ClusterState
-  private(set) var images: [[UInt8]: [DescribedPicture]] = [:]
+  private(set) var images: [[UInt8]: [SearchablePicture]] = [:]
   private var next: UInt64 = 1
   private var epochs: [Int: UInt32] = [:]
   private var seed: UInt64 = 1
@@ -94,9 +95,8 @@ struct ChangingState {
     try await apply([
       LogCommand(command: .beginUpload(begin)), LogCommand(command: .commitUpload(commit)),
     ])
-    images[record.imageID] = record.pictures.map { picture in
-      DescribedPicture(
-        frame: picture.frame, codeSpace: "radiology-1", sealedDescriptor: picture.sealedDescriptor)
+    images[record.imageID] = record.pictures.map {
+      SearchablePicture(frame: $0.frame, codes: $0.codes, sealedDescriptor: $0.sealedDescriptor)
     }
   }
 
@@ -335,5 +335,18 @@ struct ChangingState {
         #expect(readers[index].images == changing.images)
       }
     }
+  }
+}
+
+@Suite struct ChangeMessageTests {
+  /// One entry of the log can re-code a thousand images.
+  @Test func aLargePageIsSplitAndOnlyItsLastPartAdvancesTheReader() {
+    let record = ImageRecord(sealedTags: [UInt8](repeating: 1, count: 64 << 10))
+    let changes = (0..<40).map { ImageChange(imageID: [$0], record: record) }
+    let (before, after) = (ChangePosition(index: 1), ChangePosition(index: 2))
+    let parts = ImageChanges(changes: changes, position: after).parts(after: before)
+    #expect(
+      parts.flatMap(\.changes) == changes && parts.allSatisfy { $0.encoded().count < 900_000 })
+    #expect(parts.map(\.position) == Array(repeating: before, count: parts.count - 1) + [after])
   }
 }

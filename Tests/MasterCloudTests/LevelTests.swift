@@ -1,6 +1,7 @@
 import Messages
 import RPC
 import Raft
+import SQLite
 import TestSupport
 import Testing
 

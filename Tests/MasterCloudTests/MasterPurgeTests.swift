@@ -1,6 +1,7 @@
 import Base
 import Messages
 import RPC
+import SQLite
 import TestSupport
 import Testing
 

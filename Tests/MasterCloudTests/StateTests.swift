@@ -2,6 +2,7 @@ import Base
 import Messages
 import RPC
 import Raft
+import SQLite
 import TestSupport
 import Testing
 

@@ -61,7 +61,7 @@ enum Phantoms {
     func rank(of number: Int, _ view: QueryView) -> Int? {
       let changed = Thumbnail.changed(pictures[number], by: view).map { min(1, 1.2 * $0 + 0.05) }
       let query = DescriptorQuery(canvas: changed, content: Phantoms.noContent)
-      return stored.nearest(to: query, patients: 200).firstIndex {
+      return stored.nearest(200, oneFor: .patient, to: query).firstIndex {
         $0.image == RandomDescriptors.image(number)
       }
     }
@@ -82,7 +82,7 @@ enum Phantoms {
       canvas: Thumbnail.changed(canvas, by: QueryView(degrees: 8)), content: Phantoms.noContent)
     var set = DescriptorSet()
     set.append(.init(image: RandomDescriptors.image(1), frame: 0, descriptor: stored, patient: 1))
-    let distance = set.nearest(to: turned, patients: 1)[0].distance
+    let distance = set.nearest(1, oneFor: .patient, to: turned)[0].distance
     #expect(distance * 4 < turned.descriptor.distance(to: stored))
     #expect(QueryView.all.count == 28)
   }

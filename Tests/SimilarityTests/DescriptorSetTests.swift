@@ -53,7 +53,7 @@ struct RandomDescriptors {
       set.append(Self.entry(number, descriptor))
     }
     let query = random.next()
-    let matches = set.nearestPictures(to: DescriptorQuery(query), count)
+    let matches = set.nearest(count, oneFor: .picture, to: DescriptorQuery(query))
     #expect(matches.count == count)
     var expected = descriptors.enumerated().map { (query.distance(to: $1), $0) }
     expected.sort { $0 < $1 }
@@ -103,11 +103,12 @@ struct RandomDescriptors {
       set.append(
         Self.entry(6000 + number, Self.descriptor(Int8(120 - number)), patient: UInt64(number)))
     }
-    let matches = set.nearest(to: DescriptorQuery(Self.descriptor(0)), patients: 3)
+    let matches = set.nearest(3, oneFor: .patient, to: DescriptorQuery(Self.descriptor(0)))
     #expect(matches.map(\.patient) == [7, 2, 1])
     #expect(matches.map(\.image) == [0, 6002, 6001].map(RandomDescriptors.image))
-    #expect(set.nearest(to: DescriptorQuery(Self.descriptor(0)), patients: 10).count == 4)
-    #expect(DescriptorSet().nearest(to: DescriptorQuery(Self.descriptor(0)), patients: 1).isEmpty)
+    #expect(set.nearest(10, oneFor: .patient, to: DescriptorQuery(Self.descriptor(0))).count == 4)
+    #expect(
+      DescriptorSet().nearest(1, oneFor: .patient, to: DescriptorQuery(Self.descriptor(0))).isEmpty)
   }
 
   @Test func equalDistancesAreOrderedByImageAndFrame() {
@@ -117,7 +118,7 @@ struct RandomDescriptors {
         Self.entry(
           image, frame: frame, Self.descriptor(2), patient: UInt64(10 * image) + UInt64(frame)))
     }
-    let matches = set.nearest(to: DescriptorQuery(Self.descriptor(0)), patients: 5)
+    let matches = set.nearest(5, oneFor: .patient, to: DescriptorQuery(Self.descriptor(0)))
     #expect(matches.map(\.patient) == [31, 32, 49, 50, 51])
   }
 

@@ -58,7 +58,7 @@ def kill_master(cluster):
 @fault("upload while a master is away", "SfmedirWitnessLogFills witness-1")
 def fill_witness_log(cluster):
     # Tags are part of log entries: these take about 0.6 of the witness's 1 MiB.
-    cluster.upload(12, *(f"--tag=note-{number}={'x' * 1000}" for number in range(50)))
+    cluster.upload(12, *(f"--label=note-{number}={'x' * 1000}" for number in range(50)))
 
 
 @fault("kill a second voter", "SfmedirNoLeader")

@@ -110,7 +110,7 @@ class Hospital:
         wait_for("an empty spool", is_empty, pause=0.5)
 
     def instances(self, *study):
-        return self.cli("study", "list", *study)[-1]["instances"]
+        return self.cli("ls", *(["--study", *study] if study else []))[-1]["images"]
 
     def restart_gateway(self, tls_name=None):
         """Ends the gateway with SIGKILL, and starts another."""

@@ -173,12 +173,13 @@ def check(files):
     os.mkdir("in")
     for name, file in files.items():
         pathlib.Path("in", name).write_bytes(file)
-    lines = home("upload", "in", "--collection", "research", "--tag", f"patient={TEXT}",
+    lines = home("upload", "in", "--collection", "research", "--label", f"patient={TEXT}",
                  check=False)
-    pathlib.Path("outcomes.csv").write_text(f"accession,code,date,text\n{TEXT},C34,{DATE},{TEXT}\n")
-    home("outcome", "import", "outcomes.csv")
+    pathlib.Path("labels.csv").write_text(
+        f"accession,diagnosis,diagnosis_date,note,report\n{TEXT},C34,{DATE},{TEXT},{TEXT}\n")
+    home("label", "--import", "labels.csv")
     listed = north("ls", "--all")
-    assert any("outcome" in line for line in listed), "the other site sees no outcome"
+    assert any(line.get("labels") for line in listed), "the other site sees no diagnosis"
     assert_no_marker(json.dumps(listed).encode())
     restored = shared = compared = refused = 0
     heads = collections.Counter()

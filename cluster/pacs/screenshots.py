@@ -114,7 +114,7 @@ def from_jpeg(path):
 def store(data):
     """Stores 40 patients. tumour.dcm is one of them; slice.dcm is like the one with a series."""
     Path("scans").mkdir()
-    rows = ["accession,code,system,source,date,text"]
+    rows = ["accession,diagnosis,diagnosis_system,diagnosis_source,diagnosis_date,report"]
     for number, path in enumerate(sorted((data / "originals/tmri").glob("*.jpg"))):
         assign(from_jpeg(path), number).save_as(f"scans/{number}.dcm", enforce_file_format=True)
         code, source, text = OUTCOMES[path.name.split("_")[0]]
@@ -129,11 +129,11 @@ def store(data):
     for index, scan in enumerate(series):
         assign(scan, 50).save_as(f"scans/50-{index}.dcm", enforce_file_format=True)
     rows.append(f"A50,Z03.8,ICD-10,follow-up,20210301,No mass. {HOSTILE}")
-    Path("outcomes.csv").write_text("\n".join(rows) + "\n")
+    Path("labels.csv").write_text("\n".join(rows) + "\n")
     sfmedir("collection", "add", "research")
     sfmedir("grant", "add", "research", "north")
     sfmedir("upload", "scans", "--collection", "research")
-    sfmedir("outcome", "import", "outcomes.csv")
+    sfmedir("label", "--import", "labels.csv")
 
 
 def fetch_ohif():

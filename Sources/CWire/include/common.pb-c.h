@@ -271,7 +271,7 @@ struct  Sfmedir__V1__ImageRecord
    */
   uint64_t removed_at_milliseconds;
   /*
-   * Like patient_token, for the tag `patient` of a file that has another patient id of its own.
+   * Like patient_token, for the label `patient` of a file that has another patient id of its own.
    */
   ProtobufCBinaryData alias_token;
   /*

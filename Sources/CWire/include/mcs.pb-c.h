@@ -30,7 +30,6 @@ typedef struct Sfmedir__V1__FetchImageHeader Sfmedir__V1__FetchImageHeader;
 typedef struct Sfmedir__V1__ChangePosition Sfmedir__V1__ChangePosition;
 typedef struct Sfmedir__V1__StreamChangesRequest Sfmedir__V1__StreamChangesRequest;
 typedef struct Sfmedir__V1__ImageChange Sfmedir__V1__ImageChange;
-typedef struct Sfmedir__V1__DescribedPicture Sfmedir__V1__DescribedPicture;
 typedef struct Sfmedir__V1__ImageChanges Sfmedir__V1__ImageChanges;
 typedef struct Sfmedir__V1__FetchRegionsRequest Sfmedir__V1__FetchRegionsRequest;
 typedef struct Sfmedir__V1__DescribedRegions Sfmedir__V1__DescribedRegions;
@@ -319,40 +318,14 @@ struct  Sfmedir__V1__ImageChange
   ProtobufCMessage base;
   ProtobufCBinaryData image_id;
   /*
-   * The image was deleted, or the reader never received it. The other fields are empty.
+   * Without regions, remainder and tokens. Absent if the image was deleted, or if the reader may no
+   * longer open it.
    */
-  protobuf_c_boolean deleted;
-  char *owner;
-  /*
-   * Only with frame, code space and sealed descriptor.
-   */
-  size_t n_pictures;
-  Sfmedir__V1__DescribedPicture **pictures;
-  char *collection;
+  Sfmedir__V1__ImageRecord *record;
 };
 #define SFMEDIR__V1__IMAGE_CHANGE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__image_change__descriptor) \
-    , {0,NULL}, 0, (char *)protobuf_c_empty_string, 0,NULL, (char *)protobuf_c_empty_string }
-
-
-struct  Sfmedir__V1__DescribedPicture
-{
-  ProtobufCMessage base;
-  uint32_t frame;
-  /*
-   * The code space of the descriptor.
-   */
-  char *code_space;
-  ProtobufCBinaryData sealed_descriptor;
-  /*
-   * Empty unless the picture has a descriptor in a second code space.
-   */
-  char *second_space;
-  ProtobufCBinaryData second_descriptor;
-};
-#define SFMEDIR__V1__DESCRIBED_PICTURE__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__described_picture__descriptor) \
-    , 0, (char *)protobuf_c_empty_string, {0,NULL}, (char *)protobuf_c_empty_string, {0,NULL} }
+    , {0,NULL}, NULL }
 
 
 struct  Sfmedir__V1__ImageChanges
@@ -494,7 +467,7 @@ struct  Sfmedir__V1__ListRecordsRequest
   union {
     ProtobufCBinaryData image_id;
     /*
-     * Of a patient, a study, an instance or an accession number.
+     * Of a patient, a study, a series, an instance or an accession number.
      */
     ProtobufCBinaryData token;
     /*
@@ -1351,25 +1324,6 @@ Sfmedir__V1__ImageChange *
 void   sfmedir__v1__image_change__free_unpacked
                      (Sfmedir__V1__ImageChange *message,
                       ProtobufCAllocator *allocator);
-/* Sfmedir__V1__DescribedPicture methods */
-void   sfmedir__v1__described_picture__init
-                     (Sfmedir__V1__DescribedPicture         *message);
-size_t sfmedir__v1__described_picture__get_packed_size
-                     (const Sfmedir__V1__DescribedPicture   *message);
-size_t sfmedir__v1__described_picture__pack
-                     (const Sfmedir__V1__DescribedPicture   *message,
-                      uint8_t             *out);
-size_t sfmedir__v1__described_picture__pack_to_buffer
-                     (const Sfmedir__V1__DescribedPicture   *message,
-                      ProtobufCBuffer     *buffer);
-Sfmedir__V1__DescribedPicture *
-       sfmedir__v1__described_picture__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data);
-void   sfmedir__v1__described_picture__free_unpacked
-                     (Sfmedir__V1__DescribedPicture *message,
-                      ProtobufCAllocator *allocator);
 /* Sfmedir__V1__ImageChanges methods */
 void   sfmedir__v1__image_changes__init
                      (Sfmedir__V1__ImageChanges         *message);
@@ -2041,9 +1995,6 @@ typedef void (*Sfmedir__V1__StreamChangesRequest_Closure)
 typedef void (*Sfmedir__V1__ImageChange_Closure)
                  (const Sfmedir__V1__ImageChange *message,
                   void *closure_data);
-typedef void (*Sfmedir__V1__DescribedPicture_Closure)
-                 (const Sfmedir__V1__DescribedPicture *message,
-                  void *closure_data);
 typedef void (*Sfmedir__V1__ImageChanges_Closure)
                  (const Sfmedir__V1__ImageChanges *message,
                   void *closure_data);
@@ -2419,7 +2370,6 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__fetch_image_header__descrip
 extern const ProtobufCMessageDescriptor sfmedir__v1__change_position__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__stream_changes_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__image_change__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__described_picture__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__image_changes__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__fetch_regions_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__described_regions__descriptor;

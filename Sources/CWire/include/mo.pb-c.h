@@ -16,9 +16,8 @@ PROTOBUF_C__BEGIN_DECLS
 
 #include "common.pb-c.h"
 
-typedef struct Sfmedir__V1__TagEntry Sfmedir__V1__TagEntry;
+typedef struct Sfmedir__V1__Label Sfmedir__V1__Label;
 typedef struct Sfmedir__V1__DicomTags Sfmedir__V1__DicomTags;
-typedef struct Sfmedir__V1__CaseOutcome Sfmedir__V1__CaseOutcome;
 typedef struct Sfmedir__V1__ImageTags Sfmedir__V1__ImageTags;
 typedef struct Sfmedir__V1__ImageIdentity Sfmedir__V1__ImageIdentity;
 typedef struct Sfmedir__V1__StoreImageHeader Sfmedir__V1__StoreImageHeader;
@@ -27,8 +26,8 @@ typedef struct Sfmedir__V1__CheckImagesRequest Sfmedir__V1__CheckImagesRequest;
 typedef struct Sfmedir__V1__CheckImagesReply Sfmedir__V1__CheckImagesReply;
 typedef struct Sfmedir__V1__CheckInstancesRequest Sfmedir__V1__CheckInstancesRequest;
 typedef struct Sfmedir__V1__CheckInstancesReply Sfmedir__V1__CheckInstancesReply;
-typedef struct Sfmedir__V1__ImportOutcomeRequest Sfmedir__V1__ImportOutcomeRequest;
-typedef struct Sfmedir__V1__ImportOutcomeReply Sfmedir__V1__ImportOutcomeReply;
+typedef struct Sfmedir__V1__LabelImagesRequest Sfmedir__V1__LabelImagesRequest;
+typedef struct Sfmedir__V1__LabelImagesReply Sfmedir__V1__LabelImagesReply;
 typedef struct Sfmedir__V1__RemoveImageRequest Sfmedir__V1__RemoveImageRequest;
 typedef struct Sfmedir__V1__RemoveImageReply Sfmedir__V1__RemoveImageReply;
 typedef struct Sfmedir__V1__MoveImageRequest Sfmedir__V1__MoveImageRequest;
@@ -45,15 +44,22 @@ typedef struct Sfmedir__V1__NodeStatusReply Sfmedir__V1__NodeStatusReply;
 
 /* --- messages --- */
 
-struct  Sfmedir__V1__TagEntry
+/*
+ * A fact about a stored file, such as diagnosis=glioma (docs/formats/labels.md).
+ */
+struct  Sfmedir__V1__Label
 {
   ProtobufCMessage base;
   char *key;
   char *value;
+  /*
+   * It was set for a whole study. Files that join the study later get it too.
+   */
+  protobuf_c_boolean of_study;
 };
-#define SFMEDIR__V1__TAG_ENTRY__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__tag_entry__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
+#define SFMEDIR__V1__LABEL__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__label__descriptor) \
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0 }
 
 
 /*
@@ -83,39 +89,15 @@ struct  Sfmedir__V1__DicomTags
   char *study_date;
   char *series_description;
   uint32_t instance_number;
+  /*
+   * axial, coronal, sagittal, oblique, or empty
+   */
+  char *plane;
+  char *study_description;
 };
 #define SFMEDIR__V1__DICOM_TAGS__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__dicom_tags__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0 }
-
-
-/*
- * What became of a case.
- */
-struct  Sfmedir__V1__CaseOutcome
-{
-  ProtobufCMessage base;
-  /*
-   * For example "C71.1", and the name of its system, "ICD-10".
-   */
-  char *code;
-  char *system;
-  /*
-   * pathology, follow-up or report
-   */
-  char *source;
-  /*
-   * YYYYMMDD
-   */
-  char *date;
-  /*
-   * Only the owner's site sees it.
-   */
-  char *text;
-};
-#define SFMEDIR__V1__CASE_OUTCOME__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__case_outcome__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
 
 
 /*
@@ -134,13 +116,12 @@ struct  Sfmedir__V1__ImageTags
   uint32_t frames;
   uint64_t file_bytes;
   ProtobufCBinaryData file_digest;
-  size_t n_tags;
-  Sfmedir__V1__TagEntry **tags;
+  size_t n_labels;
+  Sfmedir__V1__Label **labels;
   /*
    * Absent for other formats.
    */
   Sfmedir__V1__DicomTags *dicom;
-  Sfmedir__V1__CaseOutcome *outcome;
   /*
    * These tags, and the file that comes with them, are those for other sites.
    */
@@ -160,7 +141,7 @@ struct  Sfmedir__V1__ImageTags
 };
 #define SFMEDIR__V1__IMAGE_TAGS__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__image_tags__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, {0,NULL}, 0,NULL, NULL, NULL, 0, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, {0,NULL}, 0,NULL, NULL, 0, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string }
 
 
 /*
@@ -197,8 +178,8 @@ struct  Sfmedir__V1__StoreImageHeader
   ProtobufCMessage base;
   char *file_name;
   uint64_t file_bytes;
-  size_t n_tags;
-  Sfmedir__V1__TagEntry **tags;
+  size_t n_labels;
+  Sfmedir__V1__Label **labels;
   /*
    * Empty: the owner's rules decide.
    */
@@ -293,28 +274,58 @@ struct  Sfmedir__V1__CheckInstancesReply
     , 0,NULL }
 
 
-struct  Sfmedir__V1__ImportOutcomeRequest
-{
-  ProtobufCMessage base;
-  char *accession;
-  Sfmedir__V1__CaseOutcome *outcome;
-};
-#define SFMEDIR__V1__IMPORT_OUTCOME_REQUEST__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__import_outcome_request__descriptor) \
-    , (char *)protobuf_c_empty_string, NULL }
+typedef enum {
+  SFMEDIR__V1__LABEL_IMAGES_REQUEST__TARGET__NOT_SET = 0,
+  SFMEDIR__V1__LABEL_IMAGES_REQUEST__TARGET_IMAGE_ID = 1,
+  SFMEDIR__V1__LABEL_IMAGES_REQUEST__TARGET_FILE_DIGEST = 2,
+  SFMEDIR__V1__LABEL_IMAGES_REQUEST__TARGET_UID = 3,
+  SFMEDIR__V1__LABEL_IMAGES_REQUEST__TARGET_ACCESSION = 4
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__LABEL_IMAGES_REQUEST__TARGET__CASE)
+} Sfmedir__V1__LabelImagesRequest__TargetCase;
 
-
-struct  Sfmedir__V1__ImportOutcomeReply
+struct  Sfmedir__V1__LabelImagesRequest
 {
   ProtobufCMessage base;
   /*
-   * The images that match, and those among them whose outcome has changed.
+   * A label without a value removes its key. Other keys stay.
+   */
+  size_t n_labels;
+  Sfmedir__V1__Label **labels;
+  /*
+   * Not empty: the UID or the accession number must belong to a patient with one of these ids.
+   */
+  size_t n_patient_ids;
+  char **patient_ids;
+  Sfmedir__V1__LabelImagesRequest__TargetCase target_case;
+  union {
+    ProtobufCBinaryData image_id;
+    /*
+     * The SHA-256 of a stored file.
+     */
+    ProtobufCBinaryData file_digest;
+    /*
+     * Of a study, a series or an instance.
+     */
+    char *uid;
+    char *accession;
+  };
+};
+#define SFMEDIR__V1__LABEL_IMAGES_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__label_images_request__descriptor) \
+    , 0,NULL, 0,NULL, SFMEDIR__V1__LABEL_IMAGES_REQUEST__TARGET__NOT_SET, {0} }
+
+
+struct  Sfmedir__V1__LabelImagesReply
+{
+  ProtobufCMessage base;
+  /*
+   * The images that match, and those among them whose labels have changed.
    */
   uint64_t images;
   uint64_t changed;
 };
-#define SFMEDIR__V1__IMPORT_OUTCOME_REPLY__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__import_outcome_reply__descriptor) \
+#define SFMEDIR__V1__LABEL_IMAGES_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__label_images_reply__descriptor) \
     , 0, 0 }
 
 
@@ -357,7 +368,7 @@ struct  Sfmedir__V1__WithholdRequest
 {
   ProtobufCMessage base;
   /*
-   * The DICOM patient id, or the value of the tag `patient`.
+   * The DICOM patient id, or the value of the label `patient`.
    */
   char *patient;
   /*
@@ -393,11 +404,11 @@ struct  Sfmedir__V1__ListOwnImagesRequest
    */
   uint64_t maximum_age_milliseconds;
   /*
-   * For owners: list the removed images instead.
+   * List the removed images instead.
    */
   protobuf_c_boolean removed;
   /*
-   * For owners. Not empty: only the objects with this Study Instance UID, or of this patient id.
+   * Not empty: only the objects with this Study Instance UID, or of this patient id.
    */
   char *study_uid;
   char *patient;
@@ -478,24 +489,24 @@ struct  Sfmedir__V1__NodeStatusReply
     , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string }
 
 
-/* Sfmedir__V1__TagEntry methods */
-void   sfmedir__v1__tag_entry__init
-                     (Sfmedir__V1__TagEntry         *message);
-size_t sfmedir__v1__tag_entry__get_packed_size
-                     (const Sfmedir__V1__TagEntry   *message);
-size_t sfmedir__v1__tag_entry__pack
-                     (const Sfmedir__V1__TagEntry   *message,
+/* Sfmedir__V1__Label methods */
+void   sfmedir__v1__label__init
+                     (Sfmedir__V1__Label         *message);
+size_t sfmedir__v1__label__get_packed_size
+                     (const Sfmedir__V1__Label   *message);
+size_t sfmedir__v1__label__pack
+                     (const Sfmedir__V1__Label   *message,
                       uint8_t             *out);
-size_t sfmedir__v1__tag_entry__pack_to_buffer
-                     (const Sfmedir__V1__TagEntry   *message,
+size_t sfmedir__v1__label__pack_to_buffer
+                     (const Sfmedir__V1__Label   *message,
                       ProtobufCBuffer     *buffer);
-Sfmedir__V1__TagEntry *
-       sfmedir__v1__tag_entry__unpack
+Sfmedir__V1__Label *
+       sfmedir__v1__label__unpack
                      (ProtobufCAllocator  *allocator,
                       size_t               len,
                       const uint8_t       *data);
-void   sfmedir__v1__tag_entry__free_unpacked
-                     (Sfmedir__V1__TagEntry *message,
+void   sfmedir__v1__label__free_unpacked
+                     (Sfmedir__V1__Label *message,
                       ProtobufCAllocator *allocator);
 /* Sfmedir__V1__DicomTags methods */
 void   sfmedir__v1__dicom_tags__init
@@ -515,25 +526,6 @@ Sfmedir__V1__DicomTags *
                       const uint8_t       *data);
 void   sfmedir__v1__dicom_tags__free_unpacked
                      (Sfmedir__V1__DicomTags *message,
-                      ProtobufCAllocator *allocator);
-/* Sfmedir__V1__CaseOutcome methods */
-void   sfmedir__v1__case_outcome__init
-                     (Sfmedir__V1__CaseOutcome         *message);
-size_t sfmedir__v1__case_outcome__get_packed_size
-                     (const Sfmedir__V1__CaseOutcome   *message);
-size_t sfmedir__v1__case_outcome__pack
-                     (const Sfmedir__V1__CaseOutcome   *message,
-                      uint8_t             *out);
-size_t sfmedir__v1__case_outcome__pack_to_buffer
-                     (const Sfmedir__V1__CaseOutcome   *message,
-                      ProtobufCBuffer     *buffer);
-Sfmedir__V1__CaseOutcome *
-       sfmedir__v1__case_outcome__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data);
-void   sfmedir__v1__case_outcome__free_unpacked
-                     (Sfmedir__V1__CaseOutcome *message,
                       ProtobufCAllocator *allocator);
 /* Sfmedir__V1__ImageTags methods */
 void   sfmedir__v1__image_tags__init
@@ -687,43 +679,43 @@ Sfmedir__V1__CheckInstancesReply *
 void   sfmedir__v1__check_instances_reply__free_unpacked
                      (Sfmedir__V1__CheckInstancesReply *message,
                       ProtobufCAllocator *allocator);
-/* Sfmedir__V1__ImportOutcomeRequest methods */
-void   sfmedir__v1__import_outcome_request__init
-                     (Sfmedir__V1__ImportOutcomeRequest         *message);
-size_t sfmedir__v1__import_outcome_request__get_packed_size
-                     (const Sfmedir__V1__ImportOutcomeRequest   *message);
-size_t sfmedir__v1__import_outcome_request__pack
-                     (const Sfmedir__V1__ImportOutcomeRequest   *message,
+/* Sfmedir__V1__LabelImagesRequest methods */
+void   sfmedir__v1__label_images_request__init
+                     (Sfmedir__V1__LabelImagesRequest         *message);
+size_t sfmedir__v1__label_images_request__get_packed_size
+                     (const Sfmedir__V1__LabelImagesRequest   *message);
+size_t sfmedir__v1__label_images_request__pack
+                     (const Sfmedir__V1__LabelImagesRequest   *message,
                       uint8_t             *out);
-size_t sfmedir__v1__import_outcome_request__pack_to_buffer
-                     (const Sfmedir__V1__ImportOutcomeRequest   *message,
+size_t sfmedir__v1__label_images_request__pack_to_buffer
+                     (const Sfmedir__V1__LabelImagesRequest   *message,
                       ProtobufCBuffer     *buffer);
-Sfmedir__V1__ImportOutcomeRequest *
-       sfmedir__v1__import_outcome_request__unpack
+Sfmedir__V1__LabelImagesRequest *
+       sfmedir__v1__label_images_request__unpack
                      (ProtobufCAllocator  *allocator,
                       size_t               len,
                       const uint8_t       *data);
-void   sfmedir__v1__import_outcome_request__free_unpacked
-                     (Sfmedir__V1__ImportOutcomeRequest *message,
+void   sfmedir__v1__label_images_request__free_unpacked
+                     (Sfmedir__V1__LabelImagesRequest *message,
                       ProtobufCAllocator *allocator);
-/* Sfmedir__V1__ImportOutcomeReply methods */
-void   sfmedir__v1__import_outcome_reply__init
-                     (Sfmedir__V1__ImportOutcomeReply         *message);
-size_t sfmedir__v1__import_outcome_reply__get_packed_size
-                     (const Sfmedir__V1__ImportOutcomeReply   *message);
-size_t sfmedir__v1__import_outcome_reply__pack
-                     (const Sfmedir__V1__ImportOutcomeReply   *message,
+/* Sfmedir__V1__LabelImagesReply methods */
+void   sfmedir__v1__label_images_reply__init
+                     (Sfmedir__V1__LabelImagesReply         *message);
+size_t sfmedir__v1__label_images_reply__get_packed_size
+                     (const Sfmedir__V1__LabelImagesReply   *message);
+size_t sfmedir__v1__label_images_reply__pack
+                     (const Sfmedir__V1__LabelImagesReply   *message,
                       uint8_t             *out);
-size_t sfmedir__v1__import_outcome_reply__pack_to_buffer
-                     (const Sfmedir__V1__ImportOutcomeReply   *message,
+size_t sfmedir__v1__label_images_reply__pack_to_buffer
+                     (const Sfmedir__V1__LabelImagesReply   *message,
                       ProtobufCBuffer     *buffer);
-Sfmedir__V1__ImportOutcomeReply *
-       sfmedir__v1__import_outcome_reply__unpack
+Sfmedir__V1__LabelImagesReply *
+       sfmedir__v1__label_images_reply__unpack
                      (ProtobufCAllocator  *allocator,
                       size_t               len,
                       const uint8_t       *data);
-void   sfmedir__v1__import_outcome_reply__free_unpacked
-                     (Sfmedir__V1__ImportOutcomeReply *message,
+void   sfmedir__v1__label_images_reply__free_unpacked
+                     (Sfmedir__V1__LabelImagesReply *message,
                       ProtobufCAllocator *allocator);
 /* Sfmedir__V1__RemoveImageRequest methods */
 void   sfmedir__v1__remove_image_request__init
@@ -898,14 +890,11 @@ void   sfmedir__v1__node_status_reply__free_unpacked
                       ProtobufCAllocator *allocator);
 /* --- per-message closures --- */
 
-typedef void (*Sfmedir__V1__TagEntry_Closure)
-                 (const Sfmedir__V1__TagEntry *message,
+typedef void (*Sfmedir__V1__Label_Closure)
+                 (const Sfmedir__V1__Label *message,
                   void *closure_data);
 typedef void (*Sfmedir__V1__DicomTags_Closure)
                  (const Sfmedir__V1__DicomTags *message,
-                  void *closure_data);
-typedef void (*Sfmedir__V1__CaseOutcome_Closure)
-                 (const Sfmedir__V1__CaseOutcome *message,
                   void *closure_data);
 typedef void (*Sfmedir__V1__ImageTags_Closure)
                  (const Sfmedir__V1__ImageTags *message,
@@ -931,11 +920,11 @@ typedef void (*Sfmedir__V1__CheckInstancesRequest_Closure)
 typedef void (*Sfmedir__V1__CheckInstancesReply_Closure)
                  (const Sfmedir__V1__CheckInstancesReply *message,
                   void *closure_data);
-typedef void (*Sfmedir__V1__ImportOutcomeRequest_Closure)
-                 (const Sfmedir__V1__ImportOutcomeRequest *message,
+typedef void (*Sfmedir__V1__LabelImagesRequest_Closure)
+                 (const Sfmedir__V1__LabelImagesRequest *message,
                   void *closure_data);
-typedef void (*Sfmedir__V1__ImportOutcomeReply_Closure)
-                 (const Sfmedir__V1__ImportOutcomeReply *message,
+typedef void (*Sfmedir__V1__LabelImagesReply_Closure)
+                 (const Sfmedir__V1__LabelImagesReply *message,
                   void *closure_data);
 typedef void (*Sfmedir__V1__RemoveImageRequest_Closure)
                  (const Sfmedir__V1__RemoveImageRequest *message,
@@ -999,10 +988,10 @@ struct Sfmedir__V1__ImageOwner_Service
                            const Sfmedir__V1__WithholdRequest *input,
                            Sfmedir__V1__WithholdReply_Closure closure,
                            void *closure_data);
-  void (*import_outcome)(Sfmedir__V1__ImageOwner_Service *service,
-                         const Sfmedir__V1__ImportOutcomeRequest *input,
-                         Sfmedir__V1__ImportOutcomeReply_Closure closure,
-                         void *closure_data);
+  void (*label_images)(Sfmedir__V1__ImageOwner_Service *service,
+                       const Sfmedir__V1__LabelImagesRequest *input,
+                       Sfmedir__V1__LabelImagesReply_Closure closure,
+                       void *closure_data);
   void (*list_own_images)(Sfmedir__V1__ImageOwner_Service *service,
                           const Sfmedir__V1__ListOwnImagesRequest *input,
                           Sfmedir__V1__ListOwnImagesReply_Closure closure,
@@ -1026,7 +1015,7 @@ void sfmedir__v1__image_owner__init (Sfmedir__V1__ImageOwner_Service *service,
       function_prefix__ ## restore_image,\
       function_prefix__ ## move_image,\
       function_prefix__ ## withhold_patient,\
-      function_prefix__ ## import_outcome,\
+      function_prefix__ ## label_images,\
       function_prefix__ ## list_own_images,\
       function_prefix__ ## owner_status  }
 void sfmedir__v1__image_owner__store_image(ProtobufCService *service,
@@ -1057,10 +1046,10 @@ void sfmedir__v1__image_owner__withhold_patient(ProtobufCService *service,
                                                 const Sfmedir__V1__WithholdRequest *input,
                                                 Sfmedir__V1__WithholdReply_Closure closure,
                                                 void *closure_data);
-void sfmedir__v1__image_owner__import_outcome(ProtobufCService *service,
-                                              const Sfmedir__V1__ImportOutcomeRequest *input,
-                                              Sfmedir__V1__ImportOutcomeReply_Closure closure,
-                                              void *closure_data);
+void sfmedir__v1__image_owner__label_images(ProtobufCService *service,
+                                            const Sfmedir__V1__LabelImagesRequest *input,
+                                            Sfmedir__V1__LabelImagesReply_Closure closure,
+                                            void *closure_data);
 void sfmedir__v1__image_owner__list_own_images(ProtobufCService *service,
                                                const Sfmedir__V1__ListOwnImagesRequest *input,
                                                Sfmedir__V1__ListOwnImagesReply_Closure closure,
@@ -1072,9 +1061,8 @@ void sfmedir__v1__image_owner__owner_status(ProtobufCService *service,
 
 /* --- descriptors --- */
 
-extern const ProtobufCMessageDescriptor sfmedir__v1__tag_entry__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__label__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__dicom_tags__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__case_outcome__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__image_tags__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__image_identity__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__store_image_header__descriptor;
@@ -1083,8 +1071,8 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__check_images_request__descr
 extern const ProtobufCMessageDescriptor sfmedir__v1__check_images_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__check_instances_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__check_instances_reply__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__import_outcome_request__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__import_outcome_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__label_images_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__label_images_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__remove_image_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__remove_image_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__move_image_request__descriptor;

@@ -19,6 +19,13 @@ PROTOBUF_C__BEGIN_DECLS
 #include "mo.pb-c.h"
 
 typedef struct Sfmedir__V1__PictureRegion Sfmedir__V1__PictureRegion;
+typedef struct Sfmedir__V1__AgeRange Sfmedir__V1__AgeRange;
+typedef struct Sfmedir__V1__SeriesFilter Sfmedir__V1__SeriesFilter;
+typedef struct Sfmedir__V1__SeriesEntry Sfmedir__V1__SeriesEntry;
+typedef struct Sfmedir__V1__ListSeriesRequest Sfmedir__V1__ListSeriesRequest;
+typedef struct Sfmedir__V1__ListedItem Sfmedir__V1__ListedItem;
+typedef struct Sfmedir__V1__ListSeriesReply Sfmedir__V1__ListSeriesReply;
+typedef struct Sfmedir__V1__Preview Sfmedir__V1__Preview;
 typedef struct Sfmedir__V1__QueryImagesHeader Sfmedir__V1__QueryImagesHeader;
 typedef struct Sfmedir__V1__QuerySummary Sfmedir__V1__QuerySummary;
 typedef struct Sfmedir__V1__QueryReply Sfmedir__V1__QueryReply;
@@ -26,7 +33,6 @@ typedef struct Sfmedir__V1__QueryResult Sfmedir__V1__QueryResult;
 typedef struct Sfmedir__V1__GetImageRequest Sfmedir__V1__GetImageRequest;
 typedef struct Sfmedir__V1__GetImageHeader Sfmedir__V1__GetImageHeader;
 typedef struct Sfmedir__V1__SimilarHeader Sfmedir__V1__SimilarHeader;
-typedef struct Sfmedir__V1__OpenPageHeader Sfmedir__V1__OpenPageHeader;
 typedef struct Sfmedir__V1__OpenPageReply Sfmedir__V1__OpenPageReply;
 
 
@@ -62,6 +68,186 @@ struct  Sfmedir__V1__PictureRegion
     , 0, 0, 0, 0 }
 
 
+/*
+ * In years, both ends included.
+ */
+struct  Sfmedir__V1__AgeRange
+{
+  ProtobufCMessage base;
+  uint32_t least;
+  uint32_t most;
+};
+#define SFMEDIR__V1__AGE_RANGE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__age_range__descriptor) \
+    , 0, 0 }
+
+
+/*
+ * Selects series. Each field that is not empty must match, with any one of its values. Only ids are
+ * compared with regard to case.
+ */
+struct  Sfmedir__V1__SeriesFilter
+{
+  ProtobufCMessage base;
+  /*
+   * An empty value matches files that state none.
+   */
+  size_t n_modalities;
+  char **modalities;
+  size_t n_planes;
+  char **planes;
+  size_t n_body_parts;
+  char **body_parts;
+  size_t n_sexes;
+  char **sexes;
+  /*
+   * Node names or sites.
+   */
+  size_t n_owners;
+  char **owners;
+  size_t n_collections;
+  char **collections;
+  size_t n_patients;
+  char **patients;
+  /*
+   * UIDs of studies or series, and accession numbers.
+   */
+  size_t n_names;
+  char **names;
+  /*
+   * Each key must match, with any one of its values. An empty value matches all.
+   */
+  size_t n_labels;
+  Sfmedir__V1__Label **labels;
+  Sfmedir__V1__AgeRange *ages;
+  /*
+   * Study dates as the number YYYYMMDD, both included.
+   */
+  uint32_t since;
+  uint32_t until;
+  /*
+   * Words that must all occur in descriptions, labels or reports. None has a special meaning.
+   */
+  char *text;
+};
+#define SFMEDIR__V1__SERIES_FILTER__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__series_filter__descriptor) \
+    , 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0, 0, (char *)protobuf_c_empty_string }
+
+
+/*
+ * A row of the catalogue. A file without a Series Instance UID is a series of its own.
+ */
+struct  Sfmedir__V1__SeriesEntry
+{
+  ProtobufCMessage base;
+  /*
+   * The middle one of its files with pictures, without its report.
+   */
+  Sfmedir__V1__OwnImage *central;
+  uint64_t files;
+  uint64_t bytes;
+  /*
+   * The frames of the files that searches find.
+   */
+  uint64_t slices;
+  /*
+   * Those of all its files, so a key may repeat. `report` has the reports of its study.
+   */
+  size_t n_labels;
+  Sfmedir__V1__Label **labels;
+};
+#define SFMEDIR__V1__SERIES_ENTRY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__series_entry__descriptor) \
+    , NULL, 0, 0, 0, 0,NULL }
+
+
+struct  Sfmedir__V1__ListSeriesRequest
+{
+  ProtobufCMessage base;
+  Sfmedir__V1__SeriesFilter *filter;
+  /*
+   * 0: all series.
+   */
+  uint32_t limit;
+  /*
+   * The files of each series follow it.
+   */
+  protobuf_c_boolean with_files;
+  /*
+   * Not 0: the catalogue may be this old.
+   */
+  uint64_t maximum_age_milliseconds;
+};
+#define SFMEDIR__V1__LIST_SERIES_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_series_request__descriptor) \
+    , NULL, 0, 0, 0 }
+
+
+typedef enum {
+  SFMEDIR__V1__LISTED_ITEM__ITEM__NOT_SET = 0,
+  SFMEDIR__V1__LISTED_ITEM__ITEM_SERIES = 1,
+  SFMEDIR__V1__LISTED_ITEM__ITEM_FILE = 2
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__LISTED_ITEM__ITEM__CASE)
+} Sfmedir__V1__ListedItem__ItemCase;
+
+struct  Sfmedir__V1__ListedItem
+{
+  ProtobufCMessage base;
+  Sfmedir__V1__ListedItem__ItemCase item_case;
+  union {
+    Sfmedir__V1__SeriesEntry *series;
+    Sfmedir__V1__OwnImage *file;
+  };
+};
+#define SFMEDIR__V1__LISTED_ITEM__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__listed_item__descriptor) \
+    , SFMEDIR__V1__LISTED_ITEM__ITEM__NOT_SET, {0} }
+
+
+struct  Sfmedir__V1__ListSeriesReply
+{
+  ProtobufCMessage base;
+  /*
+   * The latest studies first.
+   */
+  size_t n_items;
+  Sfmedir__V1__ListedItem **items;
+  /*
+   * Only in the last message: the limit has cut the list.
+   */
+  protobuf_c_boolean more;
+};
+#define SFMEDIR__V1__LIST_SERIES_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_series_reply__descriptor) \
+    , 0,NULL, 0 }
+
+
+/*
+ * A picture for people, with 8 bits a sample.
+ */
+struct  Sfmedir__V1__Preview
+{
+  ProtobufCMessage base;
+  uint32_t width;
+  uint32_t height;
+  /*
+   * Row by row; one sample for each pixel, or red, green and blue.
+   */
+  ProtobufCBinaryData samples;
+};
+#define SFMEDIR__V1__PREVIEW__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__preview__descriptor) \
+    , 0, 0, {0,NULL} }
+
+
+typedef enum {
+  SFMEDIR__V1__QUERY_IMAGES_HEADER__STORED__NOT_SET = 0,
+  SFMEDIR__V1__QUERY_IMAGES_HEADER__STORED_IMAGE_ID = 10,
+  SFMEDIR__V1__QUERY_IMAGES_HEADER__STORED_SERIES_UID = 11
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__QUERY_IMAGES_HEADER__STORED__CASE)
+} Sfmedir__V1__QueryImagesHeader__StoredCase;
+
 struct  Sfmedir__V1__QueryImagesHeader
 {
   ProtobufCMessage base;
@@ -70,6 +256,9 @@ struct  Sfmedir__V1__QueryImagesHeader
    * False: return only the results, without the original files.
    */
   protobuf_c_boolean with_images;
+  /*
+   * The size of the query's file, which follows as bulk. 0 if the query is stored.
+   */
   uint64_t file_bytes;
   /*
    * Not 0: any master may answer, if its state is at most this old.
@@ -84,13 +273,34 @@ struct  Sfmedir__V1__QueryImagesHeader
    */
   Sfmedir__V1__PictureRegion *region;
   /*
-   * Return every picture as a separate result, even several of one patient.
+   * Return every series as a separate result, even several of one patient.
    */
-  protobuf_c_boolean every_picture;
+  protobuf_c_boolean every_series;
+  Sfmedir__V1__SeriesFilter *filter;
+  /*
+   * False: a DICOM query finds its own modality and plane, unless the filter names others.
+   */
+  protobuf_c_boolean any_kind;
+  /*
+   * The frame of the query, counted from 1. 0: the middle one.
+   */
+  uint32_t frame_number;
+  /*
+   * The summary and each result have a preview.
+   */
+  protobuf_c_boolean with_previews;
+  Sfmedir__V1__QueryImagesHeader__StoredCase stored_case;
+  union {
+    ProtobufCBinaryData image_id;
+    /*
+     * The query is the central slice of this series.
+     */
+    char *series_uid;
+  };
 };
 #define SFMEDIR__V1__QUERY_IMAGES_HEADER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__query_images_header__descriptor) \
-    , 0, 0, 0, 0, 0, NULL, 0 }
+    , 0, 0, 0, 0, 0, NULL, 0, NULL, 0, 0, 0, SFMEDIR__V1__QUERY_IMAGES_HEADER__STORED__NOT_SET, {0} }
 
 
 /*
@@ -127,10 +337,19 @@ struct  Sfmedir__V1__QuerySummary
    * Why the index could not be updated from the masters, or empty.
    */
   char *problem;
+  /*
+   * What the kind of the query has added to the filter: only modalities and planes.
+   */
+  Sfmedir__V1__SeriesFilter *own_kind;
+  /*
+   * Describes the query. For a file, it has only the size of the picture and the DICOM attributes.
+   */
+  Sfmedir__V1__ImageTags *query;
+  Sfmedir__V1__Preview *preview;
 };
 #define SFMEDIR__V1__QUERY_SUMMARY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__query_summary__descriptor) \
-    , 0, 0,NULL, (char *)protobuf_c_empty_string, 0, 0, 0, 0, (char *)protobuf_c_empty_string }
+    , 0, 0,NULL, (char *)protobuf_c_empty_string, 0, 0, 0, 0, (char *)protobuf_c_empty_string, NULL, NULL, NULL }
 
 
 typedef enum {
@@ -186,10 +405,19 @@ struct  Sfmedir__V1__QueryResult
    * The similar frame of the file.
    */
   uint32_t frame;
+  /*
+   * Without its central file. Absent if the search was by codes.
+   */
+  Sfmedir__V1__SeriesEntry *series;
+  /*
+   * The place of the frame among the slices of the series, counted from 1.
+   */
+  uint64_t slice;
+  Sfmedir__V1__Preview *preview;
 };
 #define SFMEDIR__V1__QUERY_RESULT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__query_result__descriptor) \
-    , 0, 0, {0,NULL}, (char *)protobuf_c_empty_string, NULL, 0, 0, (char *)protobuf_c_empty_string, SFMEDIR__V1__LIKENESS__LIKENESS_UNSPECIFIED, 0, 0 }
+    , 0, 0, {0,NULL}, (char *)protobuf_c_empty_string, NULL, 0, 0, (char *)protobuf_c_empty_string, SFMEDIR__V1__LIKENESS__LIKENESS_UNSPECIFIED, 0, 0, NULL, 0, NULL }
 
 
 struct  Sfmedir__V1__GetImageRequest
@@ -232,20 +460,6 @@ struct  Sfmedir__V1__SimilarHeader
     , 0 }
 
 
-struct  Sfmedir__V1__OpenPageHeader
-{
-  ProtobufCMessage base;
-  uint64_t file_bytes;
-  /*
-   * Rank by this part of the picture. Absent: by the whole picture.
-   */
-  Sfmedir__V1__PictureRegion *region;
-};
-#define SFMEDIR__V1__OPEN_PAGE_HEADER__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__open_page_header__descriptor) \
-    , 0, NULL }
-
-
 struct  Sfmedir__V1__OpenPageReply
 {
   ProtobufCMessage base;
@@ -279,6 +493,139 @@ Sfmedir__V1__PictureRegion *
                       const uint8_t       *data);
 void   sfmedir__v1__picture_region__free_unpacked
                      (Sfmedir__V1__PictureRegion *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__AgeRange methods */
+void   sfmedir__v1__age_range__init
+                     (Sfmedir__V1__AgeRange         *message);
+size_t sfmedir__v1__age_range__get_packed_size
+                     (const Sfmedir__V1__AgeRange   *message);
+size_t sfmedir__v1__age_range__pack
+                     (const Sfmedir__V1__AgeRange   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__age_range__pack_to_buffer
+                     (const Sfmedir__V1__AgeRange   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__AgeRange *
+       sfmedir__v1__age_range__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__age_range__free_unpacked
+                     (Sfmedir__V1__AgeRange *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__SeriesFilter methods */
+void   sfmedir__v1__series_filter__init
+                     (Sfmedir__V1__SeriesFilter         *message);
+size_t sfmedir__v1__series_filter__get_packed_size
+                     (const Sfmedir__V1__SeriesFilter   *message);
+size_t sfmedir__v1__series_filter__pack
+                     (const Sfmedir__V1__SeriesFilter   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__series_filter__pack_to_buffer
+                     (const Sfmedir__V1__SeriesFilter   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__SeriesFilter *
+       sfmedir__v1__series_filter__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__series_filter__free_unpacked
+                     (Sfmedir__V1__SeriesFilter *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__SeriesEntry methods */
+void   sfmedir__v1__series_entry__init
+                     (Sfmedir__V1__SeriesEntry         *message);
+size_t sfmedir__v1__series_entry__get_packed_size
+                     (const Sfmedir__V1__SeriesEntry   *message);
+size_t sfmedir__v1__series_entry__pack
+                     (const Sfmedir__V1__SeriesEntry   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__series_entry__pack_to_buffer
+                     (const Sfmedir__V1__SeriesEntry   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__SeriesEntry *
+       sfmedir__v1__series_entry__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__series_entry__free_unpacked
+                     (Sfmedir__V1__SeriesEntry *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__ListSeriesRequest methods */
+void   sfmedir__v1__list_series_request__init
+                     (Sfmedir__V1__ListSeriesRequest         *message);
+size_t sfmedir__v1__list_series_request__get_packed_size
+                     (const Sfmedir__V1__ListSeriesRequest   *message);
+size_t sfmedir__v1__list_series_request__pack
+                     (const Sfmedir__V1__ListSeriesRequest   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__list_series_request__pack_to_buffer
+                     (const Sfmedir__V1__ListSeriesRequest   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__ListSeriesRequest *
+       sfmedir__v1__list_series_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__list_series_request__free_unpacked
+                     (Sfmedir__V1__ListSeriesRequest *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__ListedItem methods */
+void   sfmedir__v1__listed_item__init
+                     (Sfmedir__V1__ListedItem         *message);
+size_t sfmedir__v1__listed_item__get_packed_size
+                     (const Sfmedir__V1__ListedItem   *message);
+size_t sfmedir__v1__listed_item__pack
+                     (const Sfmedir__V1__ListedItem   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__listed_item__pack_to_buffer
+                     (const Sfmedir__V1__ListedItem   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__ListedItem *
+       sfmedir__v1__listed_item__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__listed_item__free_unpacked
+                     (Sfmedir__V1__ListedItem *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__ListSeriesReply methods */
+void   sfmedir__v1__list_series_reply__init
+                     (Sfmedir__V1__ListSeriesReply         *message);
+size_t sfmedir__v1__list_series_reply__get_packed_size
+                     (const Sfmedir__V1__ListSeriesReply   *message);
+size_t sfmedir__v1__list_series_reply__pack
+                     (const Sfmedir__V1__ListSeriesReply   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__list_series_reply__pack_to_buffer
+                     (const Sfmedir__V1__ListSeriesReply   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__ListSeriesReply *
+       sfmedir__v1__list_series_reply__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__list_series_reply__free_unpacked
+                     (Sfmedir__V1__ListSeriesReply *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__Preview methods */
+void   sfmedir__v1__preview__init
+                     (Sfmedir__V1__Preview         *message);
+size_t sfmedir__v1__preview__get_packed_size
+                     (const Sfmedir__V1__Preview   *message);
+size_t sfmedir__v1__preview__pack
+                     (const Sfmedir__V1__Preview   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__preview__pack_to_buffer
+                     (const Sfmedir__V1__Preview   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__Preview *
+       sfmedir__v1__preview__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__preview__free_unpacked
+                     (Sfmedir__V1__Preview *message,
                       ProtobufCAllocator *allocator);
 /* Sfmedir__V1__QueryImagesHeader methods */
 void   sfmedir__v1__query_images_header__init
@@ -413,25 +760,6 @@ Sfmedir__V1__SimilarHeader *
 void   sfmedir__v1__similar_header__free_unpacked
                      (Sfmedir__V1__SimilarHeader *message,
                       ProtobufCAllocator *allocator);
-/* Sfmedir__V1__OpenPageHeader methods */
-void   sfmedir__v1__open_page_header__init
-                     (Sfmedir__V1__OpenPageHeader         *message);
-size_t sfmedir__v1__open_page_header__get_packed_size
-                     (const Sfmedir__V1__OpenPageHeader   *message);
-size_t sfmedir__v1__open_page_header__pack
-                     (const Sfmedir__V1__OpenPageHeader   *message,
-                      uint8_t             *out);
-size_t sfmedir__v1__open_page_header__pack_to_buffer
-                     (const Sfmedir__V1__OpenPageHeader   *message,
-                      ProtobufCBuffer     *buffer);
-Sfmedir__V1__OpenPageHeader *
-       sfmedir__v1__open_page_header__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data);
-void   sfmedir__v1__open_page_header__free_unpacked
-                     (Sfmedir__V1__OpenPageHeader *message,
-                      ProtobufCAllocator *allocator);
 /* Sfmedir__V1__OpenPageReply methods */
 void   sfmedir__v1__open_page_reply__init
                      (Sfmedir__V1__OpenPageReply         *message);
@@ -456,6 +784,27 @@ void   sfmedir__v1__open_page_reply__free_unpacked
 typedef void (*Sfmedir__V1__PictureRegion_Closure)
                  (const Sfmedir__V1__PictureRegion *message,
                   void *closure_data);
+typedef void (*Sfmedir__V1__AgeRange_Closure)
+                 (const Sfmedir__V1__AgeRange *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__SeriesFilter_Closure)
+                 (const Sfmedir__V1__SeriesFilter *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__SeriesEntry_Closure)
+                 (const Sfmedir__V1__SeriesEntry *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__ListSeriesRequest_Closure)
+                 (const Sfmedir__V1__ListSeriesRequest *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__ListedItem_Closure)
+                 (const Sfmedir__V1__ListedItem *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__ListSeriesReply_Closure)
+                 (const Sfmedir__V1__ListSeriesReply *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__Preview_Closure)
+                 (const Sfmedir__V1__Preview *message,
+                  void *closure_data);
 typedef void (*Sfmedir__V1__QueryImagesHeader_Closure)
                  (const Sfmedir__V1__QueryImagesHeader *message,
                   void *closure_data);
@@ -477,9 +826,6 @@ typedef void (*Sfmedir__V1__GetImageHeader_Closure)
 typedef void (*Sfmedir__V1__SimilarHeader_Closure)
                  (const Sfmedir__V1__SimilarHeader *message,
                   void *closure_data);
-typedef void (*Sfmedir__V1__OpenPageHeader_Closure)
-                 (const Sfmedir__V1__OpenPageHeader *message,
-                  void *closure_data);
 typedef void (*Sfmedir__V1__OpenPageReply_Closure)
                  (const Sfmedir__V1__OpenPageReply *message,
                   void *closure_data);
@@ -491,7 +837,7 @@ struct Sfmedir__V1__ImageUser_Service
 {
   ProtobufCService base;
   void (*open_page)(Sfmedir__V1__ImageUser_Service *service,
-                    const Sfmedir__V1__OpenPageHeader *input,
+                    const Sfmedir__V1__QueryImagesHeader *input,
                     Sfmedir__V1__OpenPageReply_Closure closure,
                     void *closure_data);
   void (*similar)(Sfmedir__V1__ImageUser_Service *service,
@@ -506,9 +852,9 @@ struct Sfmedir__V1__ImageUser_Service
                     const Sfmedir__V1__GetImageRequest *input,
                     Sfmedir__V1__GetImageHeader_Closure closure,
                     void *closure_data);
-  void (*list_images)(Sfmedir__V1__ImageUser_Service *service,
-                      const Sfmedir__V1__ListOwnImagesRequest *input,
-                      Sfmedir__V1__ListOwnImagesReply_Closure closure,
+  void (*list_series)(Sfmedir__V1__ImageUser_Service *service,
+                      const Sfmedir__V1__ListSeriesRequest *input,
+                      Sfmedir__V1__ListSeriesReply_Closure closure,
                       void *closure_data);
   void (*master_status)(Sfmedir__V1__ImageUser_Service *service,
                         const Sfmedir__V1__Empty *input,
@@ -530,11 +876,11 @@ void sfmedir__v1__image_user__init (Sfmedir__V1__ImageUser_Service *service,
       function_prefix__ ## similar,\
       function_prefix__ ## query_images,\
       function_prefix__ ## get_image,\
-      function_prefix__ ## list_images,\
+      function_prefix__ ## list_series,\
       function_prefix__ ## master_status,\
       function_prefix__ ## user_status  }
 void sfmedir__v1__image_user__open_page(ProtobufCService *service,
-                                        const Sfmedir__V1__OpenPageHeader *input,
+                                        const Sfmedir__V1__QueryImagesHeader *input,
                                         Sfmedir__V1__OpenPageReply_Closure closure,
                                         void *closure_data);
 void sfmedir__v1__image_user__similar(ProtobufCService *service,
@@ -549,9 +895,9 @@ void sfmedir__v1__image_user__get_image(ProtobufCService *service,
                                         const Sfmedir__V1__GetImageRequest *input,
                                         Sfmedir__V1__GetImageHeader_Closure closure,
                                         void *closure_data);
-void sfmedir__v1__image_user__list_images(ProtobufCService *service,
-                                          const Sfmedir__V1__ListOwnImagesRequest *input,
-                                          Sfmedir__V1__ListOwnImagesReply_Closure closure,
+void sfmedir__v1__image_user__list_series(ProtobufCService *service,
+                                          const Sfmedir__V1__ListSeriesRequest *input,
+                                          Sfmedir__V1__ListSeriesReply_Closure closure,
                                           void *closure_data);
 void sfmedir__v1__image_user__master_status(ProtobufCService *service,
                                             const Sfmedir__V1__Empty *input,
@@ -566,6 +912,13 @@ void sfmedir__v1__image_user__user_status(ProtobufCService *service,
 
 extern const ProtobufCEnumDescriptor    sfmedir__v1__likeness__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__picture_region__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__age_range__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__series_filter__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__series_entry__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__list_series_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__listed_item__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__list_series_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__preview__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__query_images_header__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__query_summary__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__query_reply__descriptor;
@@ -573,7 +926,6 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__query_result__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__get_image_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__get_image_header__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__similar_header__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__open_page_header__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__open_page_reply__descriptor;
 extern const ProtobufCServiceDescriptor sfmedir__v1__image_user__descriptor;
 

@@ -3,8 +3,8 @@ import Glibc
 import Messages
 import Terminal
 
-/// Receives an original in pieces: verifies its digest, writes it to its destination, and can keep
-/// the bytes for a montage. Only the receiving task may use it.
+/// Receives an original in pieces: verifies its digest, and writes it to its destination.
+/// Only the receiving task may use it.
 package final class OriginalSink {
   package enum Destination: Equatable {
     case nowhere
@@ -16,18 +16,15 @@ package final class OriginalSink {
   private let destination: Destination
   private let tags: ImageTags
   private let imageID: [UInt8]
-  private let keepsBytes: Bool
   private let file: FileWriter?
   private let running = RunningDigest()
-  package private(set) var bytes: [UInt8] = []
 
   package init(
-    _ destination: Destination, tags: ImageTags, imageID: [UInt8], keepsBytes: Bool = false
+    _ destination: Destination, tags: ImageTags, imageID: [UInt8]
   ) throws(FileError) {
     self.destination = destination
     self.tags = tags
     self.imageID = imageID
-    self.keepsBytes = keepsBytes
     if case .file(let path, _) = destination {
       file = try FileWriter(path)
     } else {
@@ -47,7 +44,6 @@ package final class OriginalSink {
         throw error
       }
     }
-    if keepsBytes { bytes += piece }
   }
 
   /// Verifies the digest and gives the file its final name. An existing file with the same content

@@ -1,3 +1,4 @@
+import ImagePipeline
 import Messages
 import Terminal
 
@@ -44,6 +45,13 @@ package enum QueryRemarks {
       lines.append("recently stored images may be missing: \(printable(summary.problem))")
     }
     return lines
+  }
+
+  /// What the kind of the query has left out, or nil.
+  package static func ownKind(_ summary: QuerySummary) -> String? {
+    guard let kind = summary.ownKind?.kind, !kind.isEmpty else { return nil }
+    return "Compared only with \(printable(kind)) and with pictures that state no kind; "
+      + "--any-kind compares all."
   }
 
   /// How to interpret the results.

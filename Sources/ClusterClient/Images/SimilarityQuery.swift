@@ -25,47 +25,56 @@ package struct SimilarityQuery {
   ///
   /// - Returns: Remarks on the query and its results.
   @discardableResult package func run(
-    path: String, sizeBytes: UInt64,
-    _ handle: (QueryResult, Call) async throws -> Void
+    _ source: QuerySource, _ handle: (QueryResult, Call) async throws -> Void
   ) async throws -> QuerySummary {
     do {
       return try await RestartPatience.run(timeouts) {
-        try await attempt(path: path, sizeBytes: sizeBytes, handle)
+        try await attempt(source, handle)
       }
     } catch let error as RPCError {
-      throw CommandFailure(error, during: "querying with \(printable(path))")
+      throw CommandFailure(error, during: "querying with \(printable(source.name))")
     }
   }
 
   /// Sends the picture, and returns a link to its cases on the daemon's page.
-  package func openPage(path: String, sizeBytes: UInt64) async throws -> OpenPageReply {
+  package func openPage(_ source: QuerySource) async throws -> OpenPageReply {
     do {
       return try await RestartPatience.run(timeouts) {
         // The daemon checks the originals of the cases.
-        let expected = sizeBytes + UInt64(CaseSheet.maximumCases) << 24
-        let call = try await channel.open(
-          ImageUserMethods.openPage, CallOptions(timeout: timeouts.transfer(sizeBytes: expected)))
-        try await call.send(OpenPageHeader(fileBytes: sizeBytes, region: header.region))
-        try await call.sendFile(path, sizeBytes: sizeBytes)
-        return try await call.receiveOnly()
+        try await start(ImageUserMethods.openPage, source, originals: CaseSheet.maximumCases)
+          .receiveOnly()
       }
     } catch let error as RPCError {
-      throw CommandFailure(error, during: "querying with \(printable(path))")
+      throw CommandFailure(error, during: "querying with \(printable(source.name))")
     }
   }
 
-  private func attempt(
-    path: String, sizeBytes: UInt64, _ handle: (QueryResult, Call) async throws -> Void
-  ) async throws -> QuerySummary {
-    // The sizes of the originals are not known yet: allow 16 MiB for each.
-    let expected = sizeBytes + (header.withImages ? UInt64(header.count) << 24 : 0)
-    let call = try await channel.open(
-      ImageUserMethods.queryImages,
-      CallOptions(timeout: timeouts.transfer(sizeBytes: expected)))
+  private func start<Reply>(
+    _ method: Method<QueryImagesHeader, Reply>, _ source: QuerySource, originals: Int
+  ) async throws -> ClientCall<QueryImagesHeader, Reply> {
     var request = header
-    request.fileBytes = sizeBytes
-    try await call.send(request)
-    try await call.sendFile(path, sizeBytes: sizeBytes)
+    switch source {
+    case .file(_, let sizeBytes): request.fileBytes = sizeBytes
+    case .stored(let stored): request.stored = stored
+    }
+    // The sizes of the originals are not known yet: allow 16 MiB for each.
+    let expected = request.fileBytes + UInt64(originals) << 24
+    let call = try await channel.open(
+      method, CallOptions(timeout: timeouts.transfer(sizeBytes: expected)))
+    if case .file(let path, let sizeBytes) = source {
+      try await call.send(request)
+      try await call.sendFile(path, sizeBytes: sizeBytes)
+    } else {
+      try await call.sendLast(request)
+    }
+    return call
+  }
+
+  private func attempt(_ source: QuerySource, _ handle: (QueryResult, Call) async throws -> Void)
+    async throws -> QuerySummary
+  {
+    let originals = header.withImages || header.withPreviews ? Int(header.count) : 0
+    let call = try await start(ImageUserMethods.queryImages, source, originals: originals)
     var summary = QuerySummary()
     while let reply = try await call.receiveMessage() {
       switch reply.content {
@@ -92,7 +101,7 @@ package struct TimedQuery {
       channel: channel, timeouts: CallTimeouts(),
       QueryImagesHeader(count: UInt32(count), withImages: true))
     let start = clock.monotonicNanoseconds()
-    try await query.run(path: item.path, sizeBytes: item.sizeBytes) { result, call in
+    try await query.run(.file(item.path, sizeBytes: item.sizeBytes)) { result, call in
       guard result.imageStatus == 0, result.fileBytes > 0 else {
         throw CommandFailure(.unavailable, "an original is missing: \(result.problem)")
       }
@@ -115,7 +124,6 @@ package struct QueryAnswer {
   package let result: QueryResult
   package let byCode: Bool
   package var path: String?
-  package var picture: ShownImage?
   package var failure: CommandFailure?
 
   package init(result: QueryResult, byCode: Bool) {
@@ -127,7 +135,15 @@ package struct QueryAnswer {
     }
   }
 
-  private var tags: ImageTags { result.tags ?? ImageTags() }
+  package var tags: ImageTags { result.tags ?? ImageTags() }
+  /// Those of its series, if that is known.
+  package var labels: [Label] { result.series?.labels ?? tags.labels }
+
+  /// "12/275", or empty for a single picture.
+  package var slice: String {
+    guard let slices = result.series?.slices, slices > 1 else { return "" }
+    return "\(result.slice)/\(slices)"
+  }
 
   package var safeName: String {
     SafeName.result(
@@ -153,6 +169,10 @@ package struct QueryAnswer {
       line["similarity"] = JSONValue(result.similarity)
     }
     ImageLine.add(tags, to: &line)
+    if let series = result.series {
+      (line["slice"], line["slices"]) = (JSONValue(result.slice), JSONValue(series.slices))
+      line["labels"] = .object(ImageLine.object(labels))
+    }
     if let path { line["path"] = .string(path) }
     if let failure {
       failure.add(to: &line)
@@ -162,72 +182,21 @@ package struct QueryAnswer {
     return line
   }
 
-  package static func table(_ answers: [QueryAnswer], withPaths: Bool) -> Table {
-    var columns = [
-      Table.Column("rank", .right), .init("comparison"), .init("id"), .init("file"),
-      .init("owner"), .init("picture", .right), .init("size", .right),
-    ]
-    if withPaths { columns.append(.init("written to")) }
-    var table = Table(columns)
+  /// - Parameter text: the searched words, which are quoted from the reports.
+  package static func table(_ answers: [QueryAnswer], searched text: String = "") -> Table {
+    var table = Table([
+      .init("rank", .right), .init("comparison"), .init("id"), .init("modality"), .init("patient"),
+      .init("series"), .init("slice", .right), .init("owner"), .init("written to"),
+      .init("labels", isCut: true),
+    ])
     for answer in answers {
       let tags = answer.tags
-      var row = [
-        "\(answer.result.rank)", answer.comparison, answer.result.imageID.hex,
-        shortened(tags.fileName, to: 40), answer.result.owner, ImageLine.picture(tags),
-        Units.bytes(tags.fileBytes),
-      ]
-      if withPaths { row.append(answer.path ?? "-") }
-      table.add(row)
+      table.add([
+        "\(answer.result.rank)", answer.comparison, answer.result.imageID.hex, ImageLine.kind(tags),
+        ImageLine.patient(tags), shortened(ImageLine.description(tags), to: 32), answer.slice,
+        answer.result.owner, answer.path ?? "", ImageLine.labels(answer.labels, searched: text),
+      ])
     }
-    return table
-  }
-}
-
-/// Formats an image's tags for tables and JSON.
-package enum ImageLine {
-  package static func add(_ tags: ImageTags, to line: inout JSONObject) {
-    line["file_name"] = .string(tags.fileName)
-    line["format"] = .string(tags.format)
-    line["width"] = JSONValue(tags.width)
-    line["height"] = JSONValue(tags.height)
-    line["frames"] = JSONValue(tags.frames)
-    line["file_bytes"] = JSONValue(tags.fileBytes)
-    line["file_sha256"] = .string(tags.fileDigest.hex)
-    var pairs = JSONObject()
-    for entry in tags.tags { pairs[entry.key] = .string(entry.value) }
-    line["tags"] = .object(pairs)
-    if let dicom = tags.dicom { line["dicom"] = .object(attributes(dicom)) }
-    add(outcome: tags.outcome, to: &line)
-    if tags.pseudonymised { line["pseudonymised"] = .bool(true) }
-    if !tags.staysAtSite.isEmpty { line["stays_at_site"] = .string(tags.staysAtSite) }
-  }
-
-  package static func add(outcome: CaseOutcome?, to line: inout JSONObject) {
-    guard let outcome else { return }
-    line["outcome"] = .object([
-      "code": .string(outcome.code), "system": .string(outcome.system),
-      "source": .string(outcome.source),
-      "date": .string(outcome.date), "text": .string(outcome.text),
-    ])
-  }
-
-  private static func attributes(_ dicom: DicomTags) -> JSONObject {
-    [
-      "patient_id": .string(dicom.patientID), "patient_name": .string(dicom.patientName),
-      "accession": .string(dicom.accession), "study_uid": .string(dicom.studyUid),
-      "series_uid": .string(dicom.seriesUid), "instance_uid": .string(dicom.instanceUid),
-      "class_uid": .string(dicom.classUid), "transfer_syntax": .string(dicom.transferSyntax),
-      "modality": .string(dicom.modality), "body_part": .string(dicom.bodyPart),
-      "age": .string(dicom.age), "sex": .string(dicom.sex), "study_date": .string(dicom.studyDate),
-      "series_description": .string(dicom.seriesDescription),
-      "instance_number": JSONValue(dicom.instanceNumber),
-    ]
-  }
-
-  /// "dicom 512x512", or with several frames "dicom 512x512x20".
-  package static func picture(_ tags: ImageTags) -> String {
-    guard tags.width > 0 else { return "-" }
-    let frames = tags.frames > 1 ? "x\(tags.frames)" : ""
-    return "\(tags.format) \(tags.width)x\(tags.height)\(frames)"
+    return table.withoutEmptyColumns
   }
 }

@@ -9,7 +9,7 @@ package protocol UploadTarget: Sendable {
   func check(_ digests: [[UInt8]]) async throws -> [[UInt8]?]
   /// Returns when the file is durable. `progress` gets the size of each piece sent.
   func store(
-    _ item: UploadItem, tags: [TagEntry], progress: @escaping @Sendable (Int) -> Void
+    _ item: UploadItem, labels: [Label], progress: @escaping @Sendable (Int) -> Void
   ) async throws -> StoreImageReply
 }
 
@@ -37,13 +37,13 @@ package struct ImageOwnerTarget: UploadTarget {
   }
 
   package func store(
-    _ item: UploadItem, tags: [TagEntry], progress: @escaping @Sendable (Int) -> Void
+    _ item: UploadItem, labels: [Label], progress: @escaping @Sendable (Int) -> Void
   ) async throws -> StoreImageReply {
     let call = try await channel.open(
       ImageOwnerMethods.storeImage,
       CallOptions(timeout: timeouts.transfer(sizeBytes: item.sizeBytes)))
     let header = StoreImageHeader(
-      fileName: Files.lastComponent(of: item.path), fileBytes: item.sizeBytes, tags: tags,
+      fileName: Files.lastComponent(of: item.path), fileBytes: item.sizeBytes, labels: labels,
       collection: collection)
     try await call.send(header)
     try await call.sendFile(item.path, sizeBytes: item.sizeBytes, progress: progress)

@@ -38,7 +38,7 @@ extension UploadOutcome.Result {
 package struct Uploader<Target: UploadTarget>: Sendable {
   package let target: Target
   package let concurrency: Int
-  package let tags: [TagEntry]
+  package let labels: [Label]
   let retryPauses: [Duration]
   let progress: @Sendable ((inout ProgressState) -> Void) -> Void
   /// Whether a file looks like an image; other files are not sent.
@@ -51,7 +51,7 @@ package struct Uploader<Target: UploadTarget>: Sendable {
   }
 
   package init(
-    target: Target, concurrency: Int, tags: [TagEntry] = [],
+    target: Target, concurrency: Int, labels: [Label] = [],
     retryPauses: [Duration] = defaultRetryPauses,
     isImage: (@Sendable (String) throws -> Bool)? = nil,
     progress: @escaping @Sendable ((inout ProgressState) -> Void) -> Void = { _ in }
@@ -59,7 +59,7 @@ package struct Uploader<Target: UploadTarget>: Sendable {
     precondition(concurrency >= 1, "\(concurrency) uploads at once")
     self.target = target
     self.concurrency = concurrency
-    self.tags = tags
+    self.labels = labels
     self.retryPauses = retryPauses
     self.progress = progress
     self.isImage = isImage ?? { try Files.looksLikeImage($0) }
@@ -247,7 +247,7 @@ package struct Uploader<Target: UploadTarget>: Sendable {
           return sent
         }
         progress { $0.bytesDone -= min($0.bytesDone, earlier) }
-        return try await target.store(item, tags: tags) { count in
+        return try await target.store(item, labels: labels) { count in
           sent.withLock { $0 += UInt64(count) }
           progress { $0.bytesDone += UInt64(count) }
         }

@@ -30,7 +30,7 @@ struct GetCommand: ToolCommand {
         sfmedir get 0f3a5c...e1 -o scan.dcm
 
       JSON: one line {"type":"image"} with image_id, owner, path, file_name, format, width, \
-      height, frames, file_bytes, file_sha256, tags.
+      height, frames, file_bytes, file_sha256, modality, plane, patient, labels.
 
       Exit codes: 0; 66 no such image; 69 too few slaves; 74 the file could not be written or \
       exists; see docs/command-line.md.

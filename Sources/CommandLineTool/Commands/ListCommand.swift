@@ -1,6 +1,7 @@
 import ArgumentParser
 import Base
 import ClusterClient
+import ImagePipeline
 import Messages
 import RPC
 import Terminal
@@ -8,62 +9,148 @@ import Terminal
 struct ListCommand: ToolCommand {
   static let configuration = CommandConfiguration(
     commandName: "ls",
-    abstract: "List this owner's images, or all that this site may open.",
+    abstract: "List the stored series, or find them by what is known about them.",
     discussion: """
+      The latest studies come first. A file that belongs to no DICOM series is a series of its \
+      own. The id in a row is that of the central slice; 'query', 'get' and 'label' accept it. \
+      Readers see all that their site may open, and uploaders what it has stored.
+
       EXAMPLE
-        sfmedir ls --all --json
+        sfmedir ls --modality CT --text nodule
+        sfmedir ls --label diagnosis=glioma --age 40-59
+        sfmedir ls --patient 4711 --files
 
-      JSON: a line {"type":"image"} for each image with image_id, owner, file_name, format, width, \
-      height, frames, file_bytes, file_sha256, tags, sealed_bytes, stored_at_milliseconds, \
-      collection, withheld, removed_at_milliseconds, and error if the tags cannot be decrypted; \
-      dicom, outcome, pseudonymised and stays_at_site if they apply; \
-      then one {"type":"summary"} with images, bytes.
+      JSON: all series, each as a line {"type":"series"} with central_image_id, owner, \
+      collection, files, slices, bytes, modality, plane, patient, labels, description, body_part, \
+      age, sex, study_date, accession, study_uid, series_uid, and then a line {"type":"image"} for \
+      each of its files with image_id, owner, file_name, format, width, height, frames, \
+      file_bytes, file_sha256, modality, plane, patient, labels, sealed_bytes, \
+      stored_at_milliseconds, collection, withheld, removed_at_milliseconds, and error if it \
+      cannot be decrypted; dicom, pseudonymised, stays_at_site and no_case if they apply; at last \
+      one {"type":"summary"} with series, images, bytes.
 
-      Exit codes: 0; 1 some tags cannot be decrypted; see docs/command-line.md.
+      Exit codes: 0, also if nothing matches; 1 some records cannot be decrypted; see \
+      docs/command-line.md.
       """)
 
+  @Flag(help: "Show all series, not only the latest \(shownSeries).") var all = false
+  @Flag(help: "Show a row for each file.") var files = false
+  @Flag(help: "Show the accession numbers and the UIDs of studies and series.") var uids = false
+  @Flag(help: "List this owner's removed files, which can still be restored.") var removed = false
+  @OptionGroup(title: FilterOptions.title) var filters: FilterOptions
   @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
   @OptionGroup var age: AgeOptions
 
-  @Flag(help: "List all images that this site may open, of any owner.") var all = false
-  @Flag(help: "List this owner's removed images, which can still be restored.") var removed = false
+  private static let shownSeries: UInt32 = 100
 
   func validate() throws {
-    guard !(all && removed) else { throw ValidationError("--all and --removed exclude each other") }
+    guard !removed || filters.isEmpty else { throw ValidationError("--removed takes no filters") }
+    guard !uids || !(files || removed) else {
+      throw ValidationError("--uids is for the list of series; --json has the UIDs of files")
+    }
+  }
+
+  /// The rows of the table, and the sums of all that was listed.
+  private struct Listed {
+    var series: [SeriesEntry] = []
+    var files: [OwnImage] = []
+    var unreadable: [OwnImage] = []
+    var (seriesCount, fileCount, bytes, hasMore) = (0, 0, UInt64(0), false)
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let cluster = try await connection.connect(output)
-    // A reader cannot ask the owner's daemon.
-    let all = all || (!removed && !cluster.person.roles.contains(.uploader))
-    let channel = try all ? cluster.imageUser() : cluster.imageOwner()
-    let method = all ? ImageUserMethods.listImages : ImageOwnerMethods.listOwnImages
-    var images: [OwnImage] = []
-    let request = ListOwnImagesRequest(maximumAgeMilliseconds: age.milliseconds, removed: removed)
-    try await ImageLister(channel, timeouts: connection.timeouts, method: method).pages(request) {
-      for image in $0 { output.emit(Self.line(of: image)) }
-      images += $0
-    }
-    let bytes = images.reduce(UInt64(0)) { $0.addingClamped($1.tags?.fileBytes ?? 0) }
+    defer { cluster.close() }
+    // A site that only stores has no catalogue.
+    let asksOwner = removed || (filters.isEmpty && cluster.configuration.imageUser == nil)
+    let listed = try await asksOwner ? listFiles(cluster, output) : listSeries(cluster, output)
     output.emit([
-      "type": "summary", "images": JSONValue(images.count), "bytes": JSONValue(bytes),
+      "type": "summary", "series": JSONValue(listed.seriesCount),
+      "images": JSONValue(listed.fileCount), "bytes": JSONValue(listed.bytes),
     ])
-    if !images.isEmpty { output.print(Self.table(images)) }
-    output.print("\(Units.count(images.count, "image")), \(Units.bytes(bytes))")
-    return Self.reportProblems(of: images, output)
+    let text = try filters.filter().text
+    if !listed.files.isEmpty {
+      output.print(Self.table(listed.files))
+    } else if !listed.series.isEmpty {
+      output.print(Self.table(listed.series, searched: text, withUIDs: uids))
+    }
+    if listed.fileCount == 0, !filters.isEmpty {
+      output.print("no series matches all filters; leave one out, or see 'sfmedir ls --all'")
+    } else {
+      let series = asksOwner ? "" : "\(listed.seriesCount) series, "
+      output.print(
+        "\(series)\(Units.count(listed.fileCount, "file")), \(Units.bytes(listed.bytes))")
+    }
+    if listed.hasMore { output.remark("there are more series; add filters, or --all") }
+    return Self.reportProblems(of: listed.unreadable, output)
   }
 
-  /// Reports the images whose tags cannot be decrypted.
+  private func listFiles(_ cluster: ClusterConnection, _ output: Output) async throws -> Listed {
+    var listed = Listed()
+    let request = ListOwnImagesRequest(maximumAgeMilliseconds: age.milliseconds, removed: removed)
+    try await ImageLister(cluster.imageOwner(), timeouts: connection.timeouts).pages(request) {
+      for image in $0 {
+        add(image, to: &listed, output)
+        listed.fileCount += 1
+        listed.bytes = listed.bytes.addingClamped(image.tags?.fileBytes ?? 0)
+      }
+    }
+    return listed
+  }
+
+  private func listSeries(_ cluster: ClusterConnection, _ output: Output) async throws -> Listed {
+    let request = ListSeriesRequest(
+      filter: try filters.filter(), limit: all || outputOptions.json ? 0 : Self.shownSeries,
+      withFiles: files || outputOptions.json, maximumAgeMilliseconds: age.milliseconds)
+    let (user, timeouts) = (try cluster.imageUser(), connection.timeouts)
+    // A complete list of a large archive takes minutes.
+    let timeout = request.limit == 0 ? timeouts.transfer(sizeBytes: .max) : timeouts.small
+    var listed = Listed()
+    do {
+      try await RestartPatience.run(timeouts) {
+        let call = try await user.open(ImageUserMethods.listSeries, CallOptions(timeout: timeout))
+        try await call.sendLast(request)
+        while let reply = try await call.receiveMessage() {
+          listed.hasMore = reply.more
+          for item in reply.items.compactMap(\.item) {
+            switch item {
+            case .file(let image): add(image, to: &listed, output)
+            case .series(let series): add(series, hasFiles: request.withFiles, to: &listed, output)
+            }
+          }
+        }
+      }
+    } catch let error as RPCError { throw CommandFailure(error, during: "listing the series") }
+    return listed
+  }
+
+  private func add(_ image: OwnImage, to listed: inout Listed, _ output: Output) {
+    output.emit(Self.line(of: image))
+    if !outputOptions.json { listed.files.append(image) }
+    if !image.problem.isEmpty { listed.unreadable.append(image) }
+  }
+
+  private func add(_ series: SeriesEntry, hasFiles: Bool, to listed: inout Listed, _ output: Output)
+  {
+    output.emit(ImageLine.line(of: series))
+    listed.seriesCount += 1
+    listed.fileCount += Int(UInt32(clamping: series.files))
+    listed.bytes = listed.bytes.addingClamped(series.bytes)
+    if hasFiles { return }
+    listed.series.append(series)
+    if let central = series.central, !central.problem.isEmpty { listed.unreadable.append(central) }
+  }
+
+  /// Reports the images whose records cannot be decrypted.
   static func reportProblems(of images: [OwnImage], _ output: Output) -> ExitStatus {
-    let problems = images.filter { !$0.problem.isEmpty }
     output.fail(
-      items: problems.map { image in
+      items: images.map { image in
         CommandFailure(
-          .someFailed, "the tags of \(image.imageID.hex) cannot be decrypted: \(image.problem)",
+          .someFailed, "the record of \(image.imageID.hex) cannot be decrypted: \(image.problem)",
           advice: "if the daemon lacks a key version, restart it")
       })
-    return problems.isEmpty ? .success : .someFailed
+    return images.isEmpty ? .success : .someFailed
   }
 
   static func line(of image: OwnImage) -> JSONObject {
@@ -80,25 +167,54 @@ struct ListCommand: ToolCommand {
     return line
   }
 
+  static func table(_ series: [SeriesEntry], searched text: String, withUIDs: Bool) -> Table {
+    // Within a day the catalogue has no useful order.
+    func order(_ entry: SeriesEntry) -> (Int, String, String, String) {
+      let tags = entry.central?.tags ?? ImageTags()
+      return (
+        -(Int(tags.dicom?.studyDate.prefix(8) ?? "") ?? 0), tags.patient,
+        tags.dicom?.studyUid ?? "",
+        ImageLine.description(tags)
+      )
+    }
+    var table = Table([
+      .init("id"), .init("date"), .init("modality"), .init("patient"), .init("series"),
+      .init("slices", .right), .init("collection"), .init("accession"), .init("study UID"),
+      .init("series UID"), .init("labels", isCut: true),
+    ])
+    for (_, entry) in series.map({ (order($0), $0) }).sorted(by: { $0.0 < $1.0 }) {
+      let (image, tags) = (entry.central ?? OwnImage(), entry.central?.tags ?? ImageTags())
+      let names = (withUIDs ? tags.dicom : nil) ?? DicomTags()
+      table.add([
+        image.imageID.hex, ImageLine.date(tags), ImageLine.kind(tags), ImageLine.patient(tags),
+        shortened(ImageLine.description(tags), to: 32), entry.slices > 0 ? "\(entry.slices)" : "-",
+        place(of: image), names.accession, names.studyUid, names.seriesUid,
+        ImageLine.labels(entry.labels, searched: text),
+      ])
+    }
+    return table.withoutEmptyColumns
+  }
+
   static func table(_ images: [OwnImage]) -> Table {
     let areRemoved = images.contains { $0.removedAtMilliseconds > 0 }
     var table = Table([
-      .init("id"), .init("file"), .init("owner"), .init("collection"), .init("picture", .right),
-      .init("size", .right),
-      .init(areRemoved ? "removed" : "stored"), .init("tags", isCut: true),
+      .init("id"), .init("file"), .init("modality"), .init("patient"), .init("size", .right),
+      .init("collection"), .init(areRemoved ? "removed" : "stored"), .init("labels", isCut: true),
     ])
     for image in images {
       let tags = image.tags ?? ImageTags()
-      let pairs = tags.tags.map { "\($0.key)=\($0.value)" }.joined(separator: " ")
       table.add([
-        image.imageID.hex, shortened(tags.fileName, to: 40), image.owner,
-        image.withheld ? "(withheld)" : image.collection, ImageLine.picture(tags),
-        Units.bytes(tags.fileBytes),
+        image.imageID.hex, shortened(tags.fileName, to: 32), ImageLine.kind(tags),
+        ImageLine.patient(tags), Units.bytes(tags.fileBytes), place(of: image),
         Units.time(
           milliseconds: areRemoved ? image.removedAtMilliseconds : image.storedAtMilliseconds),
-        pairs,
+        (tags.noCase.isEmpty ? "" : "(no case: \(tags.noCase)) ") + tags.labels.text,
       ])
     }
-    return table
+    return table.withoutEmptyColumns
+  }
+
+  private static func place(of image: OwnImage) -> String {
+    image.withheld ? "(withheld)" : "\(image.owner):\(image.collection)"
   }
 }

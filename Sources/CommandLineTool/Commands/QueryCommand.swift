@@ -1,6 +1,7 @@
 import ArgumentParser
 import Base
 import ClusterClient
+import ImagePipeline
 import Imaging
 import Messages
 import RPC
@@ -9,41 +10,51 @@ import Terminal
 struct QueryCommand: ToolCommand {
   static let configuration = CommandConfiguration(
     commandName: "query",
-    abstract: "Find the stored images that are most similar to a picture.",
+    abstract: "Find the stored cases that are most similar to a picture.",
     discussion: """
-      Pictures are compared by appearance. By default, each result is from a different patient. \
-      Four terms describe the similarity: same picture, very alike, alike, hardly alike. --region \
-      compares only a part of the picture, such as a finding. --by-code lets the masters compare \
-      hash codes; the distance is then the number of different bits.
+      The query is a file, a folder with one DICOM series, an image id or the UID of a stored \
+      series. A series is compared by its central slice. Each result is a series at its most \
+      similar slice, by default of a different patient each. A stored query does not find its own \
+      patient.
+
+      A DICOM query is compared only with its own modality and plane, and with pictures that state \
+      none. The filters are those of 'sfmedir ls', and apply before the ranking.
+
+      Four terms describe the similarity in appearance: same picture, very alike, alike, hardly \
+      alike. --region compares only a part of the picture, such as a finding. --by-code lets the \
+      masters compare hash codes; the distance is then the number of different bits.
 
       --out writes the originals as RANK-sSIMILARITY-ID-NAME (with --by-code as \
       RANK-dDISTANCE-ID-NAME), byte for byte as their owners stored them. It never overwrites \
       other files. --montage draws the query and the results on one sheet.
 
       --open prints a link instead of the results. It logs one browser in as you, and shows ten \
-      cases of other patients with their outcomes (docs/page.md).
+      cases of other patients with their labels (docs/page.md).
 
       EXAMPLE
         sfmedir query case.dcm -k 5 --out similar/ --montage similar.png
+        sfmedir query series/ --text nodule --age 50-
         sfmedir query case.png --region 120,80,40,40
         sfmedir query case.dcm --open
 
       JSON: a line {"type":"result"} for each result with rank, likeness and similarity (0 to 100; \
-      with --by-code: distance), image_id, owner, frame, file_name, format, width, height, frames, \
-      file_bytes, tags, with --out path, and error if the original is missing; then one \
-      {"type":"summary"} with results, problems, remarks, kind, diagnosis_by_chance, \
-      ranked_images, stored_images, unreadable_pictures, index_problem, montage, seconds. With \
+      with --by-code: distance), image_id, owner, frame (from 0), slice (from 1), slices, modality, \
+      plane, patient, labels, file_name, format, width, height, frames, file_bytes, dicom, with \
+      --out path, and error if the original is missing; then one {"type":"summary"} with results, \
+      problems, remarks, own_kind, kind, diagnosis_by_chance, ranked_images, stored_images, \
+      unreadable_pictures, index_problem, montage, seconds. With \
       --open only one line {"type":"page"} with link, valid_seconds, cases.
 
       Exit codes: 0; 1 some originals are missing; 65 the query is not an image; see \
       docs/command-line.md.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
-  @OptionGroup var connection: ConnectionOptions
-  @OptionGroup var age: AgeOptions
+  @Argument(help: "A \(ImageFormat.list) file, a folder, an image id or a series UID.")
+  var query: String
 
-  @Argument(help: "The query, a \(ImageFormat.list) file.") var image: String
+  @Option(
+    help: ArgumentHelp("The frame of the query, from 1 (default: the middle).", valueName: "n"))
+  var frame: Int?
 
   @Option(name: [.customShort("k"), .long], help: "Number of results.")
   var count = Self.defaultCount
@@ -62,9 +73,16 @@ struct QueryCommand: ToolCommand {
 
   @Flag(help: "Compare hash codes on the masters, as in the paper.") var byCode = false
 
-  @Flag(help: "List all pictures, including several of one patient.") var everyPicture = false
+  @Flag(help: "List all series, including several of one patient.") var everySeries = false
+
+  @Flag(help: "Also compare other modalities and planes.") var anyKind = false
 
   @Flag(help: "Print a one-time link to the cases on the web page.") var open = false
+
+  @OptionGroup(title: FilterOptions.title) var filters: FilterOptions
+  @OptionGroup var outputOptions: OutputOptions
+  @OptionGroup var connection: ConnectionOptions
+  @OptionGroup var age: AgeOptions
 
   private func chosenRegion() throws -> PictureRegion? {
     guard let region else { return nil }
@@ -83,57 +101,50 @@ struct QueryCommand: ToolCommand {
     if byCode, try chosenRegion() != nil {
       throw ValidationError("--by-code and --region exclude each other")
     }
-    if byCode && everyPicture {
-      throw ValidationError("--by-code and --every-picture exclude each other")
+    if byCode, everySeries || !filters.isEmpty {
+      throw ValidationError(
+        "--by-code compares all pictures; it takes no filter and no --every-series")
     }
     if open,
-      byCode || everyPicture || out != nil || montage != nil || count != Self.defaultCount
+      byCode || everySeries || out != nil || montage != nil || count != Self.defaultCount
         || age.milliseconds > 0
     {
-      throw ValidationError("--open shows ten cases; only --region can change its search")
+      throw ValidationError(
+        "--open shows ten cases; only the region and filters can change its search")
     }
     _ = try chosenRegion()
     try (1...1000).check(count, of: "-k")
+    try (1...1_000_000).check(frame, of: "--frame")
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let start = SystemClock().monotonicNanoseconds()
     // Check all files before the query is sent.
-    guard try Files.looksLikeImage(image) else {
-      throw CommandFailure.notAnImage(image, Files.noImage, advice: PictureFiles.queryAdvice)
-    }
+    let source = try QuerySource(query)
     if let out { try OutputPaths.makeImageFolder(out) }
-    try OutputPaths.check([montage], inputs: [image])
-    let queryImage = try montage.map { _ in try PictureFiles.frame(ofFile: image) }
-    let sizeBytes = try FileReader(image).sizeBytes
+    try OutputPaths.check([montage], inputs: [source.name])
     let cluster = try await connection.connect(output)
+    let header = QueryImagesHeader(
+      count: UInt32(count), withImages: out != nil, maximumAgeMilliseconds: age.milliseconds,
+      byCode: byCode, region: try chosenRegion(), everySeries: everySeries,
+      filter: filters.isEmpty ? nil : try filters.filter(), anyKind: anyKind,
+      frameNumber: UInt32(frame ?? 0), withPreviews: montage != nil)
+    let search = SimilarityQuery(
+      channel: try cluster.imageUser(), timeouts: connection.timeouts, header)
+    if open { return report(try await search.openPage(source), to: output) }
     var results: [QueryAnswer] = []
-    let query = SimilarityQuery(
-      channel: try cluster.imageUser(), timeouts: connection.timeouts,
-      QueryImagesHeader(
-        count: UInt32(count), withImages: out != nil || montage != nil,
-        maximumAgeMilliseconds: age.milliseconds, byCode: byCode, region: try chosenRegion(),
-        everyPicture: everyPicture))
-    if open {
-      return report(try await query.openPage(path: image, sizeBytes: sizeBytes), to: output)
-    }
-    let summary = try await query.run(path: image, sizeBytes: sizeBytes) {
-      result, call async throws -> Void in
+    let summary = try await search.run(source) { result, call async throws -> Void in
       var answer = QueryAnswer(result: result, byCode: byCode)
-      if result.fileBytes > 0 {
-        try await receive(&answer, over: call)
-      }
+      if result.fileBytes > 0 { try await receive(&answer, over: call) }
       output.emit(answer.line)
       results.append(answer)
     }
-    if let montage, let queryImage {
-      let bytes = QueryMontage.render(
-        query: queryImage, region: try chosenRegion(), title: name, answers: results,
-        everyPicture: everyPicture, summary)
-      try Files.write(bytes, to: montage)
+    let name = Files.lastComponent(of: source.name)
+    if let montage {
+      try Files.write(try QueryMontage.render(name, header, summary, results), to: montage)
     }
     let nanoseconds = SystemClock().monotonicNanoseconds() - start
-    return report(results, summary, seconds: Double(nanoseconds) / 1e9, to: output)
+    return report(results, summary, of: name, seconds: Double(nanoseconds) / 1e9, to: output)
   }
 
   /// Starts no browser, because other users of the machine can read a program's arguments.
@@ -147,18 +158,15 @@ struct QueryCommand: ToolCommand {
     return .success
   }
 
-  private var name: String { Files.lastComponent(of: image) }
-
-  /// Receives the original that follows a result, for --out, --montage or both.
+  /// Receives the original that follows a result.
   private func receive(
     _ answer: inout QueryAnswer, over call: SimilarityQuery.Call
   ) async throws {
     let result = answer.result
-    let keeps = montage != nil && result.fileBytes <= PictureFiles.maximumFileBytes
     let path = out.map { "\($0)/\(answer.safeName)" }
     let sink = try OriginalSink(
       path.map { .file($0, replacing: false) } ?? .nowhere, tags: result.tags ?? ImageTags(),
-      imageID: result.imageID, keepsBytes: keeps)
+      imageID: result.imageID)
     try await call.receiveFile(count: result.fileBytes) { try sink.take($0) }
     do {
       try sink.finish()
@@ -166,19 +174,21 @@ struct QueryCommand: ToolCommand {
     } catch {
       answer.failure = CommandFailure(error)
     }
-    if keeps { answer.picture = PictureFiles.picture(of: sink.bytes) }
   }
 
   private func report(
-    _ results: [QueryAnswer], _ querySummary: QuerySummary, seconds: Double, to output: Output
+    _ results: [QueryAnswer], _ querySummary: QuerySummary, of name: String, seconds: Double,
+    to output: Output
   ) -> ExitStatus {
     let problems = results.filter { $0.failure != nil }
     if results.isEmpty {
-      output.print("no images found")
+      output.print(
+        filters.isEmpty ? "no images found" : "no series matches all filters; leave one out")
     } else {
-      output.print(QueryAnswer.table(results, withPaths: out != nil))
+      output.print(QueryAnswer.table(results, searched: filters.text.joined(separator: " ")))
       output.print(QueryRemarks.note(querySummary))
     }
+    if let note = QueryRemarks.ownKind(querySummary) { output.print(note) }
     for warning in QueryRemarks.warnings(querySummary, of: name) { output.remark(warning) }
     output.fail(items: problems.compactMap(\.failure))
     if let montage { output.print("montage: \(printable(montage))") }
@@ -190,6 +200,7 @@ struct QueryCommand: ToolCommand {
       "diagnosis_by_chance": .bool(querySummary.diagnosisByChance),
     ]
     if !querySummary.byCode {
+      summary["own_kind"] = .string(querySummary.ownKind?.kind ?? "")
       summary["ranked_images"] = JSONValue(querySummary.rankedImages)
       summary["stored_images"] = JSONValue(querySummary.storedImages)
       summary["unreadable_pictures"] = JSONValue(querySummary.unreadablePictures)

@@ -26,8 +26,8 @@ public struct SFMedIR: AsyncParsableCommand {
         name: "Image",
         subcommands: [
           UploadCommand.self, QueryCommand.self, GetCommand.self, ListCommand.self,
-          RemoveCommand.self, CollectionCommand.self, StudyCommand.self, PacsCommand.self,
-          OutcomeCommand.self,
+          LabelCommand.self, RemoveCommand.self, CollectionCommand.self, StudyCommand.self,
+          PacsCommand.self,
         ]),
       CommandGroup(
         name: "Trust",

@@ -9,7 +9,8 @@ import Terminal
 struct StudySelection: ParsableArguments, Sendable {
   @Argument(help: "The Study Instance UID.") var study: String?
   @Option(
-    help: ArgumentHelp("The DICOM patient id, or the value of the tag 'patient'.", valueName: "id"))
+    help: ArgumentHelp(
+      "The DICOM patient id, or the value of the label 'patient'.", valueName: "id"))
   var patient: String?
 
   /// An empty value, such as an unset variable in a script, must not select everything.
@@ -37,100 +38,9 @@ struct StudySelection: ParsableArguments, Sendable {
     guard !ids.isEmpty else {
       throw CommandFailure(
         .notFound, "this owner has no such \(study == nil ? "patient" : "study")",
-        advice: "'sfmedir study list' shows all studies", code: "NOT_FOUND")
+        advice: "'sfmedir ls --uids' shows the studies", code: "NOT_FOUND")
     }
     return ids
-  }
-}
-
-struct StudyListCommand: ToolCommand {
-  static let configuration = CommandConfiguration(
-    commandName: "list",
-    abstract: "List this owner's DICOM studies.",
-    discussion: """
-      EXAMPLE
-        sfmedir study list --patient 4711
-
-      JSON: a line {"type":"study"} for each study with study_uid, patient_id, patient_name, \
-      accession, study_date, modalities, series, instances, bytes, and outcome if it has one; \
-      then one {"type":"summary"} with studies, instances.
-      """)
-
-  @OptionGroup var outputOptions: OutputOptions
-  @OptionGroup var connection: ConnectionOptions
-  @OptionGroup var selection: StudySelection
-
-  func validate() throws { try selection.check(isRequired: false) }
-
-  private struct Study {
-    let first: DicomTags
-    var outcome: CaseOutcome?
-    var modalities: Set<String> = []
-    var series: Set<String> = []
-    var instances = 0
-    var bytes: UInt64 = 0
-
-    mutating func add(_ tags: ImageTags, _ dicom: DicomTags) {
-      outcome = outcome ?? tags.outcome
-      modalities.insert(dicom.modality)
-      series.insert(dicom.seriesUid)
-      instances += 1
-      bytes = bytes.addingClamped(tags.fileBytes)
-    }
-
-    var line: JSONObject {
-      var line: JSONObject = [
-        "type": "study", "study_uid": .string(first.studyUid),
-        "patient_id": .string(first.patientID),
-        "patient_name": .string(first.patientName), "accession": .string(first.accession),
-        "study_date": .string(first.studyDate),
-        "modalities": .array(modalities.sorted().map { .string($0) }),
-        "series": JSONValue(series.count), "instances": JSONValue(instances),
-        "bytes": JSONValue(bytes),
-      ]
-      ImageLine.add(outcome: outcome, to: &line)
-      return line
-    }
-
-    var cells: [String] {
-      [
-        first.studyUid, first.patientID, first.studyDate, first.accession,
-        modalities.sorted().joined(separator: ","),
-        "\(instances)", Units.bytes(bytes),
-        outcome.map { $0.code.isEmpty ? $0.source : "\($0.code) (\($0.source))" } ?? "",
-      ]
-    }
-  }
-
-  func execute(_ output: Output) async throws -> ExitStatus {
-    let cluster = try await connection.connect(output)
-    defer { cluster.close() }
-    // A study whose correction is incomplete has a line for each of its patients.
-    var studies: [[String]: Study] = [:]
-    var unreadable: [OwnImage] = []
-    try await selection.pages(cluster.imageOwner(), connection.timeouts) { page in
-      unreadable += page.filter { !$0.problem.isEmpty }
-      for tags in page.compactMap(\.tags) {
-        guard let dicom = tags.dicom else { continue }
-        studies[[dicom.patientID, dicom.studyUid], default: Study(first: dicom)].add(tags, dicom)
-      }
-    }
-    var table = Table([
-      .init("study"), .init("patient"), .init("date"), .init("accession"), .init("modality"),
-      .init("instances", .right), .init("size", .right), .init("outcome", isCut: true),
-    ])
-    for (_, study) in studies.sorted(by: { $0.key.lexicographicallyPrecedes($1.key) }) {
-      output.emit(study.line)
-      table.add(study.cells)
-    }
-    let instances = studies.values.reduce(0) { $0 + $1.instances }
-    output.emit([
-      "type": "summary", "studies": JSONValue(studies.count), "instances": JSONValue(instances),
-    ])
-    if !studies.isEmpty { output.print(table) }
-    let noun = studies.count == 1 ? "study" : "studies"
-    output.print("\(studies.count) \(noun), \(Units.count(instances, "instance"))")
-    return ListCommand.reportProblems(of: unreadable, output)
   }
 }
 

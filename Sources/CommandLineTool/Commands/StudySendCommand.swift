@@ -52,7 +52,7 @@ struct StudySendCommand: ToolCommand {
       }
     guard !sizes.isEmpty else {
       throw CommandFailure(
-        .notFound, "this owner has no such study", advice: "'sfmedir study list' shows all studies")
+        .notFound, "this owner has no such study", advice: "'sfmedir ls --uids' shows the studies")
     }
     var progress = try sender.progress(ofStudy: study ?? "", restart: restart)
     var waiting = sizes.keys.filter { !progress.proven.contains($0) }[...]

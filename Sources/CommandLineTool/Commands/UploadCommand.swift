@@ -1,7 +1,6 @@
 import ArgumentParser
 import Base
 import ClusterClient
-import ImagePipeline
 import Imaging
 import Messages
 import Terminal
@@ -16,13 +15,13 @@ struct UploadCommand: ToolCommand {
       an interrupted upload.
 
       EXAMPLE
-        sfmedir upload scans/ --recursive --tag study=2026-11 --tag site=north
+        sfmedir upload scans/ --recursive --label cohort=2026-11
 
       JSON: a line {"type":"file"} for each file with path, status (stored, already_stored, \
       duplicate, not_an_image, skipped, failed, not_tried), bytes, image_id, sealed_bytes, \
       shadow_bytes, remarks (unknown_kind, nearly_constant), duplicate_of, remark, error, advice, \
       code, reason; then one {"type":"summary"} with files, stored, already_stored, duplicates, \
-      not_images, skipped, failed, not_tried, with_old_tags, bytes, sealed_bytes, shadow_bytes, \
+      not_images, skipped, failed, not_tried,  bytes, sealed_bytes, shadow_bytes, \
       seconds.
 
       Exit codes: 0 all images are stored; 1 some files failed or were not tried; 65 no file \
@@ -38,10 +37,8 @@ struct UploadCommand: ToolCommand {
   var recursive = false
 
   @Option(
-    name: .customLong("tag"),
-    help: ArgumentHelp("Store this tag with every file; repeatable.", valueName: "key=value")
-  )
-  var tagTexts: [String] = []
+    help: ArgumentHelp("Give all files this label; repeatable.", valueName: "key=value"))
+  var label: [String] = []
 
   @Option(name: [.customShort("j"), .long], help: "Number of concurrent uploads.")
   var parallel = 4
@@ -54,29 +51,11 @@ struct UploadCommand: ToolCommand {
   func validate() throws {
     guard !paths.isEmpty else { throw ValidationError("give at least one file or folder") }
     try (1...64).check(parallel, of: "--parallel")
-    _ = try Self.tags(tagTexts)
-  }
-
-  /// - Throws: `ValidationError` if a text is not key=value, or if the owner would refuse the tags.
-  static func tags(_ texts: [String]) throws -> [TagEntry] {
-    let tags = try texts.map { text in
-      guard let (key, value) = keyAndValue(text) else {
-        throw ValidationError("--tag must be key=value, not '\(text)'")
-      }
-      let entry = TagEntry(key: key, value: value)
-      guard !text.unicodeScalars.contains("\0") else {
-        throw ValidationError("--tag: a tag must not contain a zero byte")
-      }
-      return entry
-    }
-    do throws(PipelineError) { try TagLimits.check(tags) } catch {
-      throw ValidationError("--tag: \(error)")
-    }
-    return tags
+    _ = try LabelCommand.labels(label)
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let tags = try Self.tags(tagTexts)
+    let labels = try LabelCommand.labels(label)
     var collector = FileCollector(recursive: recursive)
     for path in paths { collector.add(path) }
     guard !collector.items.isEmpty || !collector.failures.isEmpty else {
@@ -92,13 +71,20 @@ struct UploadCommand: ToolCommand {
       target: ImageOwnerTarget(
         channel: try cluster.imageOwner(), timeouts: connection.timeouts,
         collection: collection ?? ""),
-      concurrency: parallel, tags: tags, progress: { progress.update($0) })
+      concurrency: parallel, labels: labels, progress: { progress.update($0) })
     let outcomes = await uploader.run(collector.items) { output.emit(UploadReport.line(of: $0)) }
     await progress.finish()
     let report = UploadReport(
       outcomes: outcomes, unreadable: collector.failures, skipped: collector.skipped,
-      hasTags: !tags.isEmpty, seconds: progress.current.elapsedSeconds)
+      seconds: progress.current.elapsedSeconds)
     report.print(to: output)
+    let labeller = Labeller(owner: try cluster.imageOwner(), timeouts: connection.timeouts)
+    for outcome in outcomes where !labels.isEmpty {
+      guard case .alreadyStored(let bytes) = outcome.result, let id = ImageID(bytes) else {
+        continue
+      }
+      _ = try await labeller.apply(LabelRow(target: .id(id), labels: labels))
+    }
     if collection != nil, report.alreadyStored > 0 {
       output.remark(
         "images that were already stored stay where they are; see 'sfmedir collection move'")

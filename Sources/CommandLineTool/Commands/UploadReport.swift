@@ -20,18 +20,17 @@ struct UploadReport {
   private(set) var shadowBytes: UInt64 = 0
   private let unreadable: [FileError]
   private let skipped: [SkippedFile]
-  /// Tags were given. They are not added to images that are already stored.
-  private let hasTags: Bool
+
   private let fileCount: Int
   private let seconds: Double
 
   init(
     outcomes: [UploadOutcome], unreadable: [FileError], skipped: [SkippedFile] = [],
-    hasTags: Bool = false, seconds: Double
+    seconds: Double
   ) {
     self.unreadable = unreadable
     self.skipped = skipped
-    self.hasTags = hasTags
+
     self.seconds = seconds
     fileCount = outcomes.count + unreadable.count
     failures = unreadable.map { ($0.path, CommandFailure($0)) }
@@ -66,7 +65,6 @@ struct UploadReport {
   var allStored: Bool { failures.isEmpty && notTried == 0 }
   /// Files that were stored already count.
   var storedNothing: Bool { stored + alreadyStored == 0 }
-  var withOldTags: Int { hasTags ? alreadyStored : 0 }
 
   /// If the only file failed, its exit code is more specific than "some failed".
   var onlyFailure: CommandFailure? { fileCount == 1 ? failures.first?.failure : nil }
@@ -143,11 +141,6 @@ struct UploadReport {
     if remarks.count > Self.shownRemarks {
       output.remark("\(remarks.count - Self.shownRemarks) more remarks; see --json")
     }
-    if withOldTags > 0 {
-      output.remark(
-        "\(Units.count(withOldTags, "file")) already stored, so the given tags were not added; "
-          + "to change tags, remove the image and upload it again")
-    }
     let folders = skipped.count { $0.reason == .folder }
     if folders > 0 {
       output.remark("\(Units.count(folders, "subfolder")) skipped; include them with --recursive")
@@ -166,7 +159,7 @@ struct UploadReport {
       "already_stored": JSONValue(alreadyStored), "duplicates": JSONValue(duplicates),
       "not_images": JSONValue(notImages), "skipped": JSONValue(skipped.count + dropped),
       "failed": JSONValue(failures.count), "not_tried": JSONValue(notTried),
-      "with_old_tags": JSONValue(withOldTags), "bytes": JSONValue(bytes),
+      "bytes": JSONValue(bytes),
       "sealed_bytes": JSONValue(sealedBytes), "shadow_bytes": JSONValue(shadowBytes),
       "seconds": JSONValue(seconds),
     ]

@@ -87,7 +87,7 @@ struct StudyCommand: AsyncParsableCommand {
         sfmedir study withhold --patient 4711
       """,
     subcommands: [
-      StudyListCommand.self, StudyGetCommand.self, StudySendCommand.self, StudyRemoveCommand.self,
+      StudyGetCommand.self, StudySendCommand.self, StudyRemoveCommand.self,
       StudyWithholdCommand.self, StudyReleaseCommand.self,
     ])
 }

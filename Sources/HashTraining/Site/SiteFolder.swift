@@ -162,7 +162,8 @@ struct SiteFolder {
     } catch { throw .unreadable(what: file, reason: error.description) }
     var rows = CSVReader(String(decoding: bytes, as: UTF8.self))
     let columns = rows.next()?.fields ?? []
-    guard let column = columns.firstIndex(of: "class") ?? columns.firstIndex(of: "code"), column > 0
+    guard let column = columns.firstIndex(of: "class") ?? columns.firstIndex(of: "diagnosis"),
+      column > 0
     else { throw .badList(name: file, line: 1, reason: "no column class or code after the first") }
     var labels: [String: String] = [:]
     for row in rows {

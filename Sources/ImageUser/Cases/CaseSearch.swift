@@ -1,4 +1,5 @@
 import Base
+import Catalogue
 import Dicom
 import ImagePipeline
 import Imaging
@@ -9,27 +10,20 @@ import Similarity
 
 /// A query and the most similar cases, each of another patient.
 struct CaseSearch: Sendable {
-  struct Query: Sendable {
-    let picture: GrayImage
-    /// Empty unless the query is a DICOM file.
-    let subject: DicomSummary
-    let analysed: ImageUser.AnalysedQuery
-
-    var caption: String {
-      CaseText.joined(subject.modality, CaseText.patient(age: subject.age, sex: subject.sex))
-    }
-  }
+  /// The page keeps query pictures in memory.
+  static let querySide = 1024
 
   struct Case: Sendable {
     let candidate: Ranking.Candidate
     let site: String
+    /// With the labels of its series.
     let tags: ImageTags
     /// Nil if the case must not be shown.
-    var thumbnail: GrayImage?
+    var thumbnail: ShownImage?
 
     /// Two cases that share one of these texts are of one patient.
     var marks: Set<String> {
-      let aliases = tags.tags.filter { $0.key == "patient" }.map(\.value)
+      let aliases = tags.labels.filter { $0.key == Label.patient }.map(\.value)
       var marks = CaseSearch.marks(
         patients: aliases + [tags.dicom?.patientID ?? ""], study: tags.dicom?.studyUid ?? "", site)
       // Sites have different pseudonyms for a patient who has brought pictures along.
@@ -43,6 +37,15 @@ struct CaseSearch: Sendable {
   /// What a reader must know about the results, in sentences.
   var notes: [String] = []
 
+  var subject: DicomTags { query.tags.dicom ?? DicomTags() }
+  var caption: String { CaseText.joined(subject.kind, subject.ageAndSex) }
+  var picture: ShownImage {
+    guard let picture = query.analysed.preview else {
+      preconditionFailure("a query has no preview")
+    }
+    return picture
+  }
+
   static func marks(patients: [String], study: String, _ site: String) -> Set<String> {
     Set(patients.filter { !$0.isEmpty }.map { "patient \(site) \($0)" })
       .union(study.isEmpty ? [] : ["study \(study)"])
@@ -52,32 +55,24 @@ struct CaseSearch: Sendable {
 extension ImageUser {
   /// Leaves room for patients who are withheld, or whose records are false.
   private static let rankedPatients: UInt32 = 68
-  /// The page keeps query pictures in memory.
-  private static let keptQuerySide = 1024
-
-  func caseQuery(_ file: [UInt8], region: PictureRegion?, for caller: Identity? = nil) async throws
-    -> CaseSearch.Query
-  {
-    let analysed = try await analyse(
-      file, region: region, previewSide: Self.keptQuerySide, for: caller)
-    guard let picture = analysed.preview else { preconditionFailure("a query lacks its preview") }
-    let subject = try await offload { try? DicomObject(prefix: file).summary }
-    return CaseSearch.Query(
-      picture: picture.gray, subject: subject ?? DicomSummary(), analysed: analysed)
-  }
-
   static func attributes(of file: [UInt8]) throws(RPCError) -> DicomObject {
     do { return try DicomObject(prefix: file) } catch {
       throw RPCError(.invalidArgument, "the file is no DICOM object: \(error)")
     }
   }
 
-  func findCases(like query: CaseSearch.Query, _ context: CallContext) async throws -> CaseSearch {
+  /// - Parameter header: only its filter and its kind count.
+  func findCases(
+    like query: Query, _ header: QueryImagesHeader = QueryImagesHeader(), _ context: CallContext
+  ) async throws -> CaseSearch {
     let ranking = try await ranking(
-      for: query.analysed, QueryImagesHeader(count: Self.rankedPatients), context)
+      for: query,
+      QueryImagesHeader(count: Self.rankedPatients, filter: header.filter, anyKind: header.anyKind),
+      context)
     var search = CaseSearch(query: query)
     var seen = CaseSearch.marks(
-      patients: [query.subject.patientID], study: query.subject.studyUID, site)
+      patients: [query.tags.patient], study: search.subject.studyUid,
+      query.stored.map { Identity.site(of: $0.owner) } ?? site)
     var (rest, hasGaps) = (ranking.candidates[...], false)
     while !rest.isEmpty, search.cases.count < CaseSheet.maximumCases {
       let batch = Array(rest.prefix(CaseSheet.maximumCases - search.cases.count))
@@ -103,11 +98,21 @@ extension ImageUser {
     let opened = try await fetch(candidate.image, 0, withFile: !isQuery, context)
     defer { opened.memory?.leave() }
     var found = CaseSearch.Case(
-      candidate: candidate, site: Identity.site(of: opened.record.owner), tags: opened.record.tags)
+      candidate: candidate, site: Identity.site(of: opened.record.owner),
+      tags: await tagsWithSeriesLabels(opened))
     if isQuery || opened.sealed.withheld || opened.match?.isFalse != false { return found }
     found.thumbnail = try await picture(of: opened, candidate.frame, side: CaseSheet.pictureSide)
-      .gray
     return found
+  }
+
+  /// A label of any file describes its whole series.
+  func tagsWithSeriesLabels(_ opened: Opened) async -> ImageTags {
+    var tags = opened.record.tags
+    guard let id = ImageID(opened.sealed.imageID),
+      let series = try? await index.snapshot.index.slice(id)?.series
+    else { return tags }
+    tags.labels += series.labels.filter { tags.labels[$0.key] == nil }
+    return tags
   }
 
   func picture(of opened: Opened, _ frame: UInt32, side: Int) async throws -> ShownImage {

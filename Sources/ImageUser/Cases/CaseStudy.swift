@@ -101,7 +101,7 @@ extension ImageUser {
           tags.dicom?.studyUid == dicom?.studyUid, tags.dicom?.patientID == dicom?.patientID
         else { continue }
         if tags.width > 0 { members.append(member(image, tags)) }
-        if report.isEmpty, extent == .study { report = tags.outcome?.text ?? "" }
+        if report.isEmpty, extent == .study { report = tags.labels[Label.report] ?? "" }
       }
       request.after = page.images.last?.imageID ?? []
       hasMore = page.more && !page.images.isEmpty

@@ -14,16 +14,6 @@ enum CaseText {
       .joined(separator: separator)
   }
 
-  /// For example "54 y F". Ages from 90 on are rare enough to identify a patient.
-  static func patient(age: String, sex: String) -> String {
-    var text = ""
-    let units = ["Y": "y", "M": "mo", "W": "wk", "D": "d"]
-    if let number = UInt16(age.dropLast()), let unit = units[String(age.suffix(1))] {
-      text = unit == "y" && number >= 90 ? "90+ y" : "\(number) \(unit)"
-    }
-    return joined(text, ["F", "M", "O"].contains(sex) ? sex : "", separator: " ")
-  }
-
   static func likeness(_ candidate: Ranking.Candidate) -> String {
     Messages.Likeness(Similarity.Likeness(distance: candidate.distance)).term
   }
@@ -35,12 +25,15 @@ enum CaseText {
     } else if cases < CaseSheet.maximumCases {
       notes.append("No further patients were found.")
     }
+    if let kind = summary.ownKind?.kind, !kind.isEmpty {
+      notes.append("Compared with \(kind) only.")
+    }
     if summary.remarks.contains(.nearlyConstant) {
       notes.append("The query is almost blank.")
     } else if summary.remarks.contains(.unknownKind) {
       notes.append("The model does not know this kind of picture.")
     } else if summary.diagnosisByChance {
-      notes.append("For this kind of picture, outcomes agree only by chance.")
+      notes.append("For this kind of picture, diagnoses agree only by chance.")
     }
     if hasGaps || !summary.problem.isEmpty || summary.unreadablePictures > 0 {
       notes.append("Some cases were not available.")

@@ -1,5 +1,6 @@
 import Base
 import Dicom
+import ImagePipeline
 import Imaging
 import Messages
 import RPC
@@ -19,7 +20,10 @@ extension ImageUser {
       guard DicomUID.isValid(attributes.string(.studyUID) ?? "") else {
         throw RPCError(.invalidArgument, "the query has no Study Instance UID for the answer")
       }
-      return (try await caseQuery(file, region: nil, for: call.context.caller), attributes)
+      let query = try await Query(
+        file: file, QueryImagesHeader(), previewSide: CaseSearch.querySide, at: self,
+        for: call.context.caller)
+      return (query, attributes)
     }
     call.context.audit(detail: "summary picture for the PACS")
     let search = try await findCases(like: query, call.context)
@@ -38,18 +42,16 @@ extension CaseSearch {
   ///
   /// - Parameter number: of the search on the page.
   fileprivate func answer(in study: DataSet, number: String?) -> [UInt8] {
-    let subject = query.subject
-    let legend = cases.isEmpty ? [] : ["The code below a case is its outcome."]
     let sheet = CaseSheet(
       query: CaseSheet.Card(
-        image: query.picture, title: "Query",
+        image: picture, title: "Query",
         note: subject.instanceNumber > 0 ? "image \(subject.instanceNumber)" : "",
-        detail: query.caption),
+        detail: caption),
       cases: cases.enumerated().map { $1.card(rank: $0 + 1) },
-      notes: legend + notes
+      notes: notes
         + (number.map { ["Series and reports: search \($0) on the SFMedIR page."] } ?? [])
     )
-    let series = sha256(Array("SFMedIR/answer/1 \(subject.studyUID) \(subject.instanceUID)".utf8))
+    let series = sha256(Array("SFMedIR/answer/1 \(subject.studyUid) \(subject.instanceUid)".utf8))
     return DataSet.answer(
       to: study, pixels: sheet.pixels, width: sheet.width, height: sheet.height,
       seriesUID: DicomUID.derived(from: series),
@@ -62,15 +64,17 @@ extension CaseSearch {
 extension CaseSearch.Case {
   /// The card enters another patient's record, so it has no name, number, date, site or free text.
   func card(rank: Int) -> CaseSheet.Card {
-    let (dicom, outcome) = (tags.dicom ?? DicomTags(), tags.outcome ?? CaseOutcome())
+    let (dicom, labels) = (tags.dicom ?? DicomTags(), tags.anonymousLabels)
     // Without DICOM attributes, nothing says whether a name is burnt into the pixels.
     let mayShowName = tags.dicom == nil || tags.burntInText || !tags.staysAtSite.isEmpty
-    let code = CaseText.joined(
-      outcome.code, outcome.system.isEmpty ? "" : "(\(outcome.system))", separator: " ")
+    let diagnosis = labels[Label.diagnosis].map {
+      CaseText.joined($0, labels[Label.system].map { "(\($0))" } ?? "", separator: " ")
+    }
+    let others = labels.filter { $0.key != Label.diagnosis }.text
+    let title = [diagnosis ?? "", others].filter { !$0.isEmpty }.joined(separator: "  ")
     return CaseSheet.Card(
       image: mayShowName ? nil : thumbnail,
-      title: "\(rank).  " + (outcome.code.isEmpty ? "No outcome" : code),
-      note: CaseText.likeness(candidate),
-      detail: CaseText.joined(dicom.modality, CaseText.patient(age: dicom.age, sex: dicom.sex)))
+      title: "\(rank).  " + (title.isEmpty ? "No label" : String(title.prefix(64))),
+      note: CaseText.likeness(candidate), detail: CaseText.joined(dicom.kind, dicom.ageAndSex))
   }
 }

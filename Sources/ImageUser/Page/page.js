@@ -45,9 +45,10 @@ function caseTexts(found, index) {
   const noReport = found.own ? "No report." : "Report text stays at the site of the case.";
   return {
     rank: index + 1,
-    code: found.code || "No outcome",
+    code: found.code || "No diagnosis",
     system: found.system,
-    evidence: joined(found.source, day(found.outcome_date)),
+    evidence: joined(found.source, day(found.diagnosis_date)),
+    labels: found.labels || "–",
     likeness: found.likeness,
     similarity: `${found.likeness} (${found.similarity} of 100)`,
     brief: joined(found.modality, found.patient) || "–",
@@ -84,7 +85,7 @@ class Reading {
   async select(index) {
     const found = this.search.cases[index];
     if (!found) return;
-    // A late answer must never appear under the outcome of another case.
+    // A late answer must never appear under the diagnosis of another case.
     const selection = (this.selection = { index, found, slices: [] });
     const isCurrent = () => reading === this && this.selection === selection;
     $("#case b").textContent = `Case ${index + 1} of ${this.search.cases.length}`;

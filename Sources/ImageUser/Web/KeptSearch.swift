@@ -33,10 +33,10 @@ struct KeptSearch: Sendable {
 
   init(_ search: CaseSearch, for person: Identity?, at now: UInt64) {
     (self.person, atMilliseconds, notes) = (person, now, search.notes)
-    (picture, caption) = (search.query.picture, search.query.caption)
+    (picture, caption) = (search.picture.gray, search.caption)
     cases = search.cases.map { Case($0.candidate) }
     var hasher = SHA256Hasher()
-    hasher.update(Array("\(person?.uri ?? "") \(search.query.subject.instanceUID)".utf8))
+    hasher.update(Array("\(person?.uri ?? "") \(search.subject.instanceUid)".utf8))
     hasher.update(picture.samples.withUnsafeBytes { Array($0) })
     hasher.update(cases.flatMap(\.candidate.image.bytes))
     number = Array(hasher.finalize().prefix(5)).hex

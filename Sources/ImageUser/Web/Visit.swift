@@ -1,4 +1,5 @@
 import Base
+import ImagePipeline
 import Imaging
 import Messages
 import Monitoring
@@ -37,7 +38,7 @@ struct Visit: Sendable {
 
   func results(of number: String) async throws -> HTTPResponse {
     let search = try search(number)
-    return try await audited(as: ImageUserMethods.listImages.name) { context in
+    return try await audited(as: ImageUserMethods.listSeries.name) { context in
       var json = search.json
       json["cases"] = .list(try await search.cases.fetchEach { try await describe($0, context) })
       return HTTPResponse(json: json)
@@ -125,8 +126,9 @@ struct Visit: Sendable {
 
   private func describe(_ kept: KeptSearch.Case, _ context: CallContext) async throws -> JSONObject
   {
-    let record = try await user.fetchShown(kept.found.image, withFile: false, context).record
-    let (dicom, outcome) = (record.tags.dicom ?? DicomTags(), record.tags.outcome ?? CaseOutcome())
+    let opened = try await user.fetchShown(kept.found.image, withFile: false, context)
+    let (record, labels) = (opened.record, await user.tagsWithSeriesLabels(opened).labels)
+    let dicom = record.tags.dicom ?? DicomTags()
     let site = Identity.site(of: record.owner)
     let answer = kept.answers.withLock { $0[reader.person] }
     var json: JSONObject = [
@@ -137,9 +139,11 @@ struct Visit: Sendable {
     let texts: KeyValuePairs<String, String> = [
       "token": kept.token, "likeness": CaseText.likeness(kept.candidate), "site": site,
       "modality": dicom.modality, "body_part": dicom.bodyPart, "series": dicom.seriesDescription,
-      "patient": CaseText.patient(age: dicom.age, sex: dicom.sex), "date": dicom.studyDate,
-      "code": outcome.code, "system": outcome.system, "source": outcome.source,
-      "outcome_date": outcome.date, "report": site == user.site ? outcome.text : "",
+      "patient": dicom.ageAndSex, "date": dicom.studyDate,
+      "code": labels[Label.diagnosis] ?? "", "system": labels[Label.system] ?? "",
+      "source": labels[Label.source] ?? "", "diagnosis_date": labels[Label.date] ?? "",
+      "labels": labels.filter { $0.key != Label.diagnosis }.text,
+      "report": site == user.site ? labels[Label.report] ?? "" : "",
       "instance": dicom.instanceUid, "answer": answer?.rawValue ?? "",
     ]
     for (key, text) in texts { json[key] = .string(text) }

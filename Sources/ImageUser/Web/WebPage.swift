@@ -109,13 +109,14 @@ public final class WebPage: Sendable {
     }
   }
 
-  func open(_ call: ServerCall<OpenPageHeader, OpenPageReply>) async throws {
+  func open(_ call: ServerCall<QueryImagesHeader, OpenPageReply>) async throws {
     let header = try await call.receiveMessage()
-    let query = try await user.receiveQuery(header.fileBytes, of: call) { [user] in
-      try await user.caseQuery($0, region: header.region, for: call.context.caller)
+    guard !header.byCode else {
+      throw RPCError(.invalidArgument, "the page cannot search by codes")
     }
+    let query = try await Query(header, previewSide: CaseSearch.querySide, of: call, at: user)
     call.context.audit(detail: "link to the page")
-    let search = try await user.findCases(like: query, call.context)
+    let search = try await user.findCases(like: query, header, call.context)
     let reader = Sessions.Reader(
       person: call.context.identity, key: call.callerKey, purpose: call.context.purpose)
     let number = await keep(search, for: reader.person)

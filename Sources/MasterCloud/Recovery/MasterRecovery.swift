@@ -4,6 +4,7 @@ import Messages
 import RPC
 import Raft
 import Replication
+import SQLite
 
 /// Continues a cluster that has lost its quorum, on one master whose daemon is stopped
 /// (docs/design/recovery.md).

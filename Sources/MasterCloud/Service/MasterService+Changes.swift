@@ -2,7 +2,7 @@ import Enrollment
 import Messages
 import RPC
 
-/// Streams for the daemons of image users, which keep a copy of all descriptors and of some
+/// Streams for the daemons of image users, which keep a copy of all records and of some
 /// regions.
 extension MasterService {
   /// Sends pages of changes until the reader has everything that was committed before the call.
@@ -19,10 +19,13 @@ extension MasterService {
         mayBeBehind: request.maximumAgeMilliseconds > 0)
     }
     if startsAgain, !page.items.isEmpty {
-      call.context.audit(detail: "all descriptors that it may open")
+      call.context.audit(detail: "all records that it may open")
     }
+    var sent = startsAgain ? nil : position
     while true {
-      try await call.send(ImageChanges(page, startsAgain: startsAgain, for: access))
+      let changes = try ImageChanges(page, startsAgain: startsAgain, for: caller, with: access)
+      for part in changes.parts(after: sent) { try await call.send(part) }
+      sent = changes.position
       if page.isLast { return }
       let next = page.next
       page = try await queries.run(for: caller) { try await state.changes(at: next) }
@@ -61,35 +64,42 @@ extension MasterService {
 }
 
 extension ImageChanges {
-  init(_ page: ChangePage, startsAgain: Bool, for access: CollectionAccess) throws {
+  init(_ page: ChangePage, startsAgain: Bool, for caller: Identity, with access: CollectionAccess)
+    throws
+  {
     let opened = page.images.filter { access.opens($0.key) }
     let owners = Set(opened.keys.map(\.owner))
-    let changes = try page.items.map(ImageChange.init).compactMap { change -> ImageChange? in
-      if change.deleted { return owners.isEmpty ? nil : change }
-      let collection = CollectionName(owner: change.owner, name: change.collection)
-      if access.opens(collection) { return change }
-      guard !page.isListing, owners.contains(change.owner) else { return nil }
-      // The image may have been moved out of a collection that the reader opens.
-      return ImageChange(imageID: change.imageID, deleted: true)
+    let changes = try page.items.compactMap { item -> ImageChange? in
+      let deletion = ImageChange(imageID: item.imageID)
+      guard var record = try item.record.map({ try ImageRecord(decoding: $0) }) else {
+        return owners.isEmpty ? nil : deletion
+      }
+      guard access.opens(record.collectionName) else {
+        // The image may have been moved out of a collection that the reader opens.
+        return !page.isListing && owners.contains(record.owner) ? deletion : nil
+      }
+      (record.tokens, record.patientToken, record.aliasToken) = (nil, [], [])
+      return ImageChange(imageID: item.imageID, record: record.visible(to: caller))
     }
     self.init(
       startsAgain: startsAgain, changes: changes, position: page.next.position,
       images: opened.values.reduce(0, +))
     position?.grants = access.digest
   }
-}
 
-extension ImageChange {
-  init(_ item: ChangePage.Item) throws {
-    self.init(imageID: item.imageID)
-    guard let bytes = item.pictures else {
-      deleted = true
-      return
+  /// Messages that each fit into a frame. Only the last one advances the reader's position.
+  func parts(after previous: ChangePosition?) -> [ImageChanges] {
+    var parts = [ImageChanges(startsAgain: startsAgain, position: previous, images: images)]
+    var bytes = 0
+    for change in changes {
+      if bytes >= 2 * StateMachine.pageBytes {
+        parts.append(ImageChanges(position: previous, images: images))
+        bytes = 0
+      }
+      parts[parts.count - 1].changes.append(change)
+      bytes += change.encoded().count
     }
-    let record = try ImageRecord(decoding: bytes)
-    (owner, collection) = (record.owner, record.collection)
-    for picture in record.pictures where !picture.sealedDescriptor.isEmpty {
-      pictures.append(DescribedPicture(picture))
-    }
+    parts[parts.count - 1].position = position
+    return parts
   }
 }

@@ -1,6 +1,7 @@
 import Base
 import Messages
 import RPC
+import SQLite
 
 /// Tells an owner which patients and images it must leave out of training.
 extension MasterService {

@@ -1,5 +1,6 @@
 import Base
 import Messages
+import SQLite
 
 /// The cluster's level says which commands and formats the masters may use. It lets two versions
 /// run together during an upgrade (docs/design/membership.md).

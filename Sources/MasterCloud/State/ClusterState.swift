@@ -5,6 +5,7 @@ import Glibc
 import Messages
 import RPC
 import Raft
+import SQLite
 
 /// The state machine and its search index, on a thread of their own.
 actor ClusterState: ReplicatedStateMachine {

@@ -1,5 +1,6 @@
 import Enrollment
 import Messages
+import SQLite
 
 /// A position in the history of changes.
 struct ChangeMark: Equatable, Sendable {
@@ -28,11 +29,10 @@ enum ChangeCursor: Equatable, Sendable {
 }
 
 struct ChangePage: Sendable {
-  /// A stored image with its owner and pictures, encoded as `ImageRecord`, or a deleted image with
-  /// nil.
   struct Item: Sendable {
     var imageID: [UInt8]
-    var pictures: [UInt8]?
+    /// An encoded `ImageRecord` without regions and remainder, or nil if the image was deleted.
+    var record: [UInt8]?
   }
 
   var items: [Item] = []
@@ -47,8 +47,8 @@ struct ChangePage: Sendable {
 
 /// The history of stored and deleted images, for readers that keep a copy.
 extension StateMachine {
-  /// Bounds how long a page blocks the state, and the size of its message: less than four times
-  /// these bytes, even with the rest of an entry that changes many images.
+  /// Bounds how long a page blocks the state. A page exceeds it by at most one record, or by the
+  /// rest of an entry that changes many images.
   static let pageBytes = 256 << 10
   private static let pageRows = 4096
 
@@ -120,11 +120,12 @@ extension StateMachine {
     var bytes = 0
     try database.scan(
       """
-      SELECT image_id, record FROM pictures WHERE image_id > ? AND removed_at = 0 ORDER BY image_id
+      SELECT image_id, i.record, p.record FROM pictures p CROSS JOIN images i USING (image_id)
+      WHERE p.image_id > ? AND removed_at = 0 ORDER BY p.image_id
       """, [.blob(id)]
     ) { (row) throws(DatabaseError) in
-      items.append(ChangePage.Item(imageID: row.blob(0), pictures: row.blob(1)))
-      bytes += row.byteCount(0) + row.byteCount(1)
+      items.append(ChangePage.Item(imageID: row.blob(0), record: row.blob(1) + row.blob(2)))
+      bytes += row.byteCount(0) + row.byteCount(1) + row.byteCount(2)
       return bytes < Self.pageBytes
     }
     if bytes >= Self.pageBytes, let last = items.last {
@@ -150,7 +151,8 @@ extension StateMachine {
     try database.scan(
       """
       SELECT c.log_index, c.history, c.image_id, e.changed = c.log_index OR e.changed > ?2,
-        p.image_id IS NULL, p.record, c.replaced
+        p.image_id IS NULL, p.record, c.replaced,
+        (SELECT record FROM images WHERE image_id = p.image_id)
       FROM changes c CROSS JOIN epochs e ON e.image_id = c.image_id
       LEFT JOIN pictures p ON p.image_id = c.image_id AND p.removed_at = 0
       WHERE c.log_index > ?1 AND c.log_index <= ?2 ORDER BY c.log_index
@@ -163,14 +165,15 @@ extension StateMachine {
       reached = ChangeMark(index: index, history: row.blob(1))
       rows += 1
       if row.byteCount(6) > 0 {
-        items.append(ChangePage.Item(imageID: row.blob(6), pictures: nil))
+        items.append(ChangePage.Item(imageID: row.blob(6), record: nil))
         bytes += row.byteCount(6)
       }
       if row.integer(3) != 0 {
         let isDeleted = row.integer(4) != 0
         items.append(
-          ChangePage.Item(imageID: row.blob(2), pictures: isDeleted ? nil : row.blob(5)))
-        bytes += row.byteCount(2) + row.byteCount(5)
+          ChangePage.Item(imageID: row.blob(2), record: isDeleted ? nil : row.blob(7) + row.blob(5))
+        )
+        bytes += row.byteCount(2) + row.byteCount(5) + row.byteCount(7)
       }
       return true
     }

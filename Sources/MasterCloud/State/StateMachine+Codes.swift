@@ -1,5 +1,6 @@
 import Enrollment
 import Messages
+import SQLite
 
 /// Re-coding: an owner replaces the codes and descriptors of its images.
 extension StateMachine {

@@ -1,5 +1,6 @@
 import Enrollment
 import Messages
+import SQLite
 
 extension KeyID {
   /// Kind, scope and version, as in the tables.

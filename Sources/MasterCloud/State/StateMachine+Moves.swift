@@ -1,6 +1,7 @@
 import Base
 import Messages
 import RPC
+import SQLite
 
 /// Moves of shadows between slaves.
 extension StateMachine {

@@ -1,6 +1,7 @@
 import Base
 import Messages
 import RPC
+import SQLite
 
 /// Usage and quotas of image owners.
 extension StateMachine {

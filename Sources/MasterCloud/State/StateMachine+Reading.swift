@@ -1,5 +1,6 @@
 import Base
 import Messages
+import SQLite
 
 extension StateMachine {
   func owner(of id: [UInt8]) throws(DatabaseError) -> String? {

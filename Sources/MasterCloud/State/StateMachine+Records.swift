@@ -1,6 +1,7 @@
 import Base
 import Enrollment
 import Messages
+import SQLite
 
 /// A stored image without its placements.
 struct ImageRow: Sendable {

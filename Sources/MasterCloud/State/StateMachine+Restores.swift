@@ -1,4 +1,5 @@
 import Messages
+import SQLite
 
 /// Detects that the state or the key store is an older copy.
 extension StateMachine {

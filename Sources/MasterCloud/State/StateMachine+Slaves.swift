@@ -1,6 +1,7 @@
 import Base
 import Messages
 import RPC
+import SQLite
 
 /// The slaves, and operators' decisions about them.
 extension StateMachine {

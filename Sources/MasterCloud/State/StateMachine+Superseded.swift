@@ -1,5 +1,6 @@
 import Enrollment
 import Messages
+import SQLite
 
 /// Masters cannot tell a resealed record from garbage. So they keep the old one for as long as a
 /// removal can be undone, or a thief with an owner's key could destroy its archive at once.

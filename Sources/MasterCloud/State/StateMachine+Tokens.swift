@@ -1,4 +1,5 @@
 import Messages
+import SQLite
 
 /// The index of tokens, and the rules for DICOM instances.
 ///
@@ -20,7 +21,8 @@ extension StateMachine {
     }
     let tokens = record.tokens ?? StudyTokens()
     let own = [
-      record.patientToken, record.aliasToken, tokens.study, tokens.instance, tokens.accession,
+      record.patientToken, record.aliasToken, tokens.study, tokens.series, tokens.instance,
+      tokens.accession,
     ]
     return rows(own, .describes) + rows(tokens.rejected, .rejects)
   }

@@ -3,6 +3,7 @@ import Messages
 import RPC
 import Raft
 import Replication
+import SQLite
 
 /// The state that all masters agree on, in one SQLite file. Only commands of the replicated log
 /// change it.

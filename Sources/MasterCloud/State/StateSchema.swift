@@ -1,4 +1,5 @@
 import Messages
+import SQLite
 
 /// The tables of ``StateMachine``.
 struct StateSchema {

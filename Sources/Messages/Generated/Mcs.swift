@@ -264,59 +264,20 @@ public struct StreamChangesRequest: WireMessage, Equatable {
 
 public struct ImageChange: WireMessage, Equatable {
   public var imageID: [UInt8] = []
-  public var deleted: Bool = false
-  public var owner: String = ""
-  public var pictures: [DescribedPicture] = []
-  public var collection: String = ""
+  public var record: ImageRecord?
 
   public init() {}
   public init(
-    imageID: [UInt8] = [], deleted: Bool = false, owner: String = "",
-    pictures: [DescribedPicture] = [], collection: String = ""
+    imageID: [UInt8] = [], record: ImageRecord? = nil
   ) {
     self.imageID = imageID
-    self.deleted = deleted
-    self.owner = owner
-    self.pictures = pictures
-    self.collection = collection
+    self.record = record
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ImageChange>) { sfmedir__v1__image_change__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__ImageChange, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&imageID, &c.image_id)
-    try a.copy(&deleted, &c.deleted)
-    try a.copy(&owner, &c.owner)
-    try a.copy(&pictures, &c.pictures, &c.n_pictures)
-    try a.copy(&collection, &c.collection)
-  }
-}
-
-public struct DescribedPicture: WireMessage, Equatable {
-  public var frame: UInt32 = 0
-  public var codeSpace: String = ""
-  public var sealedDescriptor: [UInt8] = []
-  public var secondSpace: String = ""
-  public var secondDescriptor: [UInt8] = []
-
-  public init() {}
-  public init(
-    frame: UInt32 = 0, codeSpace: String = "", sealedDescriptor: [UInt8] = [],
-    secondSpace: String = "", secondDescriptor: [UInt8] = []
-  ) {
-    self.frame = frame
-    self.codeSpace = codeSpace
-    self.sealedDescriptor = sealedDescriptor
-    self.secondSpace = secondSpace
-    self.secondDescriptor = secondDescriptor
-  }
-
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DescribedPicture>) { sfmedir__v1__described_picture__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__DescribedPicture, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&frame, &c.frame)
-    try a.copy(&codeSpace, &c.code_space)
-    try a.copy(&sealedDescriptor, &c.sealed_descriptor)
-    try a.copy(&secondSpace, &c.second_space)
-    try a.copy(&secondDescriptor, &c.second_descriptor)
+    try a.copy(&record, &c.record)
   }
 }
 

@@ -2,22 +2,25 @@
 // swift-format-ignore-file
 public import CWire
 
-public struct TagEntry: WireMessage, Equatable {
+public struct Label: WireMessage, Equatable {
   public var key: String = ""
   public var value: String = ""
+  public var ofStudy: Bool = false
 
   public init() {}
   public init(
-    key: String = "", value: String = ""
+    key: String = "", value: String = "", ofStudy: Bool = false
   ) {
     self.key = key
     self.value = value
+    self.ofStudy = ofStudy
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__TagEntry>) { sfmedir__v1__tag_entry__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__TagEntry, _ a: borrowing Arena) throws(WireError) {
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__Label>) { sfmedir__v1__label__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__Label, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&key, &c.key)
     try a.copy(&value, &c.value)
+    try a.copy(&ofStudy, &c.of_study)
   }
 }
 
@@ -37,6 +40,8 @@ public struct DicomTags: WireMessage, Equatable {
   public var studyDate: String = ""
   public var seriesDescription: String = ""
   public var instanceNumber: UInt32 = 0
+  public var plane: String = ""
+  public var studyDescription: String = ""
 
   public init() {}
   public init(
@@ -44,7 +49,7 @@ public struct DicomTags: WireMessage, Equatable {
     seriesUid: String = "", instanceUid: String = "", classUid: String = "",
     transferSyntax: String = "", modality: String = "", bodyPart: String = "", age: String = "",
     sex: String = "", studyDate: String = "", seriesDescription: String = "",
-    instanceNumber: UInt32 = 0
+    instanceNumber: UInt32 = 0, plane: String = "", studyDescription: String = ""
   ) {
     self.patientID = patientID
     self.patientName = patientName
@@ -61,6 +66,8 @@ public struct DicomTags: WireMessage, Equatable {
     self.studyDate = studyDate
     self.seriesDescription = seriesDescription
     self.instanceNumber = instanceNumber
+    self.plane = plane
+    self.studyDescription = studyDescription
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DicomTags>) { sfmedir__v1__dicom_tags__init(c) }
@@ -80,35 +87,8 @@ public struct DicomTags: WireMessage, Equatable {
     try a.copy(&studyDate, &c.study_date)
     try a.copy(&seriesDescription, &c.series_description)
     try a.copy(&instanceNumber, &c.instance_number)
-  }
-}
-
-public struct CaseOutcome: WireMessage, Equatable {
-  public var code: String = ""
-  public var system: String = ""
-  public var source: String = ""
-  public var date: String = ""
-  public var text: String = ""
-
-  public init() {}
-  public init(
-    code: String = "", system: String = "", source: String = "", date: String = "",
-    text: String = ""
-  ) {
-    self.code = code
-    self.system = system
-    self.source = source
-    self.date = date
-    self.text = text
-  }
-
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CaseOutcome>) { sfmedir__v1__case_outcome__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__CaseOutcome, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&code, &c.code)
-    try a.copy(&system, &c.system)
-    try a.copy(&source, &c.source)
-    try a.copy(&date, &c.date)
-    try a.copy(&text, &c.text)
+    try a.copy(&plane, &c.plane)
+    try a.copy(&studyDescription, &c.study_description)
   }
 }
 
@@ -120,9 +100,8 @@ public struct ImageTags: WireMessage, Equatable {
   public var frames: UInt32 = 0
   public var fileBytes: UInt64 = 0
   public var fileDigest: [UInt8] = []
-  public var tags: [TagEntry] = []
+  public var labels: [Label] = []
   public var dicom: DicomTags?
-  public var outcome: CaseOutcome?
   public var pseudonymised: Bool = false
   public var staysAtSite: String = ""
   public var burntInText: Bool = false
@@ -131,9 +110,9 @@ public struct ImageTags: WireMessage, Equatable {
   public init() {}
   public init(
     fileName: String = "", format: String = "", width: UInt32 = 0, height: UInt32 = 0,
-    frames: UInt32 = 0, fileBytes: UInt64 = 0, fileDigest: [UInt8] = [], tags: [TagEntry] = [],
-    dicom: DicomTags? = nil, outcome: CaseOutcome? = nil, pseudonymised: Bool = false,
-    staysAtSite: String = "", burntInText: Bool = false, noCase: String = ""
+    frames: UInt32 = 0, fileBytes: UInt64 = 0, fileDigest: [UInt8] = [], labels: [Label] = [],
+    dicom: DicomTags? = nil, pseudonymised: Bool = false, staysAtSite: String = "",
+    burntInText: Bool = false, noCase: String = ""
   ) {
     self.fileName = fileName
     self.format = format
@@ -142,9 +121,8 @@ public struct ImageTags: WireMessage, Equatable {
     self.frames = frames
     self.fileBytes = fileBytes
     self.fileDigest = fileDigest
-    self.tags = tags
+    self.labels = labels
     self.dicom = dicom
-    self.outcome = outcome
     self.pseudonymised = pseudonymised
     self.staysAtSite = staysAtSite
     self.burntInText = burntInText
@@ -160,9 +138,8 @@ public struct ImageTags: WireMessage, Equatable {
     try a.copy(&frames, &c.frames)
     try a.copy(&fileBytes, &c.file_bytes)
     try a.copy(&fileDigest, &c.file_digest)
-    try a.copy(&tags, &c.tags, &c.n_tags)
+    try a.copy(&labels, &c.labels, &c.n_labels)
     try a.copy(&dicom, &c.dicom)
-    try a.copy(&outcome, &c.outcome)
     try a.copy(&pseudonymised, &c.pseudonymised)
     try a.copy(&staysAtSite, &c.stays_at_site)
     try a.copy(&burntInText, &c.burnt_in_text)
@@ -202,16 +179,16 @@ public struct ImageIdentity: WireMessage, Equatable {
 public struct StoreImageHeader: WireMessage, Equatable {
   public var fileName: String = ""
   public var fileBytes: UInt64 = 0
-  public var tags: [TagEntry] = []
+  public var labels: [Label] = []
   public var collection: String = ""
 
   public init() {}
   public init(
-    fileName: String = "", fileBytes: UInt64 = 0, tags: [TagEntry] = [], collection: String = ""
+    fileName: String = "", fileBytes: UInt64 = 0, labels: [Label] = [], collection: String = ""
   ) {
     self.fileName = fileName
     self.fileBytes = fileBytes
-    self.tags = tags
+    self.labels = labels
     self.collection = collection
   }
 
@@ -219,7 +196,7 @@ public struct StoreImageHeader: WireMessage, Equatable {
   public mutating func copyFields(_ c: inout Sfmedir__V1__StoreImageHeader, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&fileName, &c.file_name)
     try a.copy(&fileBytes, &c.file_bytes)
-    try a.copy(&tags, &c.tags, &c.n_tags)
+    try a.copy(&labels, &c.labels, &c.n_labels)
     try a.copy(&collection, &c.collection)
   }
 }
@@ -342,26 +319,60 @@ public struct CheckInstancesReply: WireMessage, Equatable {
   }
 }
 
-public struct ImportOutcomeRequest: WireMessage, Equatable {
-  public var accession: String = ""
-  public var outcome: CaseOutcome?
+public struct LabelImagesRequest: WireMessage, Equatable {
+  public enum Target: Equatable, Sendable {
+    case imageID([UInt8])
+    case fileDigest([UInt8])
+    case uid(String)
+    case accession(String)
+  }
+
+  public var target: Target?
+  public var labels: [Label] = []
+  public var patientIDs: [String] = []
 
   public init() {}
   public init(
-    accession: String = "", outcome: CaseOutcome? = nil
+    target: Target? = nil, labels: [Label] = [], patientIDs: [String] = []
   ) {
-    self.accession = accession
-    self.outcome = outcome
+    self.target = target
+    self.labels = labels
+    self.patientIDs = patientIDs
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ImportOutcomeRequest>) { sfmedir__v1__import_outcome_request__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__ImportOutcomeRequest, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&accession, &c.accession)
-    try a.copy(&outcome, &c.outcome)
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__LabelImagesRequest>) { sfmedir__v1__label_images_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__LabelImagesRequest, _ a: borrowing Arena) throws(WireError) {
+    if a.encodes {
+      switch target {
+      case .imageID(let v):
+        c.target_case.rawValue = 1
+        c.image_id = v.wire(in: a)
+      case .fileDigest(let v):
+        c.target_case.rawValue = 2
+        c.file_digest = v.wire(in: a)
+      case .uid(let v):
+        c.target_case.rawValue = 3
+        c.uid = v.wire(in: a)
+      case .accession(let v):
+        c.target_case.rawValue = 4
+        c.accession = v.wire(in: a)
+      case nil: break
+      }
+    } else {
+      switch c.target_case.rawValue {
+      case 1: target = .imageID(.init(wire: c.image_id, in: a))
+      case 2: target = .fileDigest(.init(wire: c.file_digest, in: a))
+      case 3: target = .uid(try .init(wire: c.uid, in: a))
+      case 4: target = .accession(try .init(wire: c.accession, in: a))
+      default: break
+      }
+    }
+    try a.copy(&labels, &c.labels, &c.n_labels)
+    try a.copy(&patientIDs, &c.patient_ids, &c.n_patient_ids)
   }
 }
 
-public struct ImportOutcomeReply: WireMessage, Equatable {
+public struct LabelImagesReply: WireMessage, Equatable {
   public var images: UInt64 = 0
   public var changed: UInt64 = 0
 
@@ -373,8 +384,8 @@ public struct ImportOutcomeReply: WireMessage, Equatable {
     self.changed = changed
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ImportOutcomeReply>) { sfmedir__v1__import_outcome_reply__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__ImportOutcomeReply, _ a: borrowing Arena) throws(WireError) {
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__LabelImagesReply>) { sfmedir__v1__label_images_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__LabelImagesReply, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&images, &c.images)
     try a.copy(&changed, &c.changed)
   }
@@ -633,8 +644,8 @@ public enum ImageOwnerMethods {
     "sfmedir.v1.ImageOwner/MoveImage", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let withholdPatient = Method<WithholdRequest, WithholdReply>(
     "sfmedir.v1.ImageOwner/WithholdPatient", clientStreams: false, serverStreams: false, idempotency: .idempotent)
-  public static let importOutcome = Method<ImportOutcomeRequest, ImportOutcomeReply>(
-    "sfmedir.v1.ImageOwner/ImportOutcome", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let labelImages = Method<LabelImagesRequest, LabelImagesReply>(
+    "sfmedir.v1.ImageOwner/LabelImages", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let listOwnImages = Method<ListOwnImagesRequest, ListOwnImagesReply>(
     "sfmedir.v1.ImageOwner/ListOwnImages", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let ownerStatus = Method<Empty, NodeStatusReply>(

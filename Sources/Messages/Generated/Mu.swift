@@ -27,20 +27,238 @@ public struct PictureRegion: WireMessage, Equatable {
   }
 }
 
+public struct AgeRange: WireMessage, Equatable {
+  public var least: UInt32 = 0
+  public var most: UInt32 = 0
+
+  public init() {}
+  public init(
+    least: UInt32 = 0, most: UInt32 = 0
+  ) {
+    self.least = least
+    self.most = most
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__AgeRange>) { sfmedir__v1__age_range__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__AgeRange, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&least, &c.least)
+    try a.copy(&most, &c.most)
+  }
+}
+
+public struct SeriesFilter: WireMessage, Equatable {
+  public var modalities: [String] = []
+  public var planes: [String] = []
+  public var bodyParts: [String] = []
+  public var sexes: [String] = []
+  public var owners: [String] = []
+  public var collections: [String] = []
+  public var patients: [String] = []
+  public var names: [String] = []
+  public var labels: [Label] = []
+  public var ages: AgeRange?
+  public var since: UInt32 = 0
+  public var until: UInt32 = 0
+  public var text: String = ""
+
+  public init() {}
+  public init(
+    modalities: [String] = [], planes: [String] = [], bodyParts: [String] = [],
+    sexes: [String] = [], owners: [String] = [], collections: [String] = [],
+    patients: [String] = [], names: [String] = [], labels: [Label] = [], ages: AgeRange? = nil,
+    since: UInt32 = 0, until: UInt32 = 0, text: String = ""
+  ) {
+    self.modalities = modalities
+    self.planes = planes
+    self.bodyParts = bodyParts
+    self.sexes = sexes
+    self.owners = owners
+    self.collections = collections
+    self.patients = patients
+    self.names = names
+    self.labels = labels
+    self.ages = ages
+    self.since = since
+    self.until = until
+    self.text = text
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SeriesFilter>) { sfmedir__v1__series_filter__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__SeriesFilter, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&modalities, &c.modalities, &c.n_modalities)
+    try a.copy(&planes, &c.planes, &c.n_planes)
+    try a.copy(&bodyParts, &c.body_parts, &c.n_body_parts)
+    try a.copy(&sexes, &c.sexes, &c.n_sexes)
+    try a.copy(&owners, &c.owners, &c.n_owners)
+    try a.copy(&collections, &c.collections, &c.n_collections)
+    try a.copy(&patients, &c.patients, &c.n_patients)
+    try a.copy(&names, &c.names, &c.n_names)
+    try a.copy(&labels, &c.labels, &c.n_labels)
+    try a.copy(&ages, &c.ages)
+    try a.copy(&since, &c.since)
+    try a.copy(&until, &c.until)
+    try a.copy(&text, &c.text)
+  }
+}
+
+public struct SeriesEntry: WireMessage, Equatable {
+  public var central: OwnImage?
+  public var files: UInt64 = 0
+  public var bytes: UInt64 = 0
+  public var slices: UInt64 = 0
+  public var labels: [Label] = []
+
+  public init() {}
+  public init(
+    central: OwnImage? = nil, files: UInt64 = 0, bytes: UInt64 = 0, slices: UInt64 = 0,
+    labels: [Label] = []
+  ) {
+    self.central = central
+    self.files = files
+    self.bytes = bytes
+    self.slices = slices
+    self.labels = labels
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SeriesEntry>) { sfmedir__v1__series_entry__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__SeriesEntry, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&central, &c.central)
+    try a.copy(&files, &c.files)
+    try a.copy(&bytes, &c.bytes)
+    try a.copy(&slices, &c.slices)
+    try a.copy(&labels, &c.labels, &c.n_labels)
+  }
+}
+
+public struct ListSeriesRequest: WireMessage, Equatable {
+  public var filter: SeriesFilter?
+  public var limit: UInt32 = 0
+  public var withFiles: Bool = false
+  public var maximumAgeMilliseconds: UInt64 = 0
+
+  public init() {}
+  public init(
+    filter: SeriesFilter? = nil, limit: UInt32 = 0, withFiles: Bool = false,
+    maximumAgeMilliseconds: UInt64 = 0
+  ) {
+    self.filter = filter
+    self.limit = limit
+    self.withFiles = withFiles
+    self.maximumAgeMilliseconds = maximumAgeMilliseconds
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListSeriesRequest>) { sfmedir__v1__list_series_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ListSeriesRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&filter, &c.filter)
+    try a.copy(&limit, &c.limit)
+    try a.copy(&withFiles, &c.with_files)
+    try a.copy(&maximumAgeMilliseconds, &c.maximum_age_milliseconds)
+  }
+}
+
+public struct ListedItem: WireMessage, Equatable {
+  public enum Item: Equatable, Sendable {
+    case series(SeriesEntry)
+    case file(OwnImage)
+  }
+
+  public var item: Item?
+
+  public init() {}
+  public init(
+    item: Item? = nil
+  ) {
+    self.item = item
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListedItem>) { sfmedir__v1__listed_item__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ListedItem, _ a: borrowing Arena) throws(WireError) {
+    if a.encodes {
+      switch item {
+      case .series(let v):
+        c.item_case.rawValue = 1
+        c.series = v.wire(in: a)
+      case .file(let v):
+        c.item_case.rawValue = 2
+        c.file = v.wire(in: a)
+      case nil: break
+      }
+    } else {
+      switch c.item_case.rawValue {
+      case 1: item = .series(try .init(wire: c.series, in: a))
+      case 2: item = .file(try .init(wire: c.file, in: a))
+      default: break
+      }
+    }
+  }
+}
+
+public struct ListSeriesReply: WireMessage, Equatable {
+  public var items: [ListedItem] = []
+  public var more: Bool = false
+
+  public init() {}
+  public init(
+    items: [ListedItem] = [], more: Bool = false
+  ) {
+    self.items = items
+    self.more = more
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListSeriesReply>) { sfmedir__v1__list_series_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ListSeriesReply, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&items, &c.items, &c.n_items)
+    try a.copy(&more, &c.more)
+  }
+}
+
+public struct Preview: WireMessage, Equatable {
+  public var width: UInt32 = 0
+  public var height: UInt32 = 0
+  public var samples: [UInt8] = []
+
+  public init() {}
+  public init(
+    width: UInt32 = 0, height: UInt32 = 0, samples: [UInt8] = []
+  ) {
+    self.width = width
+    self.height = height
+    self.samples = samples
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__Preview>) { sfmedir__v1__preview__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__Preview, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&width, &c.width)
+    try a.copy(&height, &c.height)
+    try a.copy(&samples, &c.samples)
+  }
+}
+
 public struct QueryImagesHeader: WireMessage, Equatable {
+  public enum Stored: Equatable, Sendable {
+    case imageID([UInt8])
+    case seriesUid(String)
+  }
+
   public var count: UInt32 = 0
   public var withImages: Bool = false
   public var fileBytes: UInt64 = 0
   public var maximumAgeMilliseconds: UInt64 = 0
   public var byCode: Bool = false
   public var region: PictureRegion?
-  public var everyPicture: Bool = false
+  public var everySeries: Bool = false
+  public var filter: SeriesFilter?
+  public var anyKind: Bool = false
+  public var stored: Stored?
+  public var frameNumber: UInt32 = 0
+  public var withPreviews: Bool = false
 
   public init() {}
   public init(
     count: UInt32 = 0, withImages: Bool = false, fileBytes: UInt64 = 0,
     maximumAgeMilliseconds: UInt64 = 0, byCode: Bool = false, region: PictureRegion? = nil,
-    everyPicture: Bool = false
+    everySeries: Bool = false, filter: SeriesFilter? = nil, anyKind: Bool = false,
+    stored: Stored? = nil, frameNumber: UInt32 = 0, withPreviews: Bool = false
   ) {
     self.count = count
     self.withImages = withImages
@@ -48,7 +266,12 @@ public struct QueryImagesHeader: WireMessage, Equatable {
     self.maximumAgeMilliseconds = maximumAgeMilliseconds
     self.byCode = byCode
     self.region = region
-    self.everyPicture = everyPicture
+    self.everySeries = everySeries
+    self.filter = filter
+    self.anyKind = anyKind
+    self.stored = stored
+    self.frameNumber = frameNumber
+    self.withPreviews = withPreviews
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__QueryImagesHeader>) { sfmedir__v1__query_images_header__init(c) }
@@ -59,7 +282,28 @@ public struct QueryImagesHeader: WireMessage, Equatable {
     try a.copy(&maximumAgeMilliseconds, &c.maximum_age_milliseconds)
     try a.copy(&byCode, &c.by_code)
     try a.copy(&region, &c.region)
-    try a.copy(&everyPicture, &c.every_picture)
+    try a.copy(&everySeries, &c.every_series)
+    try a.copy(&filter, &c.filter)
+    try a.copy(&anyKind, &c.any_kind)
+    if a.encodes {
+      switch stored {
+      case .imageID(let v):
+        c.stored_case.rawValue = 10
+        c.image_id = v.wire(in: a)
+      case .seriesUid(let v):
+        c.stored_case.rawValue = 11
+        c.series_uid = v.wire(in: a)
+      case nil: break
+      }
+    } else {
+      switch c.stored_case.rawValue {
+      case 10: stored = .imageID(.init(wire: c.image_id, in: a))
+      case 11: stored = .seriesUid(try .init(wire: c.series_uid, in: a))
+      default: break
+      }
+    }
+    try a.copy(&frameNumber, &c.frame_number)
+    try a.copy(&withPreviews, &c.with_previews)
   }
 }
 
@@ -72,12 +316,16 @@ public struct QuerySummary: WireMessage, Equatable {
   public var storedImages: UInt64 = 0
   public var unreadablePictures: UInt64 = 0
   public var problem: String = ""
+  public var ownKind: SeriesFilter?
+  public var query: ImageTags?
+  public var preview: Preview?
 
   public init() {}
   public init(
     byCode: Bool = false, remarks: [PictureRemark] = [], kind: String = "",
     diagnosisByChance: Bool = false, rankedImages: UInt64 = 0, storedImages: UInt64 = 0,
-    unreadablePictures: UInt64 = 0, problem: String = ""
+    unreadablePictures: UInt64 = 0, problem: String = "", ownKind: SeriesFilter? = nil,
+    query: ImageTags? = nil, preview: Preview? = nil
   ) {
     self.byCode = byCode
     self.remarks = remarks
@@ -87,6 +335,9 @@ public struct QuerySummary: WireMessage, Equatable {
     self.storedImages = storedImages
     self.unreadablePictures = unreadablePictures
     self.problem = problem
+    self.ownKind = ownKind
+    self.query = query
+    self.preview = preview
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__QuerySummary>) { sfmedir__v1__query_summary__init(c) }
@@ -99,6 +350,9 @@ public struct QuerySummary: WireMessage, Equatable {
     try a.copy(&storedImages, &c.stored_images)
     try a.copy(&unreadablePictures, &c.unreadable_pictures)
     try a.copy(&problem, &c.problem)
+    try a.copy(&ownKind, &c.own_kind)
+    try a.copy(&query, &c.query)
+    try a.copy(&preview, &c.preview)
   }
 }
 
@@ -162,12 +416,16 @@ public struct QueryResult: WireMessage, Equatable {
   public var likeness: Likeness = Likeness(rawValue: 0)
   public var similarity: UInt32 = 0
   public var frame: UInt32 = 0
+  public var series: SeriesEntry?
+  public var slice: UInt64 = 0
+  public var preview: Preview?
 
   public init() {}
   public init(
     rank: UInt32 = 0, distance: UInt32 = 0, imageID: [UInt8] = [], owner: String = "",
     tags: ImageTags? = nil, fileBytes: UInt64 = 0, imageStatus: UInt32 = 0, problem: String = "",
-    likeness: Likeness = Likeness(rawValue: 0), similarity: UInt32 = 0, frame: UInt32 = 0
+    likeness: Likeness = Likeness(rawValue: 0), similarity: UInt32 = 0, frame: UInt32 = 0,
+    series: SeriesEntry? = nil, slice: UInt64 = 0, preview: Preview? = nil
   ) {
     self.rank = rank
     self.distance = distance
@@ -180,6 +438,9 @@ public struct QueryResult: WireMessage, Equatable {
     self.likeness = likeness
     self.similarity = similarity
     self.frame = frame
+    self.series = series
+    self.slice = slice
+    self.preview = preview
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__QueryResult>) { sfmedir__v1__query_result__init(c) }
@@ -195,6 +456,9 @@ public struct QueryResult: WireMessage, Equatable {
     try a.copy(&likeness, &c.likeness)
     try a.copy(&similarity, &c.similarity)
     try a.copy(&frame, &c.frame)
+    try a.copy(&series, &c.series)
+    try a.copy(&slice, &c.slice)
+    try a.copy(&preview, &c.preview)
   }
 }
 
@@ -258,25 +522,6 @@ public struct SimilarHeader: WireMessage, Equatable {
   }
 }
 
-public struct OpenPageHeader: WireMessage, Equatable {
-  public var fileBytes: UInt64 = 0
-  public var region: PictureRegion?
-
-  public init() {}
-  public init(
-    fileBytes: UInt64 = 0, region: PictureRegion? = nil
-  ) {
-    self.fileBytes = fileBytes
-    self.region = region
-  }
-
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__OpenPageHeader>) { sfmedir__v1__open_page_header__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__OpenPageHeader, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&fileBytes, &c.file_bytes)
-    try a.copy(&region, &c.region)
-  }
-}
-
 public struct OpenPageReply: WireMessage, Equatable {
   public var link: String = ""
   public var validSeconds: UInt32 = 0
@@ -301,7 +546,7 @@ public struct OpenPageReply: WireMessage, Equatable {
 
 /// Methods of the service ImageUser.
 public enum ImageUserMethods {
-  public static let openPage = Method<OpenPageHeader, OpenPageReply>(
+  public static let openPage = Method<QueryImagesHeader, OpenPageReply>(
     "sfmedir.v1.ImageUser/OpenPage", clientStreams: true, serverStreams: false, idempotency: .noSideEffects)
   public static let similar = Method<SimilarHeader, SimilarHeader>(
     "sfmedir.v1.ImageUser/Similar", clientStreams: true, serverStreams: true, idempotency: .noSideEffects)
@@ -309,8 +554,8 @@ public enum ImageUserMethods {
     "sfmedir.v1.ImageUser/QueryImages", clientStreams: true, serverStreams: true, idempotency: .noSideEffects)
   public static let getImage = Method<GetImageRequest, GetImageHeader>(
     "sfmedir.v1.ImageUser/GetImage", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
-  public static let listImages = Method<ListOwnImagesRequest, ListOwnImagesReply>(
-    "sfmedir.v1.ImageUser/ListImages", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
+  public static let listSeries = Method<ListSeriesRequest, ListSeriesReply>(
+    "sfmedir.v1.ImageUser/ListSeries", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
   public static let masterStatus = Method<Empty, ClusterStatusReply>(
     "sfmedir.v1.ImageUser/MasterStatus", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let userStatus = Method<Empty, NodeStatusReply>(

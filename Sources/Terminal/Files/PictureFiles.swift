@@ -3,8 +3,8 @@ import Imaging
 /// Pictures in files.
 package enum PictureFiles {
   /// Larger originals are not drawn, because a whole original must fit into memory.
-  package static let maximumFileBytes: UInt64 = 256 << 20
-  package static let queryAdvice = "the query must be a \(ImageFormat.list) file"
+  private static let maximumFileBytes: UInt64 = 256 << 20
+  private static let queryAdvice = "the query must be a \(ImageFormat.list) file"
 
   /// The middle frame, which represents the file.
   package static func frame(ofFile path: String) throws -> Frame {

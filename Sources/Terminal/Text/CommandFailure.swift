@@ -111,6 +111,9 @@ package struct CommandFailure: Error, Equatable, Sendable, CustomStringConvertib
     "OtherSite": "check image_owner and image_user in the configuration, or ask that site",
     "NoSuchMember": "'sfmedir member list' lists the members",
     "NameTaken": "'sfmedir member show NAME' shows its key",
+    "SeveralPatients": "name the study by its UID instead; 'sfmedir ls --uids' shows it",
+    "NoSuchSeries": "'sfmedir ls --uids' shows the UIDs of series",
+    "CatalogueBehind": "wait until 'sfmedir status' shows a complete index, and try again",
     "NotRemovable": "'sfmedir ls' and 'sfmedir ls --removed' list this owner's images",
     "NoSuchCampaign": "'sfmedir campaign status' lists the campaigns",
     "CampaignExists": "change 'name' in the terms",
@@ -173,7 +176,7 @@ package struct CommandFailure: Error, Equatable, Sendable, CustomStringConvertib
       return
         "the certificates do not match; check 'cluster', the addresses and the identity in "
         + "the configuration"
-    case .notFound: return "'sfmedir ls --all' lists the stored images"
+    case .notFound: return "'sfmedir ls --all --files' lists the stored images"
     case .dataLoss: return "check the daemons' logs before you try again"
     case .unknown, .internalError: return "the called daemon's log has the details"
     case .unimplemented:

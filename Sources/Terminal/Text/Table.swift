@@ -25,6 +25,13 @@ package struct Table: Sendable {
     rows.append(cells.map(printable))
   }
 
+  package var withoutEmptyColumns: Table {
+    let kept = columns.indices.filter { index in rows.contains { !$0[index].isEmpty } }
+    var table = Table(kept.map { columns[$0] })
+    table.rows = rows.map { row in kept.map { row[$0] } }
+    return table
+  }
+
   /// If the other columns leave less room than this, lines are longer than the terminal is wide.
   private static let smallestCut = 20
 

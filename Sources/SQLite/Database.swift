@@ -1,35 +1,50 @@
 import CSQLite
 
-/// SQLite failed. On a master this is a bug or a fault of the machine, never a client's mistake.
+/// SQLite failed. This is a bug or a fault of the machine, never a client's mistake.
 public struct DatabaseError: Error, Equatable, CustomStringConvertible {
-  let code: Int32
+  package let code: Int32
   public let description: String
+
+  package init(code: Int32, description: String) {
+    (self.code, self.description) = (code, description)
+  }
 }
 
 /// A value that is bound to a statement.
-enum DatabaseValue: Equatable {
+package enum DatabaseValue: Equatable, Sendable {
   case integer(Int64)
   case text(String)
   case blob([UInt8])
 }
 
-/// One SQLite connection with its prepared statements. Only the thread of ``ClusterState`` uses it.
-final class Database {
+/// One SQLite connection with its prepared statements. Only one thread may use it.
+package final class Database {
   private var connection: OpaquePointer?
   private var statements: [String: OpaquePointer] = [:]
+
+  private init(name: String, vfs: UnsafePointer<CChar>?) throws(DatabaseError) {
+    let flags = SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_NOMUTEX
+    guard sqlite3_open_v2(name, &connection, flags, vfs) == SQLITE_OK else {
+      let error = failure("open \(name)")
+      sqlite3_close_v2(connection)
+      connection = nil
+      throw error
+    }
+  }
+
+  /// A database that writes no file, not even to sort. It cannot roll back.
+  package static func inMemory() throws(DatabaseError) -> Database {
+    let database = try Database(name: ":memory:", vfs: nil)
+    try database.execute("PRAGMA temp_store = MEMORY; PRAGMA journal_mode = OFF")
+    return database
+  }
 
   /// Opens or creates the file in write-ahead mode.
   ///
   /// Commits are not synchronized to disk. The replicated log is, and after a crash it is replayed
   /// from the applied index that every transaction stores.
-  init(path: String) throws(DatabaseError) {
-    let flags = SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_NOMUTEX
-    guard sqlite3_open_v2(path, &connection, flags, sfm_sqlite_wiping_vfs()) == SQLITE_OK else {
-      let error = failure("open \(path)")
-      sqlite3_close_v2(connection)
-      connection = nil
-      throw error
-    }
+  package convenience init(path: String) throws(DatabaseError) {
+    try self.init(name: path, vfs: sfm_sqlite_wiping_vfs())
     // Wait if a person reads the file with another tool, instead of stopping the master.
     sqlite3_busy_timeout(connection, 10_000)
     // The VFS recognizes b-tree pages only under these two conditions.
@@ -74,13 +89,13 @@ final class Database {
   }
 
   /// Runs statements that have neither results nor values.
-  func execute(_ sql: String) throws(DatabaseError) {
+  package func execute(_ sql: String) throws(DatabaseError) {
     if let lostTransaction { throw lostTransaction }
     guard sqlite3_exec(connection, sql, nil, nil, nil) == SQLITE_OK else { throw failed(sql) }
   }
 
   /// Runs one statement and calls `row` for each row.
-  func query(
+  package func query(
     _ sql: String, _ values: [DatabaseValue] = [],
     _ row: (Row) throws(DatabaseError) -> Void = { (_) throws(DatabaseError) in }
   ) throws(DatabaseError) {
@@ -90,8 +105,24 @@ final class Database {
     }
   }
 
+  /// Runs one statement and returns a value for each row.
+  package func all<Value>(_ sql: String, _ values: [DatabaseValue], _ read: (Row) -> Value)
+    throws(DatabaseError) -> [Value]
+  {
+    var found: [Value] = []
+    try query(sql, values) { found.append(read($0)) }
+    return found
+  }
+
+  /// Runs one statement that has at most one row.
+  package func first<Value>(_ sql: String, _ values: [DatabaseValue], _ read: (Row) -> Value)
+    throws(DatabaseError) -> Value?
+  {
+    try all(sql, values, read).first
+  }
+
   /// Runs one statement and calls `row` for each row until it returns false.
-  func scan(
+  package func scan(
     _ sql: String, _ values: [DatabaseValue], _ row: (Row) throws(DatabaseError) -> Bool
   ) throws(DatabaseError) {
     if let lostTransaction { throw lostTransaction }
@@ -122,7 +153,7 @@ final class Database {
   }
 
   /// Throws if pages of the file are damaged.
-  func checkIntegrity() throws(DatabaseError) {
+  package func checkIntegrity() throws(DatabaseError) {
     var result = ""
     try query("PRAGMA quick_check(1)") { (row) throws(DatabaseError) in result = row.text(0) }
     guard result == "ok" else {
@@ -132,18 +163,18 @@ final class Database {
   }
 
   /// The number of rows that the last statement changed.
-  var changes: Int { Int(sqlite3_changes(connection)) }
+  package var changes: Int { Int(sqlite3_changes(connection)) }
 
-  private(set) var isInTransaction = false
+  package private(set) var isInTransaction = false
 
   /// Begins a transaction that lasts until ``commit()``. Does nothing if one is open.
-  func begin() throws(DatabaseError) {
+  package func begin() throws(DatabaseError) {
     guard !isInTransaction else { return }
     try execute("BEGIN IMMEDIATE")
     isInTransaction = true
   }
 
-  func commit() throws(DatabaseError) {
+  package func commit() throws(DatabaseError) {
     if let lostTransaction { throw lostTransaction }
     guard isInTransaction else { return }
     do throws(DatabaseError) { try execute("COMMIT") } catch {
@@ -154,14 +185,14 @@ final class Database {
   }
 
   /// Rolls back the open transaction and refuses all later statements.
-  func abandonTransaction(_ error: DatabaseError) {
+  package func abandonTransaction(_ error: DatabaseError) {
     // SQLite may have rolled back already.
     sqlite3_exec(connection, "ROLLBACK", nil, nil, nil)
     lostTransaction = lostTransaction ?? error
   }
 
   /// Runs `body` in a transaction of its own, which is rolled back if `body` throws.
-  func transaction<Result>(
+  package func transaction<Result>(
     _ body: () throws(DatabaseError) -> Result
   ) throws(DatabaseError) -> Result {
     try execute("BEGIN IMMEDIATE")
@@ -186,18 +217,18 @@ final class Database {
   }
 
   /// The current row of a statement. It is valid only inside the closure that receives it.
-  struct Row {
+  package struct Row {
     let statement: OpaquePointer
 
-    func integer(_ column: Int32) -> Int64 { sqlite3_column_int64(statement, column) }
+    package func integer(_ column: Int32) -> Int64 { sqlite3_column_int64(statement, column) }
 
-    func text(_ column: Int32) -> String {
+    package func text(_ column: Int32) -> String {
       sqlite3_column_text(statement, column).map { String(cString: $0) } ?? ""
     }
 
-    func byteCount(_ column: Int32) -> Int { Int(sqlite3_column_bytes(statement, column)) }
+    package func byteCount(_ column: Int32) -> Int { Int(sqlite3_column_bytes(statement, column)) }
 
-    func blob(_ column: Int32) -> [UInt8] {
+    package func blob(_ column: Int32) -> [UInt8] {
       let count = byteCount(column)
       guard count > 0, let start = sqlite3_column_blob(statement, column) else { return [] }
       return [UInt8](UnsafeRawBufferPointer(start: start, count: count))

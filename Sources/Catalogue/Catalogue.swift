@@ -1,0 +1,62 @@
+import Base
+import Messages
+import Similarity
+
+/// What is known about the stored files, with a row for each series (docs/design/catalogue.md).
+///
+/// Calls may block, and one thread makes all of them. After an error the catalogue is discarded.
+protocol Catalogue: AnyObject {
+  /// Adds a file that is not in the catalogue. Returns the number of its series.
+  func insert(_ file: CatalogueFile) throws -> UInt32
+  /// Does nothing if the file is not in the catalogue.
+  func remove(_ id: ImageID) throws
+  /// Updates the rows of changed series. Call it between a change and a read.
+  func commit() throws
+
+  /// The latest studies come first, and series without a date last.
+  /// - Parameter position: that of the last row of the previous page, or 0.
+  func series(meeting condition: Condition, after position: Int64, limit: Int) throws -> [SeriesRow]
+  func numbers(meeting condition: Condition) throws -> SeriesSet
+  /// In the order of their instance numbers.
+  func files(ofSeries number: UInt32, from offset: Int, limit: Int) throws -> [OwnImage]
+  func slice(_ id: ImageID) throws -> CatalogueSlice?
+}
+
+/// A series in a list.
+package struct SeriesRow: Sendable {
+  package let number: UInt32
+  /// Its place in the order of all series, above 0.
+  package let position: Int64
+  package let entry: SeriesEntry
+}
+
+/// A file with its series.
+package struct CatalogueSlice: Sendable {
+  package let file: OwnImage
+  /// Without its central file.
+  package let series: SeriesEntry
+  /// The number of slices in the files before it.
+  package let slicesBefore: UInt64
+}
+
+/// A stored file, with the names of the groups that it belongs to.
+struct CatalogueFile {
+  let id: ImageID
+  let image: OwnImage
+  /// The number of its frames, or 0 if searches do not find it.
+  let slices: UInt32
+
+  var tags: ImageTags { image.tags ?? ImageTags() }
+
+  /// Owner and patient are part of the name, so equal UIDs cannot join the files of two of them.
+  var studyName: [String] {
+    guard let dicom = tags.dicom, !dicom.studyUid.isEmpty else { return [id.description] }
+    return [image.owner, dicom.patientID, dicom.studyUid]
+  }
+
+  /// A file without a Series Instance UID is a series of its own.
+  var seriesName: [String] {
+    guard let uid = tags.dicom?.seriesUid, !uid.isEmpty else { return [id.description] }
+    return studyName + [uid]
+  }
+}

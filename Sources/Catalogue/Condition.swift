@@ -1,0 +1,129 @@
+import Dicom
+import Enrollment
+import ImagePipeline
+import Messages
+import RPC
+import Similarity
+
+/// A property of a series that a filter can ask for. Values are compared exactly.
+struct Facet: Hashable, Sendable {
+  enum Kind: Sendable {
+    case everything, modality, plane, bodyPart, sex, age, ageDecade, site, owner, collection
+    case patient, name, labelKey, label
+  }
+
+  let kind: Kind
+  let value: String
+
+  init(_ kind: Kind, _ value: String = "") {
+    self.kind = kind
+    switch kind {
+    // Ids that differ in case belong to different patients.
+    case .patient, .name: self.value = value
+    default: self.value = value.lowercased()
+    }
+  }
+
+  init(_ label: Label) {
+    self =
+      label.value.isEmpty
+      ? Facet(.labelKey, label.key) : Facet(.label, "\(label.key)=\(label.value)")
+  }
+
+  /// The facets that a file gives its series.
+  static func all(of image: OwnImage) -> [Facet] {
+    let tags = image.tags ?? ImageTags()
+    let dicom = tags.dicom ?? DicomTags()
+    // A filter can ask for files that state no modality or no plane.
+    var facets = [
+      Facet(.everything), Facet(.modality, dicom.modality), Facet(.plane, dicom.plane),
+      Facet(.site, Identity.site(of: image.owner)), Facet(.owner, image.owner),
+      Facet(.collection, image.collection),
+    ]
+    let stated: [(Kind, String)] = [
+      (.bodyPart, dicom.bodyPart), (.sex, dicom.sex), (.patient, dicom.patientID),
+      (.patient, tags.labels[Label.patient] ?? ""), (.name, dicom.studyUid),
+      (.name, dicom.seriesUid), (.name, dicom.accession), (.name, tags.labels[Label.study] ?? ""),
+    ]
+    facets += stated.filter { !$1.isEmpty }.map { Facet($0, $1) }
+    if let years = dicom.ageYears {
+      facets += [Facet(.age, "\(years)"), Facet(.ageDecade, "\(years / 10)")]
+    }
+    for label in tags.labels { facets += [Facet(.labelKey, label.key), Facet(label)] }
+    return facets
+  }
+}
+
+/// A valid filter, in a form that does not depend on the engine of the catalogue.
+package struct Condition: Sendable {
+  /// A series must have a facet of each group.
+  private(set) var groups: [[Facet]] = []
+  /// Each must occur in the descriptions, labels or reports. None has a special meaning.
+  private(set) var words: [String] = []
+  /// Study dates as YYYYMMDD. Nil also admits series without a date.
+  private(set) var dates: ClosedRange<UInt32>?
+  /// A series can have slices in several planes, so a ranking checks each. Nil admits all.
+  private(set) var planes: Set<UInt8>?
+
+  static let lastDate: UInt32 = 99_999_999
+  private static let maximumBytes = 4096
+  private static let maximumWords = 32
+  private static let maximumAge: UInt32 = 149
+
+  /// Throws INVALID_ARGUMENT with the reason `UnusableFilter`.
+  /// - Parameter site: admits only the series of this site's owners.
+  package init(_ filter: SeriesFilter, site: String? = nil) throws(RPCError) {
+    func require(_ holds: Bool, _ rule: String) throws(RPCError) {
+      guard holds else { throw RPCError(.invalidArgument, rule, reason: "UnusableFilter") }
+    }
+    try require(
+      filter.encoded().count <= Self.maximumBytes, "a filter may have \(Self.maximumBytes) bytes")
+    let lists: [(Facet.Kind, [String])] = [
+      (.modality, filter.modalities), (.plane, filter.planes), (.bodyPart, filter.bodyParts),
+      (.sex, filter.sexes), (.collection, filter.collections), (.patient, filter.patients),
+      (.name, filter.names), (.site, site.map { [$0] } ?? []),
+    ]
+    groups = lists.map { kind, values in values.map { Facet(kind, $0) } }
+    groups.append(filter.owners.flatMap { [Facet(.owner, $0), Facet(.site, $0)] })
+    groups += Dictionary(grouping: filter.labels, by: \.key).values.map { $0.map(Facet.init) }
+    if let ages = filter.ages {
+      try require(ages.least <= min(ages.most, Self.maximumAge), "the range of ages is empty")
+      groups.append(Self.facets(ofAges: ages.least...min(ages.most, Self.maximumAge)))
+    }
+    groups.removeAll(where: \.isEmpty)
+    if !filter.planes.isEmpty { planes = Set(filter.planes.map(Self.number(ofPlane:))) }
+    if filter.since > 0 || filter.until > 0 {
+      let last = filter.until == 0 ? Self.lastDate : min(filter.until, Self.lastDate)
+      try require(filter.since <= last, "the range of dates is empty")
+      dates = max(1, filter.since)...last
+    }
+    words = filter.text.split { $0.isWhitespace || $0 == "\0" }
+      .filter { $0.contains { $0.isLetter || $0.isNumber } }.map(String.init)
+    try require(!words.isEmpty || filter.text.isEmpty, "the text has no letter and no digit")
+    try require(words.count <= Self.maximumWords, "the text may have \(Self.maximumWords) words")
+  }
+
+  var admitsAll: Bool { groups.isEmpty && words.isEmpty && dates == nil }
+
+  /// 0 if the plane is unknown.
+  static func number(ofPlane name: String) -> UInt8 {
+    UInt8(ImagePlane.allCases.firstIndex { $0.rawValue == name.lowercased() }.map { $0 + 1 } ?? 0)
+  }
+
+  /// Whole decades keep the number of alternatives small.
+  private static func facets(ofAges ages: ClosedRange<UInt32>) -> [Facet] {
+    ages.compactMap { age in
+      let first = age / 10 * 10
+      guard ages.contains(first), ages.contains(first + 9) else { return Facet(.age, "\(age)") }
+      return age == first ? Facet(.ageDecade, "\(age / 10)") : nil
+    }
+  }
+}
+
+extension DicomTags {
+  fileprivate var ageYears: UInt32? {
+    let units: [Character: UInt32] = ["Y": 1, "M": 12, "W": 52, "D": 365]
+    guard let unit = age.last.flatMap({ units[$0] }) else { return nil }
+    return UInt32(age.dropLast()).map { $0 / unit }
+  }
+}

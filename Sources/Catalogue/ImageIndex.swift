@@ -1,0 +1,145 @@
+import Base
+import Enrollment
+import ImageCipher
+import ImagePipeline
+import Messages
+import Similarity
+
+/// The descriptors and the catalogue of all images that a user can open. Changes from the masters
+/// fill both.
+///
+/// It has a thread of its own, because the catalogue blocks. After an error it must be discarded.
+package actor ImageIndex {
+  /// How many images the index has.
+  package struct Counts: Sendable {
+    /// Images that a search can find.
+    package var searchable = 0
+    /// Images without a descriptor that can be decrypted.
+    package var others = 0
+    /// Those of the others that have no picture, such as reports.
+    package var withoutPictures = 0
+    /// Pictures whose descriptors cannot be decrypted.
+    package var unreadablePictures: UInt64 = 0
+    /// Whether images were left out, because too many of them cannot be decrypted.
+    package var isFull = false
+
+    package init() {}
+  }
+
+  /// In the order of preference.
+  package nonisolated let codeSpaces: [String]
+  private let thread = SerialThread()
+  private var tables: SpaceTables
+  private var engine: (any Catalogue)?
+  private var counts = Counts()
+  /// The images with a part that cannot be decrypted, and the number of such pictures.
+  private var unreadable: [ImageID: UInt64] = [:]
+  /// Invariant: every image of the catalogue is here or in `tables`.
+  private var others: [ImageID: Bool] = [:]
+  /// Limits the memory, because a malicious master could send any number of images.
+  private static let maximumUnreadable = 1_000_000
+  /// The masters' limit for a record (docs/formats/replicated-log.md).
+  private static let maximumPictures = 64
+
+  package nonisolated var unownedExecutor: UnownedSerialExecutor {
+    thread.asUnownedSerialExecutor()
+  }
+
+  package init(codeSpaces: [String]) {
+    self.codeSpaces = codeSpaces
+    tables = SpaceTables(codeSpaces: codeSpaces)
+  }
+
+  deinit { thread.stop() }
+
+  // MARK: Changes
+
+  /// Applying a change twice has no effect.
+  package func apply(_ changes: [ImageChange], keys: KeyRing) throws -> Counts {
+    let (opener, descriptors) = (ImageOpener(keys: keys), DescriptorOpener(keys))
+    for change in changes {
+      guard let id = ImageID(change.imageID) else { continue }
+      try remove(id)
+      guard let record = change.record, record.imageID == change.imageID else { continue }
+      let image = opener.entry(for: record)
+      if image.tags == nil, unreadable.count >= Self.maximumUnreadable {
+        counts.isFull = true
+        continue
+      }
+      try insert(record, id, image, descriptors)
+    }
+    (counts.searchable, counts.others) = (tables.imageCount, others.count)
+    return counts
+  }
+
+  private func remove(_ id: ImageID) throws {
+    let isWithoutPictures = others.removeValue(forKey: id)
+    guard isWithoutPictures != nil || tables.contains(id) else { return }
+    if isWithoutPictures == true { counts.withoutPictures -= 1 }
+    counts.unreadablePictures -= unreadable.removeValue(forKey: id) ?? 0
+    tables.remove(id)
+    try catalogue().remove(id)
+  }
+
+  private func insert(
+    _ record: ImageRecord, _ id: ImageID, _ image: OwnImage, _ opener: DescriptorOpener
+  ) throws {
+    let pictures = record.pictures.prefix(Self.maximumPictures)
+    let slices = pictures.isEmpty ? 0 : max(1, image.tags?.frames ?? 1)
+    let place = SeriesPlace(
+      series: try catalogue().insert(CatalogueFile(id: id, image: image, slices: slices)),
+      plane: Condition.number(ofPlane: image.tags?.dicom?.plane ?? ""))
+    var failures: UInt64 = 0
+    for picture in pictures {
+      do throws(SealedRecordError) {
+        try tables.insert(picture, of: id, in: record.collectionName, at: place, opener: opener)
+      } catch { failures += 1 }
+    }
+    if failures > 0 || image.tags == nil { unreadable[id] = failures }
+    counts.unreadablePictures += failures
+    guard !tables.contains(id) else { return }
+    others[id] = pictures.isEmpty
+    if pictures.isEmpty { counts.withoutPictures += 1 }
+  }
+
+  private func catalogue() throws -> any Catalogue {
+    let catalogue = try engine ?? SQLiteCatalogue()
+    engine = catalogue
+    return catalogue
+  }
+
+  private func committed() throws -> any Catalogue {
+    let catalogue = try catalogue()
+    try catalogue.commit()
+    return catalogue
+  }
+
+  /// Does the work now that the next read would do first.
+  package func commit() throws { _ = try committed() }
+
+  // MARK: Reads
+
+  /// The pictures of the series that meet the condition, as they are now.
+  package func pictures(meeting condition: Condition) throws -> SearchedPictures {
+    let series = condition.admitsAll ? nil : try committed().numbers(meeting: condition)
+    return tables.pictures(in: SearchScope(series: series, planes: condition.planes))
+  }
+
+  /// A picture of the image, or nil if searches do not find it.
+  package func picture(of id: ImageID) -> DescriptorSet.Entry? { tables.entry(of: id) }
+
+  /// The latest studies come first, and series without a date last.
+  /// - Parameter position: that of the last row of the previous page, or 0.
+  package func series(meeting condition: Condition, after position: Int64 = 0, limit: Int) throws
+    -> [SeriesRow]
+  {
+    try committed().series(meeting: condition, after: position, limit: limit)
+  }
+
+  /// In the order of their instance numbers, without their reports.
+  package func files(ofSeries number: UInt32, from offset: Int, limit: Int) throws -> [OwnImage] {
+    try committed().files(ofSeries: number, from: offset, limit: limit)
+  }
+
+  package func slice(_ id: ImageID) throws -> CatalogueSlice? { try committed().slice(id) }
+}

@@ -1,0 +1,303 @@
+import Base
+import ImagePipeline
+import Messages
+import SQLite
+import Similarity
+
+/// The catalogue in an SQLite database in memory.
+///
+/// One FTS5 index has the words and the facets of all series, and its row ids are their positions
+/// in a list. So any filter is an intersection of sorted lists, which ends when a page is full.
+final class SQLiteCatalogue: Catalogue {
+  private let database: Database
+  /// The series whose rows in `series` and `search` are outdated.
+  private var changed: Set<Int64> = []
+  private var lastNumber: Int64 = 0
+
+  /// Limits for a series whose files all differ. They bound the size of its entry.
+  private static let (maximumVariants, maximumLabelBytes, maximumReports) = (256, 64 << 10, 8)
+
+  init() throws {
+    database = try Database.inMemory()
+    try database.execute(
+      """
+      -- name and study are hashes. facets, words and reports are what `search` has indexed.
+      CREATE TABLE series (
+        number INTEGER PRIMARY KEY, name INTEGER NOT NULL UNIQUE, study INTEGER NOT NULL,
+        position INTEGER, central INTEGER, entry BLOB, facets TEXT, words TEXT, reports TEXT);
+      CREATE INDEX series_by_study ON series (study);
+      -- Files of a series with the same variant have the same facets and labels.
+      CREATE TABLE files (
+        id BLOB NOT NULL UNIQUE, series INTEGER NOT NULL, instance INTEGER NOT NULL,
+        slices INTEGER NOT NULL, bytes INTEGER NOT NULL, variant INTEGER NOT NULL,
+        report INTEGER NOT NULL, image BLOB NOT NULL);
+      CREATE INDEX files_by_series ON files (series, instance, id, slices);
+      -- Each slice of a study may carry the same report. It is stored once.
+      CREATE TABLE reports (
+        hash INTEGER PRIMARY KEY, study INTEGER NOT NULL, files INTEGER NOT NULL, text TEXT);
+      CREATE INDEX reports_by_study ON reports (study);
+      CREATE INDEX unused_reports ON reports (files) WHERE files = 0;
+      CREATE VIRTUAL TABLE search USING fts5 (
+        facets, words, content = '', columnsize = 0,
+        tokenize = 'porter unicode61 remove_diacritics 2');
+      """)
+  }
+
+  // MARK: Changes
+
+  func insert(_ file: CatalogueFile) throws -> UInt32 {
+    let (name, study) = (Self.hash(file.seriesName), Self.hash(file.studyName))
+    let known = try database.first("SELECT number FROM series WHERE name = ?", [.integer(name)]) {
+      $0.integer(0)
+    }
+    if known == nil {
+      guard lastNumber < UInt32.max else {
+        throw DatabaseError(code: 0, description: "the numbers of series are used up")
+      }
+      lastNumber += 1
+      try database.query(
+        "INSERT INTO series (number, name, study) VALUES (?, ?, ?)",
+        [.integer(lastNumber), .integer(name), .integer(study)])
+    }
+    let series = known ?? lastNumber
+    var (image, report) = (file.image, Int64(0))
+    if let text = file.tags.labels[Label.report] {
+      image.tags?.labels.removeAll { $0.key == Label.report }
+      report = Self.hash(file.studyName + [text])
+      try database.query(
+        "INSERT OR IGNORE INTO reports VALUES (?, ?, 0, ?)",
+        [.integer(report), .integer(study), .text(text)])
+      try count(report: report, by: 1)
+    }
+    try database.query(
+      "INSERT INTO files VALUES (?, ?, ?, ?, ?, ?, ?, ?)",
+      [
+        .blob(image.imageID), .integer(series),
+        .integer(Int64(file.tags.dicom?.instanceNumber ?? 0)), .integer(Int64(file.slices)),
+        .integer(Int64(clamping: file.tags.fileBytes)), .integer(Self.hash(Facet.all(of: image))),
+        .integer(report), .blob(image.encoded()),
+      ])
+    changed.insert(series)
+    return UInt32(series)
+  }
+
+  func remove(_ id: ImageID) throws {
+    let found = try database.first(
+      "SELECT series, report FROM files WHERE id = ?", [.blob(id.bytes)]
+    ) { (series: $0.integer(0), report: $0.integer(1)) }
+    guard let found else { return }
+    try database.query("DELETE FROM files WHERE id = ?", [.blob(id.bytes)])
+    changed.insert(found.series)
+    if found.report != 0 { try count(report: found.report, by: -1) }
+  }
+
+  /// A report belongs to all series of its study, as long as one file has it.
+  private func count(report: Int64, by step: Int64) throws {
+    try database.query(
+      "UPDATE reports SET files = files + ? WHERE hash = ?", [.integer(step), .integer(report)])
+    changed.formUnion(
+      try database.all(
+        "SELECT number FROM reports JOIN series USING (study) WHERE hash = ? AND files = ?",
+        [.integer(report), .integer(max(step, 0))]
+      ) { $0.integer(0) })
+  }
+
+  func commit() throws {
+    guard !changed.isEmpty else { return }
+    try database.begin()
+    // FTS5 starts a new segment whenever a row id falls, so both passes are sorted.
+    var old: [Int64] = []
+    for number in changed {
+      old += try database.all(
+        "SELECT position FROM series WHERE number = ? AND position > 0", [.integer(number)]
+      ) { $0.integer(0) }
+    }
+    for position in old.sorted() { try index(position, command: "'delete'") }
+    for position in try changed.compactMap(summarise).sorted() {
+      try index(position, command: "NULL")
+    }
+    try database.query("DELETE FROM reports WHERE files = 0")
+    try database.commit()
+    changed = []
+  }
+
+  /// An index without content deletes a row by the same texts that have added it.
+  private func index(_ position: Int64, command: String) throws {
+    let texts = try database.first(
+      "SELECT facets, words, reports FROM series WHERE number = ?",
+      [.integer(Self.number(at: position))]
+    ) { (facets: $0.text(0), words: $0.text(1), reports: $0.text(2)) }
+    guard let texts else { return }
+    let words = try ([texts.words] + reports(texts.reports)).joined(separator: "\n")
+    try database.query(
+      "INSERT INTO search (search, rowid, facets, words) VALUES (\(command), ?, ?, ?)",
+      [.integer(position), .text(texts.facets), .text(words)])
+  }
+
+  /// Writes the row of a series. Returns its position, or nil if it has no file left.
+  private func summarise(_ number: Int64) throws -> Int64? {
+    let key = DatabaseValue.integer(number)
+    let files = try database.all(
+      "SELECT rowid, slices, bytes, variant FROM files WHERE series = ? ORDER BY instance, id",
+      [key]
+    ) { (row: $0.integer(0), slices: $0.integer(1), bytes: $0.integer(2), variant: $0.integer(3)) }
+    guard !files.isEmpty else {
+      try database.query("DELETE FROM series WHERE number = ?", [key])
+      return nil
+    }
+    let pictures = files.contains { $0.slices > 0 } ? files.filter { $0.slices > 0 } : files
+    let central = pictures[pictures.count / 2]
+    var variants: Set<Int64> = []
+    let images = try ([central] + files).filter { variants.insert($0.variant).inserted }
+      .prefix(Self.maximumVariants).map { try image(inRow: $0.row) }
+    var entry = SeriesEntry(
+      files: UInt64(files.count), bytes: files.reduce(0) { $0.addingClamped(UInt64($1.bytes)) },
+      slices: files.reduce(0) { $0 + UInt64($1.slices) })
+    var room = Self.maximumLabelBytes
+    for label in images.flatMap({ $0.tags?.labels ?? [] })
+    where room > 0 && !entry.labels.contains(where: { Facet($0) == Facet(label) }) {
+      entry.labels.append(label)
+      room -= label.key.utf8.count + label.value.utf8.count + 64
+    }
+    let reports = try database.all(
+      """
+      SELECT hash FROM series JOIN reports USING (study) WHERE number = ? AND files > 0
+      ORDER BY text LIMIT \(Self.maximumReports)
+      """, [key]
+    ) { String($0.integer(0)) }
+    var facets = Set(images.flatMap(Facet.all))
+    if !reports.isEmpty { facets.insert(Facet(.labelKey, Label.report)) }
+    let tags = images[0].tags ?? ImageTags()
+    let date = min(UInt32(tags.dicom?.studyDate ?? "") ?? 0, Condition.lastDate)
+    let position = Self.positions(on: date).upperBound - number
+    try database.query(
+      """
+      UPDATE series SET position = ?, central = ?, entry = ?, facets = ?, words = ?, reports = ?
+      WHERE number = ?
+      """,
+      [
+        .integer(position), .integer(central.row), .blob(entry.encoded()),
+        .text(facets.map(Self.token).joined(separator: " ")),
+        .text(Self.words(of: tags, entry.labels)), .text(reports.joined(separator: " ")), key,
+      ])
+    return position
+  }
+
+  private static func words(of tags: ImageTags, _ labels: [Label]) -> String {
+    let texts = tags.dicom.map {
+      [$0.modality, $0.plane, $0.bodyPart, $0.studyDescription, $0.seriesDescription]
+    }
+    return ((texts ?? [tags.fileName]) + labels.map(\.value)).joined(separator: "\n")
+  }
+
+  // MARK: Reads
+
+  func series(meeting condition: Condition, after position: Int64, limit: Int) throws -> [SeriesRow]
+  {
+    var positions: [Int64] = []
+    try scan(condition, after: position) {
+      positions.append($0)
+      return positions.count < limit
+    }
+    return try positions.compactMap { position in
+      let number = Self.number(at: position)
+      guard let row = try entry(of: number) else { return nil }
+      var entry = row.entry
+      entry.central = try image(inRow: row.central)
+      return SeriesRow(number: UInt32(number), position: position, entry: entry)
+    }
+  }
+
+  func numbers(meeting condition: Condition) throws -> SeriesSet {
+    var numbers = SeriesSet()
+    try scan(condition, after: 0) {
+      numbers.insert(UInt32(Self.number(at: $0)))
+      return true
+    }
+    return numbers
+  }
+
+  func files(ofSeries number: UInt32, from offset: Int, limit: Int) throws -> [OwnImage] {
+    try database.all(
+      "SELECT rowid FROM files WHERE series = ? ORDER BY instance, id LIMIT ? OFFSET ?",
+      [.integer(Int64(number)), .integer(Int64(limit)), .integer(Int64(offset))]
+    ) { $0.integer(0) }.map(image)
+  }
+
+  func slice(_ id: ImageID) throws -> CatalogueSlice? {
+    let found = try database.first(
+      """
+      SELECT rowid, series, (
+        SELECT total(slices) FROM files b
+        WHERE b.series = f.series AND (b.instance, b.id) < (f.instance, f.id))
+      FROM files f WHERE id = ?
+      """, [.blob(id.bytes)]
+    ) { (row: $0.integer(0), series: $0.integer(1), before: $0.integer(2)) }
+    guard let found, let series = try entry(of: found.series)?.entry else { return nil }
+    return CatalogueSlice(
+      file: try image(inRow: found.row), series: series, slicesBefore: UInt64(found.before))
+  }
+
+  private func scan(_ condition: Condition, after position: Int64, _ visit: (Int64) -> Bool) throws
+  {
+    let hasTerms = !condition.groups.isEmpty || !condition.words.isEmpty
+    let groups = hasTerms ? condition.groups : [[Facet(.everything)]]
+    // Quotes make each word a plain phrase, whatever it contains.
+    let terms =
+      groups.map { "(\($0.map(Self.token).joined(separator: " OR ")))" }
+      + condition.words.map { "words : \"\($0.replacing("\"", with: "\"\""))\"" }
+    let dates = condition.dates ?? 0...Condition.lastDate
+    try database.scan(
+      "SELECT rowid FROM search WHERE search MATCH ? AND rowid BETWEEN ? AND ? ORDER BY rowid",
+      [
+        .text(terms.joined(separator: " AND ")),
+        .integer(max(position + 1, Self.positions(on: dates.upperBound).lowerBound)),
+        .integer(Self.positions(on: dates.lowerBound).upperBound),
+      ]
+    ) { visit($0.integer(0)) }
+  }
+
+  private func entry(of number: Int64) throws -> (entry: SeriesEntry, central: Int64)? {
+    let found = try database.first(
+      "SELECT entry, central, reports FROM series WHERE number = ?", [.integer(number)]
+    ) { (entry: $0.blob(0), central: $0.integer(1), reports: $0.text(2)) }
+    guard let found else { return nil }
+    var entry = try SeriesEntry(decoding: found.entry)
+    let text = try reports(found.reports).joined(separator: "\n\n")
+    if !text.isEmpty { entry.labels.append(Label(key: Label.report, value: text, ofStudy: true)) }
+    return (entry, found.central)
+  }
+
+  private func image(inRow row: Int64) throws -> OwnImage {
+    let bytes = try database.first("SELECT image FROM files WHERE rowid = ?", [.integer(row)]) {
+      $0.blob(0)
+    }
+    return try OwnImage(decoding: bytes ?? [])
+  }
+
+  private func reports(_ hashes: String) throws -> [String] {
+    try hashes.split(separator: " ").compactMap {
+      try database.first("SELECT text FROM reports WHERE hash = ?", [.integer(Int64($0) ?? 0)]) {
+        $0.text(0)
+      }
+    }
+  }
+
+  // MARK: Keys
+
+  /// The upper 32 bits of a position fall with the date, and the lower ones with the number.
+  private static func positions(on date: UInt32) -> ClosedRange<Int64> {
+    let first = Int64(Condition.lastDate + 1 - date) << 32
+    return first...first + Int64(UInt32.max)
+  }
+
+  private static func number(at position: Int64) -> Int64 { ~position & Int64(UInt32.max) }
+
+  /// The hash has a secret seed, so an owner cannot make two values collide.
+  private static func hash(_ value: some Hashable) -> Int64 { Int64(value.hashValue) }
+
+  /// Ends with a digit, so that the stemmer leaves it alone.
+  private static func token(_ facet: Facet) -> String {
+    String(UInt64(bitPattern: hash(facet)), radix: 36) + "0"
+  }
+}

@@ -1,0 +1,114 @@
+import Base
+import ImagePipeline
+import Messages
+import Terminal
+
+/// Formats what is known about files and series, for tables and JSON.
+package enum ImageLine {
+  package static func add(_ tags: ImageTags, to line: inout JSONObject) {
+    line["file_name"] = .string(tags.fileName)
+    line["format"] = .string(tags.format)
+    line["width"] = JSONValue(tags.width)
+    line["height"] = JSONValue(tags.height)
+    line["frames"] = JSONValue(tags.frames)
+    line["file_bytes"] = JSONValue(tags.fileBytes)
+    line["file_sha256"] = .string(tags.fileDigest.hex)
+    addCase(tags, labels: tags.labels, to: &line)
+    if let dicom = tags.dicom { line["dicom"] = .object(attributes(dicom)) }
+    if tags.pseudonymised { line["pseudonymised"] = .bool(true) }
+    if !tags.staysAtSite.isEmpty { line["stays_at_site"] = .string(tags.staysAtSite) }
+    if !tags.noCase.isEmpty { line["no_case"] = .string(tags.noCase) }
+  }
+
+  package static func line(of series: SeriesEntry) -> JSONObject {
+    let central = series.central ?? OwnImage()
+    let (tags, dicom) = (central.tags ?? ImageTags(), central.tags?.dicom ?? DicomTags())
+    var line: JSONObject = [
+      "type": "series", "central_image_id": .string(central.imageID.hex),
+      "owner": .string(central.owner), "collection": .string(central.collection),
+      "files": JSONValue(series.files), "slices": JSONValue(series.slices),
+      "bytes": JSONValue(series.bytes),
+    ]
+    addCase(tags, labels: series.labels, to: &line)
+    let texts: KeyValuePairs<String, String> = [
+      "description": description(tags), "body_part": dicom.bodyPart, "age": dicom.age,
+      "sex": dicom.sex, "study_date": dicom.studyDate, "accession": dicom.accession,
+      "study_uid": dicom.studyUid, "series_uid": dicom.seriesUid,
+    ]
+    for (key, text) in texts { line[key] = .string(text) }
+    return line
+  }
+
+  private static func addCase(_ tags: ImageTags, labels: [Label], to line: inout JSONObject) {
+    line["modality"] = .string(tags.dicom?.modality ?? "")
+    line["plane"] = .string(tags.dicom?.plane ?? "")
+    line["patient"] = .string(tags.patient)
+    line["labels"] = .object(object(labels))
+  }
+
+  /// If the files of a series differ, their values are joined by commas.
+  package static func object(_ labels: [Label]) -> JSONObject {
+    var pairs = JSONObject()
+    for label in labels {
+      let values = labels.filter { $0.key == label.key }.map(\.value)
+      pairs[label.key] = .string(values.joined(separator: ", "))
+    }
+    return pairs
+  }
+
+  private static func attributes(_ dicom: DicomTags) -> JSONObject {
+    [
+      "patient_id": .string(dicom.patientID), "patient_name": .string(dicom.patientName),
+      "accession": .string(dicom.accession), "study_uid": .string(dicom.studyUid),
+      "series_uid": .string(dicom.seriesUid), "instance_uid": .string(dicom.instanceUid),
+      "class_uid": .string(dicom.classUid), "transfer_syntax": .string(dicom.transferSyntax),
+      "modality": .string(dicom.modality), "body_part": .string(dicom.bodyPart),
+      "age": .string(dicom.age), "sex": .string(dicom.sex), "study_date": .string(dicom.studyDate),
+      "study_description": .string(dicom.studyDescription),
+      "series_description": .string(dicom.seriesDescription),
+      "instance_number": JSONValue(dicom.instanceNumber),
+    ]
+  }
+
+  /// "CT axial", or the format of a file that states no modality.
+  package static func kind(_ tags: ImageTags) -> String {
+    let kind = tags.dicom?.kind ?? ""
+    return kind.isEmpty ? tags.format : shortened(kind, to: 16)
+  }
+
+  /// "4711, 54 y F"
+  package static func patient(_ tags: ImageTags) -> String {
+    [shortened(tags.patient, to: 20), tags.dicom?.ageAndSex ?? ""].filter { !$0.isEmpty }
+      .joined(separator: ", ")
+  }
+
+  /// The description of the series or the study, or else the name of the file.
+  package static func description(_ tags: ImageTags) -> String {
+    let texts = [tags.dicom?.seriesDescription, tags.dicom?.studyDescription]
+    return texts.compactMap { $0 }.first { !$0.isEmpty } ?? tags.fileName
+  }
+
+  /// YYYY-MM-DD, or empty.
+  package static func date(_ tags: ImageTags) -> String {
+    guard let date = tags.dicom?.studyDate, date.count == 8 else { return "" }
+    return "\(date.prefix(4))-\(date.dropFirst(4).prefix(2))-\(date.suffix(2))"
+  }
+
+  /// The labels, and the part of the report around the first of the searched words that it has.
+  package static func labels(_ labels: [Label], searched text: String) -> String {
+    let report = (labels[Label.report] ?? "").split(whereSeparator: \.isWhitespace)
+    // The catalogue also finds other endings of a word.
+    let stems = text.lowercased().split(whereSeparator: \.isWhitespace).map {
+      $0.prefix(max(4, $0.count - 2))
+    }
+    let found = report.firstIndex { word in stems.contains { word.lowercased().hasPrefix($0) } }
+    guard let found else {
+      return labels.text.isEmpty && !report.isEmpty ? "(report)" : labels.text
+    }
+    let (start, end) = (max(0, found - 4), min(report.count, found + 5))
+    let quote =
+      (start > 0 ? "..." : "") + report[start..<end].joined(separator: " ")
+      + (end < report.count ? "..." : "")
+    return "\"\(quote)\" \(labels.text)"
+  }
+}

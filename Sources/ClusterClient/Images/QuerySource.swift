@@ -1,0 +1,63 @@
+import Base
+import Dicom
+import Imaging
+import Messages
+import Terminal
+
+/// What a person has named as a query: a file, a folder with a series, or something stored.
+package enum QuerySource {
+  case file(String, sizeBytes: UInt64)
+  case stored(QueryImagesHeader.Stored)
+
+  private static let advice =
+    "the query is a \(ImageFormat.list) file, a folder with one series, an image id or a series UID"
+  /// Enough for the attributes before the pixels of a slice.
+  private static let headBytes = 256 << 10
+
+  /// A file or a folder wins over an id or a UID with the same text.
+  package init(_ text: String) throws {
+    if !Files.exists(text), let id = ImageID(hex: text) {
+      self = .stored(.imageID(id.bytes))
+    } else if !Files.exists(text), text.contains("."), DicomUID.isValid(text) {
+      self = .stored(.seriesUid(text))
+    } else {
+      let path = Files.isDirectory(text) ? try Self.centralSlice(in: text) : text
+      guard try Files.looksLikeImage(path) else {
+        throw CommandFailure.notAnImage(path, Files.noImage, advice: Self.advice)
+      }
+      self = .file(path, sizeBytes: try FileReader(path).sizeBytes)
+    }
+  }
+
+  /// For messages.
+  package var name: String {
+    switch self {
+    case .file(let path, _): path
+    case .stored(.imageID(let id)): id.hex
+    case .stored(.seriesUid(let uid)): uid
+    }
+  }
+
+  /// The attributes at the start of a file, or nil if it is no DICOM file.
+  package static func summary(ofFile path: String) -> DicomSummary? {
+    try? DicomObject(prefix: FileReader(path).next(headBytes)).summary
+  }
+
+  private static func centralSlice(in folder: String) throws -> String {
+    var collector = FileCollector(recursive: false)
+    collector.add(folder)
+    let slices = collector.items.compactMap { item in
+      summary(ofFile: item.path).map { (path: item.path, summary: $0) }
+    }.filter { !$0.summary.seriesUID.isEmpty }
+    let series = Set(slices.map(\.summary.seriesUID)).count
+    guard series == 1 else {
+      throw CommandFailure(
+        .badInput, "\(printable(folder)) has \(series == 0 ? "no" : "\(series)") DICOM series",
+        advice: "name one file, or a folder with the files of one series")
+    }
+    let sorted = slices.sorted {
+      ($0.summary.instanceNumber, $0.path) < ($1.summary.instanceNumber, $1.path)
+    }
+    return sorted[sorted.count / 2].path
+  }
+}

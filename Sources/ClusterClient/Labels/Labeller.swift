@@ -1,0 +1,80 @@
+import Base
+import Messages
+import RPC
+import Terminal
+
+/// Sends labels to the owner's daemon.
+package struct Labeller: Sendable {
+  private let owner: Channel
+  private let timeouts: CallTimeouts
+
+  package init(owner: Channel, timeouts: CallTimeouts) {
+    (self.owner, self.timeouts) = (owner, timeouts)
+  }
+
+  /// Returns the numbers of matching and of changed images. Throws a `CommandFailure` with the
+  /// status `notFound` if none matches.
+  package func apply(_ row: LabelRow) async throws -> LabelImagesReply {
+    let place = row.origin.isEmpty ? "" : "\(row.origin): "
+    let name = printable(row.target.text)
+    let (reply, missing): (LabelImagesReply, String)
+    do {
+      switch row.target {
+      case .id(let id):
+        reply = try await send(row, to: .imageID(id.bytes))
+        missing = "this owner has no image \(name)"
+      case .path(let path):
+        reply = try await apply(row, toFilesAt: path)
+        missing = Files.exists(path) ? "\(name) is not stored" : "there is no file \(name)"
+      case .uid(let uid):
+        reply = try await send(row, to: .uid(uid))
+        missing = "no stored study, series or instance has the UID \(name)"
+      case .accession(let number):
+        reply = try await send(row, to: .accession(number))
+        let study = row.patientIDs.isEmpty ? "study" : "study of the patient in PID-3"
+        missing = "no stored \(study) has the accession number \(name)"
+      }
+    } catch let error as RPCError {
+      throw CommandFailure(error, during: place + name)
+    }
+    guard reply.images > 0 else {
+      throw CommandFailure(
+        .notFound, place + missing,
+        advice: "correct the name, or upload the images first; then run the command again")
+    }
+    return reply
+  }
+
+  private func apply(_ row: LabelRow, toFilesAt path: String) async throws -> LabelImagesReply {
+    guard Files.exists(path) else { return LabelImagesReply() }
+    var collector = FileCollector(recursive: true)
+    collector.add(path)
+    if let failure = collector.failures.first { throw CommandFailure(failure) }
+    var sum = LabelImagesReply()
+    for item in collector.items where try Files.looksLikeImage(item.path) {
+      var reply = try await send(row, to: .fileDigest(Files.digest(of: item.path).digest))
+      // Another copy of the instance may be the stored one, such as that from a PACS.
+      if reply.images == 0, let copy = QuerySource.summary(ofFile: item.path),
+        !copy.instanceUID.isEmpty
+      {
+        var row = row
+        row.patientIDs = [copy.patientID]
+        reply = try await send(row, to: .uid(copy.instanceUID))
+      }
+      sum.images = sum.images.addingClamped(reply.images)
+      sum.changed = sum.changed.addingClamped(reply.changed)
+    }
+    return sum
+  }
+
+  private func send(_ row: LabelRow, to target: LabelImagesRequest.Target) async throws
+    -> LabelImagesReply
+  {
+    let request = LabelImagesRequest(target: target, labels: row.labels, patientIDs: row.patientIDs)
+    // A study can have thousands of files.
+    let options = CallOptions(timeout: .seconds(timeouts.chosenSeconds ?? 600))
+    return try await RestartPatience.run(timeouts) {
+      try await owner.unary(ImageOwnerMethods.labelImages, request, options)
+    }
+  }
+}

@@ -1,0 +1,234 @@
+import ArgumentParser
+import Base
+import ClusterClient
+import Dicom
+import ImagePipeline
+import Imaging
+import Messages
+import Terminal
+
+struct LabelCommand: ToolCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "label",
+    abstract: "Set, change and remove labels, such as diagnoses and reports.",
+    usage: """
+      sfmedir label <target>... <key=value>... [--remove <key>]
+      sfmedir label --import <file> [--remove <key>]
+      sfmedir label --export <file>
+      """,
+    discussion: """
+      A target is a stored file or a folder of them, an image id, the UID of a study, series or \
+      instance, or an accession number. Labels of a study also reach files that join it later.
+
+      In a CSV file, one column names the targets: path, id, uid, study_uid, series_uid, \
+      instance_uid or accession. Each other column is a key. An empty cell changes nothing, and \
+      (none) removes the label. HL7 results give the labels diagnosis and report.
+
+      Labels stay at this site. Only a diagnosis of one word, such as C71.1, goes to the sites \
+      that may open the image. docs/formats/labels.md has the details.
+
+      EXAMPLE
+        sfmedir label scans/case-17/ diagnosis=glioma grade=4
+        sfmedir label A-0815 --remove grade
+        sfmedir label --import labels.csv
+
+      JSON: a line {"type":"label"} for each target with origin, target, status (changed, \
+      unchanged, unmatched, failed), images, changed_images, error, advice, code, reason; then \
+      one {"type":"summary"} with changed, unchanged, unmatched, failed. With --export only one \
+      {"type":"summary"} with path, images, patients.
+
+      Exit codes: 0; 1 some targets are unmatched or failed; 65 a file is invalid; 66 the only \
+      target is unmatched.
+      """)
+
+  @Argument(help: ArgumentHelp("Targets, and labels as key=value.", valueName: "target"))
+  var words: [String] = []
+
+  @Option(help: ArgumentHelp("Remove this key from all targets; repeatable.", valueName: "key"))
+  var remove: [String] = []
+
+  @Option(
+    name: .customLong("import"), parsing: .upToNextOption,
+    help: ArgumentHelp("Read targets and labels from CSV or HL7 files.", valueName: "file"))
+  var imported: [String] = []
+
+  @Option(
+    help: ArgumentHelp(
+      "Write this owner's labelled pictures as CSV, for training. Withheld patients, ids of "
+        + "patients and reports are left out.", valueName: "file"))
+  var export: String?
+
+  @OptionGroup var outputOptions: OutputOptions
+  @OptionGroup var connection: ConnectionOptions
+
+  private enum Status: String, CaseIterable {
+    case changed, unchanged, unmatched, failed
+  }
+
+  /// Throws `ValidationError` if a text is not key=value, or if the owner would refuse the labels.
+  static func labels(_ texts: [String], removing keys: [String] = []) throws -> [Label] {
+    let labels =
+      try texts.map { text in
+        guard let (key, value) = keyAndValue(text), !value.isEmpty else {
+          throw ValidationError("a label must be key=value, not '\(text)'")
+        }
+        return Label(key: Label.key(from: key), value: value)
+      } + keys.map { Label(key: Label.key(from: $0)) }
+    do throws(PipelineError) { try labels.check() } catch { throw ValidationError("\(error)") }
+    return labels
+  }
+
+  /// A file wins over any other meaning of its name.
+  private func isLabel(_ word: String) -> Bool { word.contains("=") && !Files.exists(word) }
+
+  private func givenLabels() throws -> [Label] {
+    try Self.labels(words.filter(isLabel), removing: remove)
+  }
+
+  func validate() throws {
+    let (labels, targets) = (try givenLabels(), words.filter { !isLabel($0) })
+    guard [export != nil, !imported.isEmpty, !targets.isEmpty].count(where: { $0 }) == 1,
+      !targets.contains("")
+    else { throw ValidationError("give either targets, --import or --export") }
+    guard export == nil || labels.isEmpty else { throw ValidationError("--export takes no labels") }
+    guard targets.isEmpty || !labels.isEmpty else {
+      throw ValidationError("give labels as key=value, or --remove; 'sfmedir ls' shows the labels")
+    }
+  }
+
+  private func rows() throws -> [LabelRow] {
+    let given = try givenLabels()
+    var rows = try imported.flatMap {
+      try LabelFile.rows(of: Files.contents(of: $0, limitBytes: LabelFile.maximumBytes), path: $0)
+    }
+    for word in words where !isLabel(word) {
+      let target: LabelTarget =
+        if Files.exists(word) {
+          .path(word)
+        } else if let id = ImageID(hex: word) {
+          .id(id)
+        } else if word.count(where: { $0 == "." }) > 1, DicomUID.isValid(word) {
+          .uid(word)
+        } else if ImageFormat.fileEndings.contains(where: { word.hasSuffix(".\($0)") }) {
+          .path(word)
+        } else {
+          .accession(word)
+        }
+      rows.append(LabelRow(target: target, labels: []))
+    }
+    for index in rows.indices {
+      rows[index].labels = rows[index].labels.filter { given[$0.key] == nil } + given
+    }
+    return rows.filter { !$0.labels.isEmpty }
+  }
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    if let export { return try await write(export, output) }
+    let rows = try rows()
+    guard !rows.isEmpty else {
+      throw CommandFailure(
+        .badInput, "\(printable(imported.joined(separator: ", "))): no row has a label",
+        advice: "add a column such as diagnosis; HL7 results must be final or corrected")
+    }
+    let cluster = try await connection.connect(output)
+    defer { cluster.close() }
+    let labeller = Labeller(owner: try cluster.imageOwner(), timeouts: connection.timeouts)
+    var (counts, failures) = ([Status: Int](), [CommandFailure]())
+    var sum = LabelImagesReply()
+    for row in rows {
+      var line: JSONObject = [
+        "type": "label", "origin": .string(row.origin), "target": .string(row.target.text),
+      ]
+      let status: Status
+      do {
+        let reply = try await labeller.apply(row)
+        status = reply.changed == 0 ? .unchanged : .changed
+        (line["images"], line["changed_images"]) = (
+          JSONValue(reply.images), JSONValue(reply.changed)
+        )
+        sum.images = sum.images.addingClamped(reply.images)
+        sum.changed = sum.changed.addingClamped(reply.changed)
+      } catch {
+        let failure = CommandFailure(error)
+        // Other failures would repeat with each row.
+        guard [.notFound, .badInput, .inputOutput].contains(failure.status) else {
+          output.fail(items: failures)
+          throw failure
+        }
+        status = failure.status == .notFound ? .unmatched : .failed
+        failure.add(to: &line)
+        failures.append(failure)
+      }
+      line["status"] = .string(status.rawValue)
+      counts[status, default: 0] += 1
+      output.emit(line)
+    }
+    output.fail(items: failures)
+    var summary: JSONObject = ["type": "summary"]
+    for status in Status.allCases { summary[status.rawValue] = JSONValue(counts[status] ?? 0) }
+    output.emit(summary)
+    if rows.count == 1, let failure = failures.first { return failure.status }
+    let noun = imported.isEmpty ? "target" : "row"
+    output.print(
+      "\(Units.count(Int(clamping: sum.changed), "file")) changed, "
+        + "\(sum.images - min(sum.images, sum.changed)) unchanged"
+        + (failures.isEmpty ? "" : "; \(failures.count) of \(Units.count(rows.count, noun)) failed")
+    )
+    return failures.isEmpty ? .success : .someFailed
+  }
+
+  private func write(_ path: String, _ output: Output) async throws -> ExitStatus {
+    try OutputPaths.check([path])
+    let cluster = try await connection.connect(output)
+    defer { cluster.close() }
+    var sheet = LabelSheet()
+    var unreadable: [OwnImage] = []
+    try await ImageLister(cluster.imageOwner(), timeouts: connection.timeouts).pages { page in
+      unreadable += page.filter { !$0.problem.isEmpty }
+      for image in page { sheet.add(image) }
+    }
+    try Files.write(Array(sheet.text.utf8), to: path)
+    let (images, patients) = (sheet.rows.count, sheet.groups.count)
+    output.emit([
+      "type": "summary", "path": .string(path), "images": JSONValue(images),
+      "patients": JSONValue(patients),
+    ])
+    output.print(
+      "\(printable(path)): \(Units.count(images, "picture")) of \(Units.count(patients, "patient"))"
+    )
+    return ListCommand.reportProblems(of: unreadable, output)
+  }
+}
+
+/// The CSV file of `label --export`. The pictures of one patient have the same group.
+struct LabelSheet {
+  private(set) var rows: [(id: String, group: Int, labels: [Label])] = []
+  private(set) var groups: [String: Int] = [:]
+
+  mutating func add(_ image: OwnImage) {
+    guard !image.withheld, let tags = image.tags, tags.noCase.isEmpty else { return }
+    let omitted = [Label.patient, Label.study, Label.report, "group", "image_id"]
+    let labels = tags.labels.filter { !omitted.contains($0.key) }
+    if labels.isEmpty { return }
+    let names = [
+      tags.patient, tags.dicom?.studyUid, tags.labels[Label.study], tags.labels["group"],
+    ]
+    let patient = names.compactMap { $0 }.first { !$0.isEmpty } ?? image.imageID.hex
+    let group = groups[patient] ?? groups.count + 1
+    groups[patient] = group
+    rows.append((image.imageID.hex, group, labels))
+  }
+
+  var text: String {
+    let keys = Set(rows.flatMap { $0.labels.map(\.key) }).sorted()
+    let lines =
+      [["image_id", "group"] + keys]
+      + rows.map { row in [row.id, "\(row.group)"] + keys.map { row.labels[$0] ?? "" } }
+    return lines.map { $0.map(Self.cell).joined(separator: ",") + "\n" }.joined()
+  }
+
+  private static func cell(_ text: String) -> String {
+    guard text.utf8.contains(where: ",;\"\r\n".utf8.contains) else { return text }
+    return "\"" + text.replacing("\"", with: "\"\"") + "\""
+  }
+}

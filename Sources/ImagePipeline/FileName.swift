@@ -1,0 +1,30 @@
+import Base
+
+/// The name under which a file was uploaded. It is checked when it is sealed and when it is opened.
+enum FileName {
+  static let maximumBytes = 255
+
+  /// The last component of a path. The rest would reveal the owner's folders.
+  ///
+  /// Empty if the path does not end with a file name.
+  static func last(in path: String) throws(PipelineError) -> String {
+    let last = path.pathParts.last ?? ""
+    let name = String(last)
+    if name == "." || name == ".." { return "" }
+    try check(name)
+    return name
+  }
+
+  /// Ensures that users can safely save a file under this name. It may come from another
+  /// hospital.
+  static func check(_ name: String) throws(PipelineError) {
+    guard name.utf8.count <= maximumBytes else {
+      throw .unusableLabels(
+        "the file name has \(name.utf8.count) bytes; the limit is \(maximumBytes)"
+      )
+    }
+    guard !name.utf8.contains(UInt8(ascii: "/")), name != ".", name != "..",
+      name.utf8.allSatisfy({ $0 >= 0x20 && $0 != 0x7F })
+    else { throw .unusableLabels("the file name contains a separator or a control character") }
+  }
+}

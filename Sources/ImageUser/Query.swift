@@ -1,0 +1,107 @@
+import Base
+import Catalogue
+import Dicom
+import ImagePipeline
+import Imaging
+import Messages
+import RPC
+
+/// A query picture with what is known about it, from a file or from the store.
+struct Query: Sendable {
+  let analysed: ImageUser.AnalysedQuery
+  let tags: ImageTags
+  /// Nil for a file.
+  var stored: (image: ImageID, owner: String)?
+
+  /// Radiographs have one of these, depending on the detector.
+  private static let radiography = ["CR", "DX"]
+  private static let catchUpTimeout = Duration.seconds(5)
+
+  /// The modalities and planes that a search admits by default, unless the filter names its own.
+  /// Files that state none are always admitted.
+  func ownKind(for header: QueryImagesHeader) -> SeriesFilter {
+    var kind = SeriesFilter()
+    guard !header.anyKind, let dicom = tags.dicom else { return kind }
+    if !dicom.modality.isEmpty, header.filter?.modalities.isEmpty != false {
+      let modality = String(decoding: dicom.modality.utf8.prefix(16), as: UTF8.self)
+      kind.modalities = (Self.radiography.contains(modality) ? Self.radiography : [modality]) + [""]
+    }
+    if !dicom.plane.isEmpty, header.filter?.planes.isEmpty != false {
+      kind.planes = [dicom.plane, ""]
+    }
+    return kind
+  }
+}
+
+extension Query {
+  /// Receives the file that follows the header, or fetches the stored picture that it names.
+  /// - Parameter previewSide: 0 asks for no preview.
+  init<Reply>(
+    _ header: QueryImagesHeader, previewSide: Int, of call: ServerCall<QueryImagesHeader, Reply>,
+    at user: ImageUser
+  ) async throws {
+    let context = call.context
+    let id: ImageID
+    switch header.stored {
+    case nil:
+      self = try await user.receiveQuery(header.fileBytes, of: call) {
+        try await Query(file: $0, header, previewSide: previewSide, at: user, for: context.caller)
+      }
+      return
+    case .imageID(let bytes):
+      guard let given = ImageID(bytes) else {
+        throw RPCError(.invalidArgument, "an image id has 16 bytes, but \(bytes.count) were given")
+      }
+      id = given
+    case .seriesUid(let uid): id = try await Self.centralSlice(ofSeries: uid, at: user)
+    }
+    context.audit(images: [id.bytes])
+    let opened = try await user.fetch(id, header.maximumAgeMilliseconds, withFile: true, context)
+    defer { opened.memory?.leave() }
+    if previewSide > 0 { try await user.countHeadSlices(of: id, opened) }
+    let query = try await Query(
+      file: opened.file, header, previewSide: previewSide, at: user, for: context.caller)
+    self.init(analysed: query.analysed, tags: opened.record.tags, stored: (id, opened.record.owner))
+  }
+
+  init(
+    file: [UInt8], _ header: QueryImagesHeader, previewSide: Int, at user: ImageUser,
+    for caller: Identity?
+  ) async throws {
+    analysed = try await user.analyse(
+      file, frame: header.frameNumber == 0 ? nil : Int(header.frameNumber) - 1,
+      region: header.region, byCode: header.byCode, previewSide: previewSide, for: caller)
+    let summary = try await offload {
+      ImageFormat.sniffed(from: file) == .dicom ? try? DicomObject(prefix: file).summary : nil
+    }
+    tags = ImageTags(dicom: summary.map(DicomTags.init))
+  }
+
+  private static func centralSlice(ofSeries uid: String, at user: ImageUser) async throws -> ImageID
+  {
+    let index = await user.index.current(timeout: catchUpTimeout).index
+    let rows = try await index.series(meeting: Condition(SeriesFilter(names: [uid])), limit: 64)
+    let series = rows.compactMap(\.entry.central).filter { $0.tags?.dicom?.seriesUid == uid }
+    // Another site can claim any UID.
+    let own = series.first { Identity.site(of: $0.owner) == user.site }
+    guard let id = ImageID((own ?? series.first)?.imageID ?? []) else {
+      throw RPCError(
+        .notFound,
+        rows.isEmpty ? "no stored series has this UID" : "this UID names a study, not a series",
+        reason: "NoSuchSeries")
+    }
+    return id
+  }
+}
+
+extension Preview {
+  /// As large as a picture in a montage.
+  static let side = 192
+
+  init(_ image: ShownImage) {
+    let step: UInt32 = image.bitsPerSample == 8 ? 1 : 257
+    self.init(
+      width: UInt32(image.width), height: UInt32(image.height),
+      samples: image.samples.map { UInt8(clamping: (UInt32($0) + step / 2) / step) })
+  }
+}

@@ -1,0 +1,80 @@
+import ImagePipeline
+import ImageTestSupport
+import Messages
+import Testing
+
+@Suite struct LabelTests {
+  private func image(path: String = "a", _ labels: [Label] = []) throws -> PlainImage {
+    try PlainImage(bytes: TestImages.png(), path: path, labels: labels)
+  }
+
+  private func labels(_ count: Int, bytes: Int) -> [Label] {
+    (0..<count).map { Label(key: "k\($0)", value: String(repeating: "v", count: bytes)) }
+  }
+
+  @Test(arguments: [
+    ("a.png", "a.png"), ("/x/y/a.png", "a.png"), ("../../a", "a"), ("dir/", "dir"), ("", ""),
+    ("/", ""), ("..", ""), ("x/..", ""), ("./.", ""), ("Schädel 1.dcm", "Schädel 1.dcm"),
+  ]) func keepsOnlyTheLastComponentOfAPath(path: String, name: String) throws {
+    #expect(try image(path: path).fileName == name)
+  }
+
+  @Test func limitsAreExact() throws {
+    let longest = String(repeating: "n", count: 255)
+    #expect(try image(path: longest).fileName == longest)
+    for path in [longest + "n", "a\nb"] {
+      #expect(throws: PipelineError.self) { try image(path: path) }
+    }
+    for good in [labels(1, bytes: 1024), labels(64, bytes: 1)] { _ = try image(good) }
+    let keys = ["", "Grade", "a b", "a=b"].map { [Label(key: $0, value: "v")] }
+    let twice = labels(1, bytes: 1) + labels(1, bytes: 2)
+    for bad in keys + [
+      twice, labels(1, bytes: 1025), labels(65, bytes: 1), labels(52, bytes: 1024),
+    ] {
+      #expect(throws: PipelineError.self) { try image(bad) }
+    }
+  }
+
+  @Test func theLargestLabelsFitTheLimitOfTheMasters() throws {
+    let sealer = ImageSealer(
+      owner: "mo-1", models: try ModelSet(TestImages.model()), keys: TestImages.keys())
+    let sealed = try sealer.seal(image(labels(51, bytes: 1024)))
+    #expect((51 << 10...64 << 10).contains(sealed.record.sealedIdentity.count))
+  }
+
+  @Test func aChangeSetsReplacesAndRemoves() {
+    let present = [Label](["a": "1", "b": "2", "c": "3"])
+    #expect(
+      present.changed(by: .init(["b": "", "c": "4", "d": "5"]))
+        == .init(["a": "1", "c": "4", "d": "5"]))
+  }
+
+  @Test func weakerOrOlderEvidenceDoesNotReplaceADiagnosisButAPersonDoes() {
+    func result(_ code: String, _ source: String, _ date: String) -> [Label] {
+      .init(["diagnosis": code, "diagnosis_date": date, "diagnosis_source": source, "report": code])
+    }
+    let present = result("C71", "pathology", "20200304")
+    #expect(present.changed(by: result("D33", "report", "20210101")) == present)
+    #expect(present.changed(by: result("D33", "pathology", "20200303")) == present)
+    let later = result("D33", "pathology", "20200305")
+    #expect(present.changed(by: later) == later)
+    #expect(
+      present.changed(by: .init(["diagnosis": "glioma"]))
+        == .init(["diagnosis": "glioma", "report": "C71"]))
+    #expect(present.changed(by: .init(["diagnosis": ""])) == .init(["report": "C71"]))
+  }
+
+  @Test func labelsInAnotherPatientsRecordHaveNoNameNumberOrSentence() {
+    let plain: [Label] = .init(["diagnosis": "lung cancer", "grade": "3"])
+    let telling: [Label] = .init([
+      "born": "1950-01-02", "name": "Miller", "note": "sister of our head nurse", "patient": "x",
+      "report": "normal", "visit": "A-08",
+    ])
+    var tags = ImageTags(
+      labels: plain + telling, dicom: DicomTags(patientName: "MILLER^ANN", accession: "A-08"))
+    #expect(tags.anonymousLabels == plain)
+    // Nothing says what the name of a picture's patient is.
+    (tags.dicom, tags.labels) = (nil, .init(["diagnosis": "C71", "name": "Miller"]))
+    #expect(tags.anonymousLabels == .init(["diagnosis": "C71"]))
+  }
+}

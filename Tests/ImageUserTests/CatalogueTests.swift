@@ -1,0 +1,244 @@
+import Base
+import Dicom
+import Enrollment
+import ImageTestSupport
+import Messages
+import RPC
+import Testing
+
+@testable import ImageUser
+
+private let orientation = DicomTag(0x0020, 0x0037, .ds)
+private let (axial, sagittal) = ("1\\0\\0\\0\\1\\0", "0\\1\\0\\0\\0\\-1")
+
+extension UserFixture {
+  fileprivate func items(_ request: ListSeriesRequest, over channel: Channel? = nil) async throws
+    -> (items: [ListedItem], more: Bool)
+  {
+    let call = try await (channel ?? client).open(ImageUserMethods.listSeries, options)
+    try await call.sendLast(request)
+    var (items, more) = ([ListedItem](), false)
+    while let reply = try await call.receiveMessage() {
+      (items, more) = (items + reply.items, reply.more)
+    }
+    return (items, more)
+  }
+
+  fileprivate func series(_ filter: SeriesFilter = SeriesFilter()) async throws -> [SeriesEntry] {
+    try await items(ListSeriesRequest(filter: filter)).items.compactMap(\.series)
+  }
+
+  /// The patients of the series in a list, in order.
+  fileprivate func patients(_ filter: SeriesFilter) async throws -> [String] {
+    try await series(filter).map { $0.central?.tags?.patient ?? "" }
+  }
+
+  fileprivate func found(_ header: QueryImagesHeader, file: [UInt8] = []) async throws -> [String] {
+    try await search(file) { [size = file.count] in
+      $0 = header
+      ($0.count, $0.fileBytes) = (max(header.count, 1), UInt64(size))
+    }.results.map { $0.tags?.patient ?? "" }
+  }
+}
+
+/// Lists and searches by what is known about a series.
+@Suite struct CatalogueTests {
+  /// An axial CT with a report, a sagittal CT, an axial MR and a PNG file.
+  private func hospital() async throws -> UserFixture {
+    let fixture = try UserFixture(network: await .withRealMaster())
+    let chest: KeyValuePairs<DicomTag, String> = [
+      .modality: "CT", .bodyPart: "CHEST", orientation: axial, .studyDate: "20240301",
+    ]
+    for index in 1...3 { try await fixture.store(scan(index, patient: 1, chest)) }
+    try await fixture.store(report("Two nodules. Läsion \"NEAR\" the hilum."))
+    try await fixture.store(
+      scan(
+        4, patient: 2,
+        [.modality: "CT", orientation: sagittal, .studyDate: "20250301", .age: "070Y", .sex: "M"]),
+      into: "research")
+    try await fixture.store(
+      scan(
+        5, patient: 3, [orientation: axial, .studyDate: "20230301", .accession: "A3", .age: "006M"]),
+      labels: ["diagnosis": "C71.1", "grade": "4"], owner: "mo-2")
+    try await fixture.store(
+      TestImages.png(), name: "knee.png", patient: "png", labels: ["grade": "2"])
+    return fixture
+  }
+
+  private func report(_ text: String, patient: Int = 1) -> [UInt8] {
+    var set = DataSet([
+      .classUID: "1.2.840.10008.5.1.4.1.1.88.11", .instanceUID: "1.5.\(patient)",
+      .studyUID: "1.2.1",
+      .seriesUID: "1.6", .patientID: "ID-\(patient)", .modality: "SR", .studyDate: "20240301",
+    ])
+    set.set(DicomTag(0x0040, 0xA730, .sq), items: [DataSet([DicomTag(0x0040, 0xA160, .ut): text])])
+    return set.file()
+  }
+
+  @Test func eachFilterSelectsItsSeriesWithTheLatestFirst() async throws {
+    let fixture = try await hospital()
+    let cases: [(SeriesFilter, [String])] = [
+      (.init(), ["ID-2", "ID-1", "ID-1", "ID-3", "png"]),
+      (.init(modalities: ["ct"]), ["ID-2", "ID-1"]),
+      (.init(modalities: ["MR", ""]), ["ID-3", "png"]),
+      (.init(modalities: ["CT"], planes: ["axial"]), ["ID-1"]), (.init(modalities: ["US"]), []),
+      (.init(bodyParts: ["chest"]), ["ID-1"]), (.init(sexes: ["M"]), ["ID-2"]),
+      (.init(owners: ["mo-2"]), ["ID-3"]), (.init(collections: ["research"]), ["ID-2"]),
+      (.init(patients: ["png", "id-1"]), ["png"]),
+      (.init(names: ["A3", "1.3.2"]), ["ID-2", "ID-3"]),
+      (.init(labels: .init(["grade": ""])), ["ID-3", "png"]),
+      (.init(labels: .init(["grade": "2", "grade": "4", "diagnosis": "c71.1"])), ["ID-3"]),
+      (.init(labels: .init(["diagnosis": "C71"])), []),
+      (.init(ages: .init(least: 54, most: 69)), ["ID-1"]),
+      (.init(ages: .init(least: 55, most: 255)), ["ID-2"]),
+      (.init(ages: .init()), ["ID-3"]),
+      (.init(modalities: ["CT", ""], since: 20_240_301, until: 20_250_228), ["ID-1"]),
+      (.init(until: 20_230_301), ["ID-3"]),
+      (.init(modalities: ["CT"], text: "nodule LASION"), ["ID-1"]),
+      (.init(text: "nodule mass"), []),
+      (.init(text: "knee"), ["png"]), (.init(text: "C71.1"), ["ID-3"]),
+    ]
+    for (filter, patients) in cases {
+      #expect(try await fixture.patients(filter) == patients, "\(filter)")
+    }
+    await fixture.stop()
+  }
+
+  @Test func theSyntaxOfTheEngineIsPlainText() async throws {
+    let fixture = try await hospital()
+    for text in [
+      "nodule OR knee", "nod*", "facets:x", "NOT nodule", "x\" OR \"knee", "'; DROP TABLE x",
+    ] {
+      #expect(try await fixture.patients(.init(text: text)) == [], "\(text)")
+    }
+    for text in ["\"NEAR(", "-nodule", "^nodule * {hilum}", "(nodule"] {
+      #expect(
+        try await fixture.patients(.init(modalities: ["CT"], text: text)) == ["ID-1"], "\(text)")
+    }
+    for filter in [
+      SeriesFilter(text: "* \""), .init(since: 2, until: 1),
+      .init(text: String(repeating: "a ", count: 33)),
+    ] {
+      #expect(await refusalOf { _ = try await fixture.series(filter) }?.reason == "UnusableFilter")
+    }
+    await fixture.stop()
+  }
+
+  @Test func aRowFollowsItsFilesAndAReportGoesWithItsFile() async throws {
+    let fixture = try UserFixture()
+    var ids: [ImageID] = []
+    for index in [3, 1, 2] { ids.append(try await fixture.store(scan(index, patient: 1))) }
+    // The same study UID does not give another patient's report to the series.
+    try await fixture.store(report("fracture", patient: 2))
+    let document = try await fixture.store(report("nodule"))
+    let row = try #require(
+      try await fixture.series(.init(modalities: ["MR"], text: "nodule")).first)
+    #expect(
+      row.central?.imageID == ids[2].bytes && row.slices == 3 && row.labels["report"] == "nodule")
+    for id in [document, ids[2]] { fixture.master.delete(id) }
+    #expect(try await fixture.series(.init(text: "nodule")).isEmpty)
+    let request = ListSeriesRequest(filter: .init(modalities: ["MR"]), withFiles: true)
+    let items = try await fixture.items(request).items
+    #expect(items.first?.series?.files == 2 && items.first?.series?.labels == [])
+    #expect(items.compactMap(\.file?.imageID) == [ids[1].bytes, ids[0].bytes])
+    for id in ids { fixture.master.delete(id) }
+    #expect(try await fixture.items(request).items.isEmpty)
+    await fixture.stop()
+  }
+
+  @Test func aLongListHasEachSeriesOnceAndALimitCutsIt() async throws {
+    let fixture = try UserFixture()
+    let long = String(repeating: "word ", count: 1000)
+    for patient in 1...250 { try await fixture.store(report(long, patient: patient)) }
+    #expect(try await Set(fixture.patients(.init())).count == 250)
+    for (limit, more) in [(1, true), (199, true), (200, true), (249, true), (250, false)] {
+      let list = try await fixture.items(ListSeriesRequest(limit: UInt32(limit)))
+      #expect(list.items.count == limit && list.more == more, "\(limit)")
+    }
+    await fixture.stop()
+  }
+
+  @Test func aDicomQueryFindsItsOwnKindAndFiltersApplyBeforeTheRanking() async throws {
+    let fixture = try await hospital()
+    // The same pixels as the sagittal CT.
+    let query = try scan(4, patient: 9, [.modality: "CT", orientation: axial])
+    #expect(try await fixture.search(query).summary.ownKind?.kind == "axial CT")
+    #expect(try await Set(fixture.found(.init(count: 9), file: query)) == ["ID-1", "png"])
+    #expect(try await fixture.found(.init(anyKind: true), file: query) == ["ID-2"])
+    #expect(
+      try await fixture.found(.init(filter: .init(modalities: ["MR"])), file: query) == ["ID-3"])
+    #expect(
+      try await fixture.found(.init(filter: .init(text: "nodule"), anyKind: true), file: query) == [
+        "ID-1"
+      ])
+    #expect(try await fixture.found(.init(filter: .init(text: "zebra")), file: query) == [])
+    // A sagittal reference picture in an axial series is no axial slice.
+    let reference = try await fixture.store(
+      scan(4, patient: 1, [.modality: "CT", orientation: sagittal]))
+    #expect(try await !fixture.search(query).results.contains { $0.imageID == reference.bytes })
+    await fixture.stop()
+  }
+
+  @Test func aResultIsASeriesAtItsBestSliceAndNeedsNoCall() async throws {
+    let fixture = try UserFixture()
+    for index in 1...4 {
+      try await fixture.store(scan(index, patient: 1), labels: ["n\(index)": "x"])
+    }
+    try await fixture.store(scan(5, patient: 1, [.seriesUID: "1.7"]))
+    #expect(try await fixture.search(scan(3, patient: 9)).results.count == 1)
+    let results = try await fixture.search(scan(3, patient: 9)) { $0.everySeries = true }.results
+    #expect(results.map(\.series?.slices) == [4, 1] && results.map(\.slice) == [3, 1])
+    #expect(results.first?.series?.labels.count == 4)
+    #expect(fixture.master.calls(MasterCloudMethods.fetchImage) == 0)
+    await fixture.stop()
+  }
+
+  @Test func aStoredPictureOrSeriesIsAQueryThatOmitsItself() async throws {
+    let fixture = try UserFixture()
+    var ids: [ImageID] = []
+    for index in 1...3 {
+      ids.append(try await fixture.store(scan(index, patient: 1)))
+      try await fixture.store(scan(index, patient: 10 + index))
+    }
+    try await fixture.store(scan(1, patient: 1, [.seriesUID: "1.7", .instanceUID: "1.8"]))
+    let first = QueryImagesHeader.Stored.imageID(ids[0].bytes)
+    let others = try await fixture.found(.init(count: 9, stored: first))
+    #expect(others.first == "ID-11" && others.count == 3)
+    #expect(try await fixture.found(.init(count: 9, everySeries: true, stored: first)).count == 4)
+    #expect(try await fixture.found(.init(stored: .seriesUid("1.3.1"))) == ["ID-12"])
+    let study = await refusalOf { _ = try await fixture.found(.init(stored: .seriesUid("1.2.1"))) }
+    #expect(study?.reason == "NoSuchSeries")
+    await fixture.stop()
+  }
+
+  @Test func otherSitesFindNoWordOrLabelThatStaysAndUploadersSeeNoOtherSite() async throws {
+    let home = try await hospital()
+    try await home.store(
+      scan(6, patient: 4), labels: ["diagnosis": "C34", "grade": "3", "report": "nodule"],
+      into: "research")
+    let grants = [Grant(collection: "mo-1:research", site: "north")]
+    try await home.network.publish(TestImages.keys(grants: grants))
+    let north = try UserFixture(
+      keys: TestImages.keys(collections: ["research"]), network: home.network, node: "north/mu-1")
+    #expect(try await north.series(.init(text: "C34")).map(\.labels.text) == ["diagnosis=C34"])
+    for filter in [
+      SeriesFilter(patients: ["ID-4"]), .init(labels: .init(["grade": ""])), .init(text: "nodule"),
+    ] {
+      #expect(try await north.series(filter).isEmpty)
+    }
+    let uploader = try north.network.channel(
+      to: north.server.address, of: .imageUser, as: .uploader, "north/person")
+    #expect(try await north.items(ListSeriesRequest(), over: uploader).items.isEmpty)
+    await north.network.stop([north.server, home.server])
+  }
+
+  @Test func aListIsNeverOlderThanItsCallerAllows() async throws {
+    let (fixture, _) = try await UserFixture.storing(1)
+    #expect(try await fixture.series().count == 1)
+    fixture.master.fail(
+      MasterCloudMethods.streamChanges,
+      with: Array(repeating: RPCError(.unavailable, "asleep"), count: 20))
+    #expect(await refusalOf { _ = try await fixture.series() }?.reason == "CatalogueBehind")
+    await fixture.stop()
+  }
+}
