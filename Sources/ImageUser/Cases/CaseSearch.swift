@@ -10,7 +10,7 @@ import Similarity
 /// A query and the most similar cases, each of another patient.
 struct CaseSearch: Sendable {
   struct Query: Sendable {
-    let picture: GrayImage
+    let picture: ShownImage
     /// Empty unless the query is a DICOM file.
     let subject: DicomSummary
     let analysed: ImageUser.AnalysedQuery
@@ -25,7 +25,7 @@ struct CaseSearch: Sendable {
     let site: String
     let tags: ImageTags
     /// Nil if the case must not be shown.
-    var thumbnail: GrayImage?
+    var thumbnail: ShownImage?
 
     /// Two cases that share one of these texts are of one patient.
     var marks: Set<String> {
@@ -63,7 +63,7 @@ extension ImageUser {
     guard let picture = analysed.preview else { preconditionFailure("a query lacks its preview") }
     let subject = try await offload { try? DicomObject(prefix: file).summary }
     return CaseSearch.Query(
-      picture: picture.gray, subject: subject ?? DicomSummary(), analysed: analysed)
+      picture: picture, subject: subject ?? DicomSummary(), analysed: analysed)
   }
 
   static func attributes(of file: [UInt8]) throws(RPCError) -> DicomObject {

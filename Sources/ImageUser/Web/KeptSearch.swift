@@ -33,7 +33,7 @@ struct KeptSearch: Sendable {
 
   init(_ search: CaseSearch, for person: Identity?, at now: UInt64) {
     (self.person, atMilliseconds, notes) = (person, now, search.notes)
-    (picture, caption) = (search.query.picture, search.query.caption)
+    (picture, caption) = (search.query.picture.gray, search.query.caption)
     cases = search.cases.map { Case($0.candidate) }
     var hasher = SHA256Hasher()
     hasher.update(Array("\(person?.uri ?? "") \(search.query.subject.instanceUID)".utf8))
