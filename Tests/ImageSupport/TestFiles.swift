@@ -25,7 +25,7 @@ public enum TestFiles {
 
   /// HTJ2K with a block whose bytes fail an assertion of OpenJPEG 2.5.0.
   public static func crashing(number: Int) -> [UInt8] {
-    let packet: [UInt8] = [0xE3, 0x80, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 7, 0]
+    let packet: [UInt8] = [0xE7, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 7, 0]
     return jpeg2000(side: 8, frames: 1, blockStyle: 0x40, packet: packet, number: number)
   }
 
@@ -84,7 +84,7 @@ public enum TestFiles {
     }
     var file = set.file(transferSyntax: "1.2.840.10008.1.2.4.\(blockStyle == 0 ? 90 : 201)")
     file += [0xE0, 0x7F, 0x10, 0, 0x4F, 0x42, 0, 0, 0xFF, 0xFF, 0xFF, 0xFF] + item([])
-    for _ in 0..<frames { file += item(stream) }
+    for _ in 0..<frames { file += item(stream + (stream.count % 2 == 0 ? [] : [0])) }
     return file + [0xFE, 0xFF, 0xDD, 0xE0, 0, 0, 0, 0]
   }
 }

@@ -10,8 +10,11 @@ import Testing
 @testable import PictureReading
 
 @Suite(.serialized, .timeLimit(.minutes(5))) struct ReaderPoolTests {
-  private let job = ReadJob(.middle, models: [try! TestImages.model()], previewSide: 16)
-  private let (hostile, honest) = (TestImages.png(), TestImages.jpeg)
+  private let job: ReadJob
+  private let hostile = TestImages.png()
+  private let honest = TestImages.jpeg
+
+  init() throws { job = ReadJob(.middle, models: [try TestImages.model()], previewSide: 16) }
 
   @Test func aReaderOpensNoKeyFileAndNoSocket() async throws {
     let calls = [

@@ -61,7 +61,7 @@ def hostile_files(folder):
     folder.mkdir()
     for name in ("bomb-1", "bomb-2"):
         (folder / f"{name}.dcm").write_bytes(jpeg_2000(8000, 15, 0, 5, bytes(6)))
-    (folder / "crash.dcm").write_bytes(jpeg_2000(8, 1, 0x40, 0, bytes.fromhex("e380ffffffffff0700")))
+    (folder / "crash.dcm").write_bytes(jpeg_2000(8, 1, 0x40, 0, bytes.fromhex("e7ffffffffff0700")))
     for given in map(pathlib.Path, sys.argv[1:]):
         # Older versions of storescu do not know HTJ2K. The same decoder reads both syntaxes.
         content = given.read_bytes()

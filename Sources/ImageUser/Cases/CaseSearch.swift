@@ -106,7 +106,6 @@ extension ImageUser {
       candidate: candidate, site: Identity.site(of: opened.record.owner), tags: opened.record.tags)
     if isQuery || opened.sealed.withheld || opened.match?.isFalse != false { return found }
     found.thumbnail = try await picture(of: opened, candidate.frame, side: CaseSheet.pictureSide)
-      .gray
     return found
   }
 
