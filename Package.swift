@@ -14,6 +14,8 @@ let onLoops = fast + [.enableUpcomingFeature("NonisolatedNonsendingByDefault")]
 /// nothing else faster.
 let cold = house + [.unsafeFlags(["-Onone"], .when(configuration: .release))]
 
+func library(_ name: String) -> LinkerSetting { .linkedLibrary(name) }
+
 let argumentParser = Target.Dependency.product(
   name: "ArgumentParser", package: "swift-argument-parser")
 let crypto = Target.Dependency.product(name: "Crypto", package: "swift-crypto")
@@ -47,10 +49,10 @@ let package = Package(
     .target(name: "CSQLite", linkerSettings: [.linkedLibrary("sqlite3")]),
     .target(
       name: "CImage", cSettings: [.unsafeFlags(["-O3", "-isystem", "/usr/include/nifti"])],
-      linkerSettings: ["png", "jpeg", "tiff", "nifti2"].map { .linkedLibrary($0) }),
+      linkerSettings: ["png", "jpeg", "tiff", "nifti2"].map(library)),
     .target(
       name: "CDicom", cxxSettings: [.unsafeFlags(["-O2"])],
-      linkerSettings: ["dcmjpeg", "oflog", "ofstd", "charls", "openjp2"].map { .linkedLibrary($0) }),
+      linkerSettings: ["dcmjpeg", "oflog", "ofstd", "charls", "openjp2"].map(library)),
     .target(
       name: "CWire", cSettings: [.unsafeFlags(["-O2"])],
       linkerSettings: [.linkedLibrary("protobuf-c")]),

@@ -24,4 +24,10 @@ static inline SfmedirImageStatus image_check_size(
     return SFMEDIR_IMAGE_OK;
 }
 
+/// ITU-R BT.601 luma. The weights are in units of 1/65536 and sum to one, so grey values do not
+/// change, and 65535 in every channel fits into 32 bits.
+static inline uint16_t image_luma(uint32_t red, uint32_t green, uint32_t blue) {
+    return (uint16_t)((19595u * red + 38470u * green + 7471u * blue + 32768u) >> 16);
+}
+
 #endif

@@ -161,7 +161,7 @@ static void decode_rows(
     if (reader->ran_out && !has_all_scans(&reader->decoder))
         leave(reader, SFMEDIR_IMAGE_TRUNCATED, cut);
     const uint32_t channels = (uint32_t)reader->decoder.output_components;
-    if (reader->decoder.output_width != header.width || channels != header.channels
+    if (reader->decoder.output_width != header.width || channels < header.channels
         || reader->decoder.output_height != header.height)
         leave(reader, SFMEDIR_IMAGE_CORRUPT, "the size differs between two reads");
     reader->row = malloc((size_t)header.width * channels);
@@ -170,8 +170,13 @@ static void decode_rows(
     for (uint32_t y = 0; y < header.height; y++) {
         JSAMPROW row = reader->row;
         jpeg_read_scanlines(&reader->decoder, &row, 1);
-        const size_t count = (size_t)header.width * channels;
-        for (size_t i = 0; i < count; i++) pixels->samples[y * count + i] = row[i];
+        const size_t count = (size_t)header.width * header.channels;
+        uint16_t *out = pixels->samples + y * count;
+        if (channels == header.channels)
+            for (size_t i = 0; i < count; i++) out[i] = row[i];
+        else
+            for (size_t x = 0; x < count; x++)
+                out[x] = image_luma(row[3 * x], row[3 * x + 1], row[3 * x + 2]);
     }
     // Read up to the end marker to detect damage after the last row.
     jpeg_finish_decompress(&reader->decoder);

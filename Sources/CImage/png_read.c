@@ -145,14 +145,20 @@ static uint16_t sample_at(const uint8_t *row, PngRow shape, size_t at) {
     return shape.bits == 16 ? (uint16_t)(row[2 * at] << 8 | row[2 * at + 1]) : row[at];
 }
 
-static void store_row(const uint8_t *row, PngRow shape, uint16_t *samples, uint16_t *alpha) {
+static void store_row(
+    const uint8_t *row, PngRow shape, size_t wanted, uint16_t *samples, uint16_t *alpha) {
     const size_t channels = shape.channels, colors = channels >= 3 ? 3 : 1;
-    if (channels == colors)
-        for (size_t i = 0; i < shape.width * colors; i++) samples[i] = sample_at(row, shape, i);
-    else
+    if (channels == wanted)
+        for (size_t i = 0; i < shape.width * wanted; i++) samples[i] = sample_at(row, shape, i);
+    else if (colors == wanted)
         for (size_t x = 0; x < shape.width; x++)
             for (size_t c = 0; c < colors; c++)
                 samples[x * colors + c] = sample_at(row, shape, x * channels + c);
+    else
+        for (size_t x = 0, at = 0; x < shape.width; x++, at += channels)
+            samples[x] = image_luma(
+                sample_at(row, shape, at), sample_at(row, shape, at + 1),
+                sample_at(row, shape, at + 2));
     if (alpha == NULL) return;
     // libpng drops a damaged tRNS chunk. The picture has no alpha then.
     const uint16_t opaque = shape.bits == 16 ? 65535 : 255;
@@ -188,7 +194,7 @@ static PngRow start_rows(PngReader *reader, SfmedirImageHeader header, int *pass
     const PngRow shape = {
         header.width, png_get_channels(png, reader->info), png_get_bit_depth(png, reader->info)};
     const size_t row_bytes = (size_t)shape.width * shape.channels * (shape.bits / 8);
-    if (shape.bits != header.bits_per_sample || (shape.channels >= 3) != (header.channels == 3)
+    if (shape.bits != header.bits_per_sample || shape.channels < header.channels
         || png_get_rowbytes(png, reader->info) != row_bytes)
         png_error(png, "the length of the rows does not match the header");
     return shape;
@@ -213,7 +219,7 @@ static SfmedirImageStatus decode_rows(
             if (pass < passes - 1) continue;
             const size_t first = (size_t)y * header.width;
             store_row(
-                row, shape, pixels->samples + first * header.channels,
+                row, shape, header.channels, pixels->samples + first * header.channels,
                 pixels->alpha == NULL ? NULL : pixels->alpha + first);
         }
     // Continue reading to detect damage after the last row and to find an eXIf chunk there.

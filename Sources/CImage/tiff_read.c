@@ -34,8 +34,8 @@ static tmsize_t on_read(thandle_t handle, void *into, tmsize_t count) {
 
 static toff_t on_seek(thandle_t handle, toff_t offset, int origin) {
     TiffSource *source = handle;
-    const uint64_t base = origin == SEEK_SET ? 0 : origin == SEEK_CUR ? source->offset : source->size;
-    return source->offset = base + offset;
+    if (origin != SEEK_CUR) source->offset = origin == SEEK_SET ? 0 : source->size;
+    return source->offset += offset;
 }
 
 static tmsize_t on_write(thandle_t handle, void *from, tmsize_t count) { return -1; }
@@ -43,13 +43,13 @@ static int on_close(thandle_t handle) { return 0; }
 static toff_t on_size(thandle_t handle) { return ((TiffSource *)handle)->size; }
 
 /// The library's texts may quote the file, so they are not passed on.
-static int on_error(TIFF *tiff, void *source, const char *part, const char *format, va_list list) {
+static int on_error(TIFF *tiff, void *source, const char *part, const char *text, va_list list) {
     ((TiffSource *)source)->is_damaged = true;
     return 1;
 }
 
 /// These decoders fill damaged parts, and only warn.
-static int on_warning(TIFF *tiff, void *source, const char *part, const char *format, va_list list) {
+static int on_warning(TIFF *tiff, void *source, const char *part, const char *text, va_list list) {
     if (part != NULL && (strcmp(part, "JPEGLib") == 0 || strncmp(part, "Fax", 3) == 0))
         ((TiffSource *)source)->is_damaged = true;
     return 1;
@@ -205,7 +205,8 @@ static SfmedirImageStatus read_page(
     TIFF *tiff, TiffSource *source, SfmedirTiffPage expected, size_t maximum_bytes, uint8_t *out) {
     static const char damaged[] = "the pixels of a TIFF page cannot be decoded";
     SfmedirImageMessage *message = source->message;
-    if (TIFFCurrentDirOffset(tiff) != expected.offset && !TIFFSetSubDirectory(tiff, expected.offset))
+    if (TIFFCurrentDirOffset(tiff) != expected.offset
+        && !TIFFSetSubDirectory(tiff, expected.offset))
         return image_fail(message, SFMEDIR_IMAGE_CORRUPT, damaged);
     const TiffLayout layout = read_layout(tiff);
     const SfmedirTiffPage page = layout.page;

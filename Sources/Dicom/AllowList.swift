@@ -103,6 +103,8 @@ struct AllowList {
       let isPublic = Self.publicSchemes.contains(set.string(.codingScheme) ?? "")
       return isPublic && text.utf8.count <= 16 ? text : Self.removed
     }
+    // These decide how a CT looks, so they stay even if the patient has such a name.
+    if tag == .rescaleType, let unit = set.rescaleType, ["HU", "US"].contains(unit) { return unit }
     let stackID = DicomTag(0x0020, 0x9056, .sh)
     if tag == stackID, let number = UInt8(text) { return String(number) }
     var words = Vocabulary.words(in: text).filter {

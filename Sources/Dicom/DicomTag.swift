@@ -69,6 +69,7 @@ public struct DicomTag: Hashable, Comparable, Sendable {
   public static let pixelData = DicomTag(0x7FE0, 0x0010, .ob)
 
   static let recognizableFeatures = DicomTag(0x0028, 0x0302, .cs)
+  static let rescaleType = DicomTag(0x0028, 0x1054, .lo)
   static let item = DicomTag(0xFFFE, 0xE000, .un)
   static let itemEnd = DicomTag(0xFFFE, 0xE00D, .un)
   static let sequenceEnd = DicomTag(0xFFFE, 0xE0DD, .un)

@@ -82,6 +82,15 @@ package struct StoredPixels: Sendable {
   }
 }
 
+extension DataSet {
+  /// The unit of rescaled values in capitals. Each spelling of Hounsfield units becomes "HU".
+  package var rescaleType: String? {
+    string(.rescaleType).map { $0.uppercased() }.map { unit in
+      unit.hasPrefix("HOUN") || Vocabulary.words(in: unit).contains("HU") ? "HU" : unit
+    }
+  }
+}
+
 /// A compression of single frames that can be decoded.
 package enum FrameCodec: Sendable {
   case runLength

@@ -34,7 +34,10 @@ struct DicomRendering: Sendable {
       return colors(decoded).frame(geometry, exclusion: exclusion)
     }
     var pixels = try grays(StoredValues(decoded.bytes, samples.format), attributes)
-    if exclusion != nil { pixels.isHounsfield = false }
+    // Not `exclusion`: it depends on descriptions, and pseudonymisation must not change a picture.
+    if Exclusion(imageType: type ?? set.string(.imageType) ?? "") != nil {
+      pixels.isHounsfield = false
+    }
     return pixels.frame(geometry, exclusion: exclusion, mayBePhotograph: true)
   }
 
@@ -92,7 +95,7 @@ struct DicomRendering: Sendable {
       pixels.rescale = { Double(modalityTable[$0]) }
     } else {
       pixels.rescale = { $0 * slope + intercept }
-      let unit = attributes.holder(of: .intercept).string(.rescaleType)
+      let unit = attributes.holder(of: .intercept).rescaleType
       pixels.isHounsfield = stated != nil && isHounsfield(unit, slope: slope, intercept: intercept)
     }
     if let display = attributes.window?.display { pixels.displays = [display] }
@@ -113,11 +116,11 @@ struct DicomRendering: Sendable {
   private func isHounsfield(_ unit: String?, slope: Double, intercept: Double) -> Bool {
     // Screen shots with 8 bits may keep the rescale of their source.
     guard isCT, Double(1 << min(samples.bitsStored, 32)) * abs(slope) >= 2000 else { return false }
-    switch unit?.uppercased() {
+    switch unit {
     case nil: return hasCTClass || intercept <= -1000
     // Some scanners call the unit unspecified. Their intercept still places air.
     case "US": return intercept <= -1000
-    case let unit?: return unit.hasPrefix("HU") || unit.hasPrefix("HOUN")
+    default: return unit == "HU"
     }
   }
 }
@@ -182,7 +185,6 @@ extension DicomTag {
   fileprivate static let paddingLimit = DicomTag(0x0028, 0x0121, .us)
   fileprivate static let intercept = DicomTag(0x0028, 0x1052, .ds)
   fileprivate static let slope = DicomTag(0x0028, 0x1053, .ds)
-  fileprivate static let rescaleType = DicomTag(0x0028, 0x1054, .lo)
   fileprivate static let windowFunction = DicomTag(0x0028, 0x1056, .cs)
   fileprivate static let modalityTables = DicomTag(0x0028, 0x3000, .sq)
   fileprivate static let voiTables = DicomTag(0x0028, 0x3010, .sq)

@@ -20,7 +20,19 @@ struct RasterFile: FrameSource {
     try message.check(status, width: header.width, height: header.height)
   }
 
+  /// Most frames are never shown, so the colours are decoded only then.
   func frame(_ index: Int) throws(ImageError) -> Frame {
+    let (luma, orientation) = try decode(channels: 1)
+    return luma.frame(Geometry(orientation: orientation)) {
+      header.channels == 1 ? nil : try? decode(channels: 3).pixels.samples
+    }
+  }
+
+  private func decode(channels: UInt32) throws(ImageError) -> (
+    pixels: RasterPixels, orientation: Int
+  ) {
+    var header = header
+    header.channels = channels
     var (status, message, orientation) = (SFMEDIR_IMAGE_OK, SfmedirImageMessage(), 1)
     let (width, height) = (Int(header.width), Int(header.height))
     let count = width * height * Int(header.channels)
@@ -38,10 +50,10 @@ struct RasterFile: FrameSource {
       initialized = status == SFMEDIR_IMAGE_OK ? count : 0
     }
     try message.check(status, width: header.width, height: header.height)
-    return RasterPixels(
+    let pixels = RasterPixels(
       width: width, height: height, bits: Int(header.bits_per_sample), samples: samples,
-      alpha: alpha.isEmpty ? nil : alpha
-    ).frame(Geometry(orientation: orientation))
+      alpha: alpha.isEmpty ? nil : alpha)
+    return (pixels, orientation)
   }
 }
 

@@ -10,10 +10,13 @@ struct RasterPixels: Sendable {
   var alpha: [UInt16]?
 
   /// Makes the picture visible. All decisions depend on its luma, and apply to each channel.
-  /// - Parameter mayBePhotograph: see ``StoredValues/areLabels(width:mayBePhotograph:)``.
-  func frame(_ geometry: Geometry, exclusion: Exclusion? = nil, mayBePhotograph: Bool = true)
-    -> Frame
-  {
+  /// - Parameters:
+  ///   - mayBePhotograph: see ``StoredValues/areLabels(width:mayBePhotograph:)``.
+  ///   - colors: red, green and blue, if the samples are their luma.
+  func frame(
+    _ geometry: Geometry, exclusion: Exclusion? = nil, mayBePhotograph: Bool = true,
+    colors: @escaping @Sendable () -> [UInt16]? = { nil }
+  ) -> Frame {
     let isGray = samples.count == width * height
     var luma = self
     if !isGray { luma.samples = ShownImage.luma(of: samples) }
@@ -23,10 +26,10 @@ struct RasterPixels: Sendable {
     let visible = luma.scaled(scale)
     let background = visible.background()
     let measured = visible.image(over: background)
-    // Ink on a transparent background has one stored value, or two.
+    // The picture of ink on a transparent background is in its alpha.
     let exclusion = exclusion ?? (isMask && background == nil ? .mask : nil)
-    if isGray { return Frame(measured: measured, geometry, exclusion: exclusion) }
     return Frame(measured: measured, geometry, exclusion: exclusion) {
+      guard let samples = isGray ? colors() : samples else { return nil }
       let planes = ShownImage(
         width: width, height: height, channels: 3, bitsPerSample: bits, samples: samples
       ).planes

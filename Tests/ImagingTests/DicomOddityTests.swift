@@ -108,6 +108,15 @@ import Testing
     }
   }
 
+  @Test(arguments: ["Houndsfield Unit", "HU", "US", "mg/ml"])
+  func aCTKeepsItsUnitAtOtherSites(unit: String) throws {
+    var file = TestPicture.dicom()
+    (file.modality, file.intercept) = ("CT", "-1024")
+    file.before = file.text(0x08, 0x103E, "LO", "Surview") + file.text(0x10, 0x10, "PN", "HU^US")
+    file.functionalGroups = file.text(0x28, 0x1054, "LO", unit)
+    try expectSamePictureAtOtherSites(file.encoded())
+  }
+
   private func expectAgreement(on file: [UInt8], _ comment: Comment? = nil) {
     TestPicture.expectSeen(in: file, comment)
     #expect(throws: Never.self, comment) { try expectSamePictureAtOtherSites(file) }

@@ -59,7 +59,8 @@ SfmedirImageStatus sfmedir_jpeg_header(
     const uint8_t *bytes, size_t size, SfmedirImageLimits limits, SfmedirImageHeader *header,
     SfmedirImageMessage *message);
 
-/// `header` must be the result of the header function for the same bytes.
+/// `header` must be the result of the header function for the same bytes. Set its channels to 1 to
+/// get the luma of a colour picture.
 SfmedirImageStatus sfmedir_png_decode(
     const uint8_t *bytes, size_t size, SfmedirImageHeader header, SfmedirImagePixels *pixels,
     SfmedirImageMessage *message);
