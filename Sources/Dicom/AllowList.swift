@@ -71,8 +71,7 @@ struct AllowList {
   ) -> ValueRepresentation? {
     let isValid: Bool
     switch expected {
-    case .ds, .is:
-      isValid = bytes.unpadded.allSatisfy { $0.isDigit || " +-.,eE\\".utf8.contains($0) }
+    case .ds, .is: isValid = bytes.isNumericText
     case .cs:
       isValid = bytes.unpadded.allSatisfy {
         $0.isCapital || $0.isDigit || " _-/\\".utf8.contains($0)

@@ -51,6 +51,8 @@ public struct DataSet: Sendable, Equatable {
     guard let bytes = bytes(tag), let found = type(of: tag) else { return [] }
     let vr = [.un, .ob, .ow].contains(found) ? tag.vr : found
     guard [.us, .ss, .ul, .sl].contains(vr) else {
+      // The allow-list drops such a value, and pseudonymisation must not change a picture.
+      guard bytes.isNumericText else { return [] }
       let texts = bytes.prefix(1024).split(separator: 0x5C, omittingEmptySubsequences: false)
       let values = texts.prefix(16).map { text in
         // Some writers use the decimal comma of their locale.
@@ -125,6 +127,9 @@ extension ArraySlice<UInt8> {
     while rest.last == 0x20 || rest.last == 0 { rest = rest.dropLast() }
     return rest
   }
+
+  /// Whether the text has only the characters of the types DS and IS.
+  var isNumericText: Bool { unpadded.allSatisfy { $0.isDigit || " +-.,eE\\".utf8.contains($0) } }
 
   /// The number in at most four bytes.
   package func unsigned(bigEndian: Bool) -> Int {

@@ -89,7 +89,7 @@ struct DicomSamples: Sendable {
       if stored.photometric == "YBR_FULL_422", isPlanar || stored.columns % 2 == 1 {
         throw .corrupt("subsampled colour needs an even width and interleaved samples")
       }
-      let swaps = set.isBigEndian && stored.bitsAllocated <= 8 && set.type(of: .pixelData) == .ow
+      let swaps = set.isBigEndian && stored.bitsAllocated <= 8 && set.type(of: .pixelData) != .ob
       guard stored.isComplete, !swaps || bytes.count % 2 == 0 else { throw .truncated }
       return .native(bytes, isPlanar: isPlanar, swapsPairs: swaps)
     }

@@ -117,6 +117,12 @@ import Testing
     try expectSamePictureAtOtherSites(file.encoded())
   }
 
+  @Test func aMalformedSpacingIsIgnoredAtAllSites() {
+    var file = TestPicture.dicom()
+    file.functionalGroups = file.text(0x28, 0x30, "DS", "3\u{0}5\\1")
+    expectAgreement(on: file.encoded())
+  }
+
   private func expectAgreement(on file: [UInt8], _ comment: Comment? = nil) {
     TestPicture.expectSeen(in: file, comment)
     #expect(throws: Never.self, comment) { try expectSamePictureAtOtherSites(file) }
