@@ -71,8 +71,7 @@ struct AllowList {
   ) -> ValueRepresentation? {
     let isValid: Bool
     switch expected {
-    case .ds, .is:
-      isValid = bytes.unpadded.allSatisfy { $0.isDigit || " +-.,eE\\".utf8.contains($0) }
+    case .ds, .is: isValid = bytes.isNumericText
     case .cs:
       isValid = bytes.unpadded.allSatisfy {
         $0.isCapital || $0.isDigit || " _-/\\".utf8.contains($0)
@@ -103,6 +102,8 @@ struct AllowList {
       let isPublic = Self.publicSchemes.contains(set.string(.codingScheme) ?? "")
       return isPublic && text.utf8.count <= 16 ? text : Self.removed
     }
+    // These decide how a CT looks, so they stay even if the patient has such a name.
+    if tag == .rescaleType, let unit = set.rescaleType, ["HU", "US"].contains(unit) { return unit }
     let stackID = DicomTag(0x0020, 0x9056, .sh)
     if tag == stackID, let number = UInt8(text) { return String(number) }
     var words = Vocabulary.words(in: text).filter {

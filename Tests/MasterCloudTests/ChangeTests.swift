@@ -136,7 +136,7 @@ struct ChangingState {
     try await changing.delete(9)
     let page = try await changing.state.changes(after: reader.position, mayBeBehind: false).page
     #expect(page.items.map(\.imageID) == [1, 2, 9].map(ChangingState.id))
-    #expect(page.items.map { $0.pictures == nil } == [true, false, true])
+    #expect(page.items.map { $0.record == nil } == [true, false, true])
     #expect(page.isLast && page.images == [CollectionName(owner: "mo-1"): 4])
     try await reader.read(changing.state)
     #expect(reader.images == changing.images)
