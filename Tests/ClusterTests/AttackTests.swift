@@ -91,7 +91,7 @@ import Testing
         keys: try await thief.keys())
       let paths = try cluster.files(in: await cluster.phantoms(8))
       let images = try paths.map {
-        try sealer.seal(PlainImage(bytes: contents(of: $0), path: $0, tags: []))
+        try sealer.seal(PlainImage(bytes: contents(of: $0), path: $0, labels: []))
       }
       let codes = images[0].record.pictures[0].codes
       var forged = try #require(

@@ -49,7 +49,10 @@ extension TestImage {
     for expected: Set<String> in [["new", ""], []] {
       #expect(try await skipped(one.recoding(old, new), two.recoding(new)) == 0)
       read = try await changes(after: read)
-      #expect(Set(read?.changes.map(\.pictures[0].secondSpace) ?? []) == expected)
+      let spaces = read?.changes.map {
+        $0.record?.pictures[0].codes.dropFirst().first?.codeSpace ?? ""
+      }
+      #expect(Set(spaces ?? []) == expected)
     }
     #expect(try await found([old]) == [one.id])
     #expect(try await found([new]).count == 2)

@@ -63,7 +63,7 @@ extension ImageUser {
 
   /// - Parameter header: only its filter and its kind count.
   func findCases(
-    like query: Query, _ header: QueryImagesHeader = QueryImagesHeader(), _ context: CallContext
+    like query: Query, _ header: QueryImagesHeader, _ context: CallContext
   ) async throws -> CaseSearch {
     let ranking = try await ranking(
       for: query,

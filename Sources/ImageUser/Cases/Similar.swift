@@ -26,7 +26,7 @@ extension ImageUser {
       return (query, attributes)
     }
     call.context.audit(detail: "summary picture for the PACS")
-    let search = try await findCases(like: query, call.context)
+    let search = try await findCases(like: query, QueryImagesHeader(), call.context)
     let number = await page?.keep(search, for: nil)
     let file = try await computing.run(for: nil) {
       try await offload { search.answer(in: study, number: number) }

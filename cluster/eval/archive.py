@@ -1,0 +1,77 @@
+#!/usr/bin/env python3
+"""Stores a folder of real files in a new cluster, fetches them, and searches with its CT slices.
+
+  archive.py DIR
+
+DIR/manifest.csv has the columns path, group (the patient), modality, plane and region. Each CT slice
+with the region "trunk" is a query. The figure is the share of the five nearest other patients that
+have its modality, plane and region. Files outside the manifest count as wrong results.
+SFMEDIR_BIN names the folder of the programs.
+"""
+
+import csv
+import json
+import os
+import pathlib
+import subprocess
+import sys
+import tempfile
+
+PROGRAM = pathlib.Path(os.environ.get("SFMEDIR_BIN", ".build/release")).resolve() / "sfmedir"
+KIND = ("modality", "plane", "region")
+NEAREST = 5
+
+
+def sfmedir(*words):
+    done = subprocess.run([PROGRAM, *map(str, words), "--json"], capture_output=True, timeout=3600)
+    if done.returncode != 0:
+        sys.exit(f"sfmedir {words[0]} failed: {done.stdout[-2000:]} {done.stderr}")
+    return [json.loads(line) for line in done.stdout.splitlines()]
+
+
+def store(folder):
+    """Returns the path of each image id."""
+    lines = sfmedir("upload", "--recursive", folder)
+    paths = {line["image_id"]: pathlib.Path(line["path"]) for line in lines if "image_id" in line}
+    identical = 0
+    for image, path in paths.items():
+        sfmedir("get", image, "-o", "fetched", "--force")
+        identical += pathlib.Path("fetched").read_bytes() == path.read_bytes()
+    left = [line["path"] for line in lines if line["type"] == "file" and "image_id" not in line]
+    print(f"{len(paths)} files are stored, {identical} come back identical")
+    print("not stored:", " ".join(os.path.relpath(path, folder) for path in left))
+    return paths
+
+
+def search(rows, paths, *options):
+    right = wanted = 0
+    for path, row in rows.items():
+        if (row["modality"], row["region"]) != ("CT", "trunk"):
+            continue
+        lines = sfmedir("query", path, "-k", NEAREST + 3, *options)
+        found = [rows.get(paths[line["image_id"]], {}) for line in lines if line["type"] == "result"]
+        others = [one for one in found if one.get("group") != row["group"]][:NEAREST]
+        right += sum(all(one.get(key) == row[key] for key in KIND) for one in others)
+        wanted += NEAREST
+    print(f"{' '.join(options) or 'default':10}  {wanted // NEAREST} queries: {right / wanted:.3f}")
+
+
+def main(folder):
+    with open(folder / "manifest.csv", newline="") as file:
+        rows = {folder / row["path"]: row for row in csv.DictReader(file)}
+    with tempfile.TemporaryDirectory() as work:
+        os.chdir(work)
+        os.environ["SFMEDIR_CONFIG"] = f"{work}/sfmedir-dev/cli.toml"
+        sfmedir("dev", "up")
+        try:
+            paths = store(folder)
+            search(rows, paths)
+            search(rows, paths, "--any-kind")
+        finally:
+            sfmedir("dev", "down")
+
+
+if __name__ == "__main__":
+    if len(sys.argv) != 2:
+        sys.exit(__doc__)
+    main(pathlib.Path(sys.argv[1]).resolve())
