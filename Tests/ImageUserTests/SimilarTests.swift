@@ -66,8 +66,8 @@ import Testing
     var shown: Set<UInt32> = []
     for index in 4..<10 {
       let found = try #require(try await fixture.cases(like: scan(index, patient: 1)).first)
-      let expected = try ImageDecoder.decode(set.file(), frame: Int(found.candidate.frame))
-      #expect(found.thumbnail == expected.image)
+      let expected = try PictureFile(set.file()).frame(Int(found.candidate.frame))
+      #expect(found.thumbnail == expected.shown)
       shown.insert(found.candidate.frame)
     }
     #expect(shown != [1])
