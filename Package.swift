@@ -65,7 +65,7 @@ let package = Package(
     // Level 1
     .target(name: "Base", dependencies: ["COpenSSL", "CSystem"], swiftSettings: fast),
     .target(name: "Messages", dependencies: ["CWire"], swiftSettings: fast),
-    .executableTarget(name: "wiregen", dependencies: ["CWire"], swiftSettings: house),
+    .executableTarget(name: "wiregen", dependencies: ["CWire"]),
 
     // Level 2
     .target(
@@ -77,7 +77,7 @@ let package = Package(
       swiftSettings: onLoops),
     .target(name: "SegmentStore", dependencies: ["Base", metrics], swiftSettings: fast),
     .target(name: "Dicom", dependencies: ["Base", "CZlib"], swiftSettings: fast),
-    .target(name: "Processes", dependencies: ["Base"], swiftSettings: house),
+    .target(name: "Processes", dependencies: ["Base"]),
     .target(name: "SQLite", dependencies: ["CSQLite"], swiftSettings: fast),
     .target(name: "Raft", swiftSettings: fast),
     .target(name: "Campaigns", dependencies: ["Base"], swiftSettings: fast),
@@ -103,8 +103,7 @@ let package = Package(
       dependencies: ["Base", "CKernels", "COpenBLAS", "DeepHash", "Imaging"], swiftSettings: fast),
     .target(
       name: "Enrollment",
-      dependencies: ["Base", "COpenSSL", "Messages", "RPC", logging, crypto],
-      swiftSettings: house),
+      dependencies: ["Base", "COpenSSL", "Messages", "RPC", logging, crypto]),
     .target(
       name: "Audit", dependencies: ["Base", "CSyslog", "Messages", "Monitoring", "RPC", logging],
       swiftSettings: onLoops),
@@ -113,14 +112,12 @@ let package = Package(
       dependencies: [
         "Audit", "Base", "CSystem", "Enrollment", "Messages", "Monitoring", "RPC", "SegmentStore",
         logging, toml,
-      ],
-      swiftSettings: house),
+      ]),
     .target(
       name: "Replication", dependencies: ["Base", "Raft", "SegmentStore"], swiftSettings: fast),
     .target(
       name: "Consensus",
-      dependencies: ["Base", "Messages", "RPC", "Raft", "Replication", "SegmentStore", logging],
-      swiftSettings: house),
+      dependencies: ["Base", "Messages", "RPC", "Raft", "Replication", "SegmentStore", logging]),
     .target(
       name: "HashTraining",
       dependencies: [
@@ -138,8 +135,7 @@ let package = Package(
       dependencies: [
         "Base", "DeepHash", "Dicom", "Enrollment", "ImageCipher", "Imaging", "Messages",
         "PictureReading", "RPC", "Similarity", logging,
-      ],
-      swiftSettings: house),
+      ]),
     .target(
       name: "Catalogue",
       dependencies: [
@@ -152,8 +148,7 @@ let package = Package(
       dependencies: [
         "Base", "Campaigns", "DaemonSupport", "Enrollment", "ImagePipeline", "Messages", "RPC",
         "Similarity", logging,
-      ],
-      swiftSettings: house),
+      ]),
 
     // Level 4: the roles, which meet only through Protos/
     .target(
@@ -161,26 +156,22 @@ let package = Package(
       dependencies: [
         "Base", "Campaigns", "DaemonSupport", "Enrollment", "Federation", "Messages", "Monitoring",
         "RPC", "Shadows", logging,
-      ],
-      swiftSettings: house),
+      ]),
     .target(
       name: "MasterCloud",
       dependencies: [
-        "Base", "CSQLite", "Consensus", "Enrollment", "HammingIndex", "Messages", "Monitoring",
+        "Base", "Consensus", "Enrollment", "HammingIndex", "Messages", "Monitoring",
         "RPC", "Raft", "Replication", "SQLite", "Shadows", logging,
-      ],
-      swiftSettings: house),
+      ]),
     .target(
       name: "SlaveCloud",
-      dependencies: ["Base", "Messages", "Monitoring", "RPC", "SegmentStore", logging],
-      swiftSettings: house),
+      dependencies: ["Base", "Messages", "Monitoring", "RPC", "SegmentStore", logging]),
     .target(
       name: "ImageOwner",
       dependencies: [
         "Base", "Campaigns", "DaemonSupport", "Enrollment", "Federation", "ImagePipeline",
         "Messages", "Monitoring", "PictureReading", "Processes", "RPC", "Similarity", logging,
-      ],
-      swiftSettings: house),
+      ]),
     .target(
       name: "ImageUser",
       dependencies: [
@@ -190,58 +181,49 @@ let package = Package(
       ],
       resources: ["ohif.js", "page.css", "page.html", "page.js", "viewport.js"].map {
         .embedInCode("Page/\($0)")
-      },
-      swiftSettings: house),
+      }),
     .target(
       name: "Gateway",
       dependencies: [
         "Base", "DaemonSupport", "Dicom", "DicomNetwork", "Messages", "Monitoring", "RPC", logging,
-      ],
-      swiftSettings: house),
+      ]),
 
     // Level 5: daemons and the command line
     .executableTarget(
       name: "sfmedir-kce",
       dependencies: [
         "Base", "DaemonSupport", "Enrollment", "KeyControl", "Messages", "RPC", argumentParser,
-      ],
-      swiftSettings: house),
+      ]),
     .executableTarget(
       name: "sfmedir-mcs",
       dependencies: [
         "Base", "DaemonSupport", "Enrollment", "MasterCloud", "Messages", "RPC", "Raft",
         "Replication", "SQLite", "Shadows", argumentParser, logging,
-      ],
-      swiftSettings: house),
+      ]),
     .executableTarget(
       name: "sfmedir-scs",
       dependencies: [
         "Base", "DaemonSupport", "Messages", "RPC", "SegmentStore", "SlaveCloud", logging,
         argumentParser,
-      ],
-      swiftSettings: house),
+      ]),
     .executableTarget(
       name: "sfmedir-mo",
       dependencies: [
         "Base", "DaemonSupport", "ImageOwner", "ImagePipeline", "ModelRollout", "Monitoring",
         "PictureReading", "RPC", "Similarity", argumentParser, logging,
-      ],
-      swiftSettings: house),
+      ]),
     .executableTarget(
       name: "sfmedir-mu",
       dependencies: [
         "Base", "DaemonSupport", "ImagePipeline", "ImageUser", "Messages", "ModelRollout",
         "Monitoring", "PictureReading", "RPC", "Similarity", argumentParser, logging,
-      ],
-      swiftSettings: house),
+      ]),
     .executableTarget(
       name: "sfmedir-reader",
-      dependencies: ["Base", "CSandbox", "CSystem", "PictureReading", argumentParser],
-      swiftSettings: house),
+      dependencies: ["Base", "CSandbox", "CSystem", "PictureReading", argumentParser]),
     .executableTarget(
       name: "sfmedir-pacs",
-      dependencies: ["Base", "DaemonSupport", "Gateway", "RPC", argumentParser],
-      swiftSettings: house),
+      dependencies: ["Base", "DaemonSupport", "Gateway", "RPC", argumentParser]),
     .target(
       name: "Terminal", dependencies: ["Base", "Imaging", "RPC", argumentParser],
       swiftSettings: cold),
@@ -279,8 +261,7 @@ let package = Package(
         "Federation", "HashTraining", "ImageCipher", "ImagePipeline", "Imaging", "Messages",
         "ModelCommands", "Processes", "RPC", "SegmentStore",
         "Shadows", "Similarity", "Terminal", argumentParser, histogram,
-      ],
-      swiftSettings: house),
+      ]),
     .target(
       name: "CommandLineTool",
       dependencies: [
@@ -290,15 +271,14 @@ let package = Package(
       ],
       swiftSettings: cold),
     .executableTarget(
-      name: "sfmedir", dependencies: ["CommandLineTool", "DaemonSupport"], swiftSettings: house),
+      name: "sfmedir", dependencies: ["CommandLineTool", "DaemonSupport"]),
 
     .target(
       name: "Simulator",
       dependencies: ["Base", "Federation", "Raft", "Replication", "SegmentStore"],
       swiftSettings: fast),
     .executableTarget(
-      name: "sfmedir-simulate", dependencies: ["Base", "Simulator", argumentParser],
-      swiftSettings: house),
+      name: "sfmedir-simulate", dependencies: ["Base", "Simulator", argumentParser]),
     .executableTarget(
       name: "sfmedir-rpc-bench",
       dependencies: ["Base", "CAllocationCount", "Messages", "RPC", argumentParser, logging],
@@ -306,7 +286,7 @@ let package = Package(
 
     // Tests
     .testTarget(name: "TidyTests", swiftSettings: fast),
-    .testTarget(name: "DicomTests", dependencies: ["Base", "Dicom"], swiftSettings: house),
+    .testTarget(name: "DicomTests", dependencies: ["Base", "Dicom"]),
     .target(
       name: "TestSupport",
       dependencies: ["Base", "CWire", "Enrollment", "Messages", "RPC", logging],
@@ -321,35 +301,29 @@ let package = Package(
         "Messages", "PictureReading", "RPC", "RPCTesting", "SegmentStore", "Similarity",
         "SlaveCloud", "TestSupport", logging,
       ],
-      path: "Tests/ImageSupport", swiftSettings: house),
-    .testTarget(name: "BaseTests", dependencies: ["Base", "TestSupport"], swiftSettings: house),
+      path: "Tests/ImageSupport"),
+    .testTarget(name: "BaseTests", dependencies: ["Base", "TestSupport"]),
     .testTarget(
-      name: "MessagesTests", dependencies: ["Base", "CWire", "Messages", "TestSupport"],
-      swiftSettings: house),
+      name: "MessagesTests", dependencies: ["Base", "CWire", "Messages", "TestSupport"]),
     .testTarget(
-      name: "TransportTests", dependencies: ["Base", "TestSupport", "Transport"],
-      swiftSettings: house),
+      name: "TransportTests", dependencies: ["Base", "TestSupport", "Transport"]),
     .testTarget(
       name: "MonitoringTests",
-      dependencies: ["Base", "Monitoring", "TestSupport", "Transport", metrics],
-      swiftSettings: house),
+      dependencies: ["Base", "Monitoring", "TestSupport", "Transport", metrics]),
     .testTarget(
       name: "RPCTests",
       dependencies: [
         "Base", "CSystem", "CWire", "Messages", "Monitoring", "RPC", "RPCTesting", "TestSupport",
         "Transport", logging,
-      ],
-      swiftSettings: house),
+      ]),
     .testTarget(
       name: "AuditTests",
-      dependencies: ["Audit", "Base", "Messages", "RPC", "RPCTesting", "TestSupport"],
-      swiftSettings: house),
+      dependencies: ["Audit", "Base", "Messages", "RPC", "RPCTesting", "TestSupport"]),
     .testTarget(
-      name: "InteropTests", dependencies: ["Base", "Messages", "RPC", "TestSupport", logging],
-      swiftSettings: house),
+      name: "InteropTests", dependencies: ["Base", "Messages", "RPC", "TestSupport", logging]),
     .testTarget(
       name: "RPCBenchTests", dependencies: ["RPC", "TestSupport", "sfmedir-rpc-bench"],
-      resources: [.copy("Resources/allocations.json")], swiftSettings: house),
+      resources: [.copy("Resources/allocations.json")]),
     .testTarget(
       name: "SegmentStoreTests", dependencies: ["Base", "CSystem", "SegmentStore", "Simulator"],
       swiftSettings: fast),
@@ -359,20 +333,18 @@ let package = Package(
       name: "ConsensusTests",
       dependencies: [
         "Base", "Consensus", "Messages", "Raft", "Replication", "TestSupport", logging,
-      ],
-      swiftSettings: house),
+      ]),
     .testTarget(
       name: "ReplicationTests",
-      dependencies: ["Base", "Raft", "Replication", "SegmentStore", "Simulator"],
-      swiftSettings: house),
+      dependencies: ["Base", "Raft", "Replication", "SegmentStore", "Simulator"]),
     .testTarget(
-      name: "SimulatorTests", dependencies: ["Base", "Raft", "Simulator"], swiftSettings: house),
+      name: "SimulatorTests", dependencies: ["Base", "Raft", "Simulator"]),
     .testTarget(
       name: "FederationTests", dependencies: ["Base", "Federation", "Shadows", "Simulator"],
-      exclude: ["Reference"], resources: [.copy("Resources")], swiftSettings: house),
+      exclude: ["Reference"], resources: [.copy("Resources")]),
     .testTarget(
       name: "ShadowsTests", dependencies: ["Base", "CISAL", "CKernels", "Shadows"],
-      resources: [.copy("Resources")], swiftSettings: house),
+      resources: [.copy("Resources")]),
     .testTarget(
       name: "ImageCipherTests", dependencies: ["Base", "CKernels", "ImageCipher", "TestSupport"],
       swiftSettings: fast),
@@ -382,62 +354,55 @@ let package = Package(
     .testTarget(
       name: "SimilarityTests",
       dependencies: ["Base", "CKernels", "DeepHash", "Imaging", "Similarity"],
-      resources: [.copy("Resources")], swiftSettings: house),
+      resources: [.copy("Resources")]),
     .testTarget(
       name: "DeepHashTests",
       dependencies: ["Base", "CAllocationCount", "CKernels", "DeepHash", "HashTraining"],
-      resources: [.copy("Resources")], swiftSettings: house),
+      resources: [.copy("Resources")]),
     .testTarget(
       name: "HashTrainingTests",
-      dependencies: ["Base", "Campaigns", "DeepHash", "Dicom", "HashTraining", "Imaging"],
-      swiftSettings: house),
+      dependencies: ["Base", "Campaigns", "DeepHash", "Dicom", "HashTraining", "Imaging"]),
     .testTarget(
       name: "EnrollmentTests",
-      dependencies: ["Base", "CWire", "Enrollment", "Messages", "RPC", "TestSupport", logging],
-      swiftSettings: house),
+      dependencies: ["Base", "CWire", "Enrollment", "Messages", "RPC", "TestSupport", logging]),
     .testTarget(
       name: "DaemonSupportTests",
       dependencies: [
         "Base", "CSystem", "DaemonSupport", "Enrollment", "Messages", "Monitoring", "RPC",
         "SegmentStore", "TestSupport", logging,
-      ],
-      swiftSettings: house),
+      ]),
     .testTarget(
       name: "KeyControlTests",
       dependencies: [
         "Audit", "Base", "Campaigns", "DaemonSupport", "Enrollment", "Federation", "KeyControl",
         "Messages", "Monitoring", "RPC", "Simulator", "TestSupport", logging,
       ],
-      resources: [.copy("Resources")], swiftSettings: house),
+      resources: [.copy("Resources")]),
     .testTarget(
       name: "ModelRolloutTests",
       dependencies: [
         "Base", "Campaigns", "Enrollment", "ImagePipeline", "ImageTestSupport", "Messages",
         "ModelRollout", "RPC", "Similarity", "TestSupport",
-      ],
-      swiftSettings: house),
+      ]),
     .testTarget(
       name: "PictureReadingTests",
       dependencies: [
         "ImageTestSupport", "Imaging", "Messages", "PictureReading", "RPC", "Similarity",
         "TestSupport",
-      ],
-      swiftSettings: house),
+      ]),
     .testTarget(
       name: "ImagePipelineTests",
       dependencies: [
-        "Base", "DeepHash", "Dicom", "Enrollment", "ImageCipher", "ImagePipeline",
+        "Base", "DeepHash", "Enrollment", "ImageCipher", "ImagePipeline",
         "ImageTestSupport", "Imaging", "Messages", "RPC", "Similarity", "TestSupport",
-      ],
-      swiftSettings: house),
+      ]),
     .testTarget(
       name: "ImageOwnerTests",
       dependencies: [
         "Base", "Campaigns", "DaemonSupport", "Dicom", "Enrollment", "Federation", "ImageCipher",
         "ImageOwner", "ImagePipeline", "ImageTestSupport", "Imaging", "Messages", "Monitoring",
         "RPC", "Similarity", "TestSupport",
-      ],
-      swiftSettings: house),
+      ]),
     .testTarget(
       name: "ImageUserTests",
       dependencies: [
@@ -445,50 +410,49 @@ let package = Package(
         "ImageTestSupport",
         "ImageUser", "Imaging", "Messages", "Monitoring", "RPC", "Similarity", "TestSupport",
         "Transport",
-      ],
-      swiftSettings: house),
+      ]),
     .testTarget(
-      name: "DicomNetworkTests", dependencies: ["Base", "Dicom", "DicomNetwork", "Transport"],
-      swiftSettings: house),
+      name: "DicomNetworkTests", dependencies: ["Base", "Dicom", "DicomNetwork", "Transport"]),
     .testTarget(
       name: "GatewayTests",
       dependencies: [
         "Base", "DaemonSupport", "Dicom", "DicomNetwork", "Gateway", "Messages", "RPC", "Simulator",
         "TestSupport",
-      ],
-      swiftSettings: house),
+      ]),
     .testTarget(
       name: "SlaveCloudTests",
       dependencies: [
         "Base", "Enrollment", "Messages", "RPC", "RPCTesting", "SegmentStore", "SlaveCloud",
         "TestSupport", logging,
-      ],
-      swiftSettings: house),
+      ]),
     .testTarget(
       name: "MasterCloudTests",
       dependencies: [
         "Base", "Consensus", "Enrollment", "MasterCloud", "Messages", "RPC", "RPCTesting", "Raft",
         "Replication", "SQLite", "SegmentStore", "Shadows", "SlaveCloud", "TestSupport", logging,
-      ],
-      swiftSettings: house),
+      ]),
     .testTarget(
       name: "CommandLineToolTests",
       dependencies: [
         "Base", "Benchmarks", "Campaigns", "ClusterClient", "CommandLineTool", "DaemonSupport",
         "DeepHash", "DevCluster", "HashTraining", "Messages", "ModelCommands", "RPC", "Terminal",
         "TestSupport", argumentParser, logging,
-      ],
-      swiftSettings: house),
+      ]),
     .testTarget(
       name: "ClusterTests",
       dependencies: [
         "Base", "Dicom", "Enrollment", "ImageCipher", "ImagePipeline", "ImageTestSupport",
         "Imaging", "KeyControl", "Messages", "RPC", "Similarity", "TestSupport", logging,
-      ],
-      swiftSettings: house),
+      ]),
   ],
   cLanguageStandard: .gnu17, cxxLanguageStandard: .cxx17
 )
+
+// Swift targets without settings get the common ones. C targets are named like CZlib.
+for target in package.targets where target.swiftSettings == nil {
+  let isC = target.name.hasPrefix("C") && target.name.dropFirst().first?.isUppercase == true
+  if !isC { target.swiftSettings = house }
+}
 
 // SFMEDIR_PART keeps what one part and its tests need: sanitizer and fuzz builds take minutes less.
 let parts = [

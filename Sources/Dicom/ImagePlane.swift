@@ -7,7 +7,7 @@ public enum ImagePlane: String, Sendable, CaseIterable {
   /// Their orientation describes a detector or a probe, not a section of the body.
   private static let projections: Set = ["CR", "DX", "MG", "RF", "XA", "US"]
 
-  /// Nil if the object states no valid orientation. An enhanced object has that of its middle frame.
+  /// Nil if the object states no valid orientation. Of several frames, the middle one counts.
   init?(of set: DataSet) {
     let frames = set.items(DicomTag(0x5200, 0x9230, .sq))
     let groups =

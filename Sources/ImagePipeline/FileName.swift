@@ -1,13 +1,13 @@
 import Base
 
-/// The name under which a file was uploaded. It is checked when it is sealed and when it is opened.
-enum FileName {
+/// The name under which a file was uploaded. Owners and users check it.
+public enum FileName {
   static let maximumBytes = 255
 
   /// The last component of a path. The rest would reveal the owner's folders.
   ///
   /// Empty if the path does not end with a file name.
-  static func last(in path: String) throws(PipelineError) -> String {
+  public static func last(in path: String) throws(PipelineError) -> String {
     let last = path.pathParts.last ?? ""
     let name = String(last)
     if name == "." || name == ".." { return "" }

@@ -33,7 +33,8 @@ import Testing
     #expect(answer.safeName == "01-s087-01010101-a.dcm")
     #expect(
       QueryAnswer.table([answer]).lines()[1]
-        == "   1  very alike  01010101010101010101010101010101  dicom     a.dcm   out/x       study=x"
+        == "   1  very alike  01010101010101010101010101010101  dicom     a.dcm   out/x"
+        + "       study=x"
     )
     let byCode = QueryAnswer(result: result, byCode: true)
     #expect(byCode.line.keys == common + ["distance"] + tagKeys)

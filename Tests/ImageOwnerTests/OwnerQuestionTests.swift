@@ -84,13 +84,12 @@ import Testing
     await fixture.stop()
   }
 
-  /// Each image may have 60 KiB of tags, but a page must fit into one message.
+  /// Each image may have 52 KiB of labels, but a page must fit into one message.
   @Test func pagesFitIntoAMessage() async throws {
     let fixture = try OwnerFixture(network: await .withRealMaster())
-    let tag = Label(key: "k", value: String(repeating: "v", count: 1000))
+    let labels = (0..<52).map { Label(key: "k\($0)", value: String(repeating: "v", count: 1000)) }
     for index in 0..<12 {
-      _ = try await fixture.store(
-        TestImages.png(index), tags: Array(repeating: tag, count: 60))
+      _ = try await fixture.store(TestImages.png(index), labels: labels)
     }
     let pages = try await pages(of: fixture)
     #expect(pages.joined().count == 12)

@@ -11,6 +11,11 @@ import Testing
 private let orientation = DicomTag(0x0020, 0x0037, .ds)
 private let (axial, sagittal) = ("1\\0\\0\\0\\1\\0", "0\\1\\0\\0\\0\\-1")
 
+extension ListedItem {
+  fileprivate var series: SeriesEntry? { if case .series(let entry) = item { entry } else { nil } }
+  fileprivate var file: OwnImage? { if case .file(let image) = item { image } else { nil } }
+}
+
 extension UserFixture {
   fileprivate func items(_ request: ListSeriesRequest, over channel: Channel? = nil) async throws
     -> (items: [ListedItem], more: Bool)
@@ -58,7 +63,11 @@ extension UserFixture {
       into: "research")
     try await fixture.store(
       scan(
-        5, patient: 3, [orientation: axial, .studyDate: "20230301", .accession: "A3", .age: "006M"]),
+        5, patient: 3,
+        [
+          orientation: axial, .studyDate: "20230301", .accession: "A3",
+          .age: "006M",
+        ]),
       labels: ["diagnosis": "C71.1", "grade": "4"], owner: "mo-2")
     try await fixture.store(
       TestImages.png(), name: "knee.png", patient: "png", labels: ["grade": "2"])

@@ -57,7 +57,8 @@ private final class Browser {
   @discardableResult func logIn(_ name: String) async throws -> [String] {
     let (file, person) = (try scan(0, patient: 1), try fixture.network.identity(.reader, name))
     let search = CaseSearch(
-      query: try await fixture.user.caseQuery(file, region: nil),
+      query: try await Query(
+        file: file, QueryImagesHeader(), previewSide: 64, at: fixture.user, for: nil),
       cases: try await fixture.cases(like: file))
     let number = await page.keep(search, for: person)
     let reader = Sessions.Reader(person: person, key: lastingKey)

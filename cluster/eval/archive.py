@@ -3,9 +3,9 @@
 
   archive.py DIR
 
-DIR/manifest.csv has the columns path, group (the patient), modality, plane and region. Each CT slice
-with the region "trunk" is a query. The figure is the share of the five nearest other patients that
-have its modality, plane and region. Files outside the manifest count as wrong results.
+DIR/manifest.csv has the columns path, group (the patient), modality, plane and region. Each CT
+slice with the region "trunk" is a query. The figure is the share of the five nearest other patients
+that have its modality, plane and region. Files outside the manifest count as wrong results.
 SFMEDIR_BIN names the folder of the programs.
 """
 
@@ -49,7 +49,7 @@ def search(rows, paths, *options):
         if (row["modality"], row["region"]) != ("CT", "trunk"):
             continue
         lines = sfmedir("query", path, "-k", NEAREST + 3, *options)
-        found = [rows.get(paths[line["image_id"]], {}) for line in lines if line["type"] == "result"]
+        found = [rows.get(paths[line["image_id"]], {}) for line in lines if "rank" in line]
         others = [one for one in found if one.get("group") != row["group"]][:NEAREST]
         right += sum(all(one.get(key) == row[key] for key in KIND) for one in others)
         wanted += NEAREST

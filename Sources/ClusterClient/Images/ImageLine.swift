@@ -98,8 +98,8 @@ package enum ImageLine {
   package static func labels(_ labels: [Label], searched text: String) -> String {
     let report = (labels[Label.report] ?? "").split(whereSeparator: \.isWhitespace)
     // The catalogue also finds other endings of a word.
-    let stems = text.lowercased().split(whereSeparator: \.isWhitespace).map {
-      $0.prefix(max(4, $0.count - 2))
+    let stems: [String] = text.lowercased().split(whereSeparator: \.isWhitespace).map {
+      String($0.prefix(max(4, $0.count - 2)))
     }
     let found = report.firstIndex { word in stems.contains { word.lowercased().hasPrefix($0) } }
     guard let found else {

@@ -239,7 +239,7 @@ package struct Uploader<Target: UploadTarget>: Sendable {
     let sent = Locked<UInt64>(0)
     do {
       // Check the name first: the owner checks it only after it has received the whole file.
-      _ = try TagLimits.fileName(ofPath: item.path)
+      _ = try FileName.last(in: item.path)
       let reply = try await retrying {
         // A retry sends the file from the start.
         let earlier = sent.withLock { sent in

@@ -38,12 +38,12 @@ struct QueryCommand: ToolCommand {
         sfmedir query case.dcm --open
 
       JSON: a line {"type":"result"} for each result with rank, likeness and similarity (0 to 100; \
-      with --by-code: distance), image_id, owner, frame (from 0), slice (from 1), slices, modality, \
-      plane, patient, labels, file_name, format, width, height, frames, file_bytes, dicom, with \
-      --out path, and error if the original is missing; then one {"type":"summary"} with results, \
-      problems, remarks, own_kind, kind, diagnosis_by_chance, ranked_images, stored_images, \
-      unreadable_pictures, index_problem, montage, seconds. With \
-      --open only one line {"type":"page"} with link, valid_seconds, cases.
+      with --by-code: distance), image_id, owner, frame (from 0), slice (from 1), slices, \
+      modality, plane, patient, labels, file_name, format, width, height, frames, file_bytes, \
+      dicom, with --out path, and error if the original is missing; then one {"type":"summary"} \
+      with results, problems, remarks, own_kind, kind, diagnosis_by_chance, ranked_images, \
+      stored_images, unreadable_pictures, index_problem, montage, seconds. With --open only one \
+      line {"type":"page"} with link, valid_seconds, cases.
 
       Exit codes: 0; 1 some originals are missing; 65 the query is not an image; see \
       docs/command-line.md.
