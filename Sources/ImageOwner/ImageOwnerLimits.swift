@@ -4,7 +4,7 @@ import Glibc
 public struct ImageOwnerLimits: Sendable {
   /// Size of the largest file, in bytes.
   public var maximumImageBytes = 256 << 20
-  /// Number of images that are decoded at the same time.
+  /// Number of processors. The places for uploads and readers follow from it.
   public var workers = max(1, Int(sysconf(Int32(_SC_NPROCESSORS_ONLN))))
   /// Number of uploads that may wait. Further uploads are refused.
   public var queueLimit = 256

@@ -4,7 +4,7 @@ import Glibc
 public struct ImageUserLimits: Sendable {
   /// Size of the largest file in a query or a result, in bytes.
   public var maximumImageBytes = 256 << 20
-  /// Number of queries that are decoded and hashed at the same time.
+  /// Number of processors. The places for readers follow from it.
   public var workers = max(1, Int(sysconf(Int32(_SC_NPROCESSORS_ONLN))))
   /// Number of calls that may wait. Further calls are refused.
   public var queueLimit = 256

@@ -60,7 +60,7 @@ public final class ReaderPool: Sendable {
 
   private let program: String
   private let limits: Limits
-  private let workers: Int
+  private let quickPlaces: Int
   private let quickLane: AdmissionGate
   private let slowLane: AdmissionGate
   private let logger: Logger
@@ -72,10 +72,12 @@ public final class ReaderPool: Sendable {
   public init(
     program: String = installedProgram, workers: Int, limits: Limits = Limits(), logger: Logger
   ) {
-    (self.program, self.workers, self.limits, self.logger) = (program, workers, limits, logger)
-    // One caller never gets all places of a gate.
+    (self.program, self.limits, self.logger) = (program, limits, logger)
+    // With more places than processors, a small file does not wait for the start of a few bombs.
+    quickPlaces = workers + 6
     quickLane = AdmissionGate(
-      name: "files being decoded", places: workers + 1, bytes: 1, queueLimit: 256 + 4 * workers)
+      name: "files being decoded", places: quickPlaces, bytes: 1, queueLimit: 256 + 4 * workers)
+    // One caller never gets all places of a gate.
     slowLane = AdmissionGate(
       name: "large files being decoded", places: min(workers, 4) + 1, bytes: 1,
       queueLimit: 8 * workers)
@@ -89,8 +91,8 @@ public final class ReaderPool: Sendable {
   }
 
   /// Starts readers, so that the first files do not wait. A failure is reported with those files.
-  public func prepare(_ models: [HashModel]) async {
-    for _ in 0..<min(workers, 2) {
+  public func prepare(_ count: Int, with models: [HashModel]) async {
+    for _ in 0..<count {
       let reader = Reader(isBackground: false)
       guard (try? await run(on: reader) { try $0.load(models) }) != nil else { return }
       idle.withLock { $0.append(reader) }
@@ -175,7 +177,7 @@ public final class ReaderPool: Sendable {
       return try process.receive(job)
     }
     if reader.process?.files ?? .max < Self.filesPerReader {
-      idle.withLock { if $0.count < workers + 2 { $0.append(reader) } }
+      idle.withLock { if $0.count < quickPlaces { $0.append(reader) } }
     }
     return reading
   }

@@ -64,7 +64,8 @@ struct ImageOwnerCommand: AsyncParsableCommand {
         let models = ModelSource(model)
         let follower = try await ModelFollower(node, models: models, configuredPath: modelPath)
         let readers = ReaderPool(workers: limits.workers, logger: node.logger)
-        await readers.prepare(models.set.stored)
+        // The command line and the gateway send four files at a time.
+        await readers.prepare(4, with: models.set.stored)
         let owner = ImageOwner(
           identity: node.identity,
           certificateExpiresAtMilliseconds: {

@@ -57,7 +57,7 @@ struct ImageUserCommand: AsyncParsableCommand {
         let models = ModelSource(model)
         let follower = try await ModelFollower(node, models: models, configuredPath: modelPath)
         let readers = ReaderPool(workers: limits.workers, logger: node.logger)
-        await readers.prepare(models.set.searched)
+        await readers.prepare(1, with: models.set.searched)
         let user = ImageUser(
           identity: node.identity,
           certificateExpiresAtMilliseconds: {

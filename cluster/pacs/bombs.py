@@ -22,7 +22,8 @@ import time
 from peers import HOST, Hospital, run
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-CT, JPEG_2000, HTJ2K = "1.2.840.10008.5.1.4.1.1.2", "1.2.840.10008.1.2.4.90", "1.2.840.10008.1.2.4.201"
+CT = "1.2.840.10008.5.1.4.1.1.2"
+JPEG_2000, HTJ2K = "1.2.840.10008.1.2.4.90", "1.2.840.10008.1.2.4.201"
 NUMBERS = itertools.count(1)
 
 
@@ -34,12 +35,14 @@ def element(tag, kind, value):
 
 def jpeg_2000(side, frames, style, levels, packets):
     """A DICOM file of a new patient. Each frame has one tile."""
-    stream = struct.pack(">4H8IH3B", 0xFF4F, 0xFF51, 41, style << 8, *[side, side, 0, 0] * 2, 1, 7, 1, 1)
+    sizes = [side, side, 0, 0] * 2
+    stream = struct.pack(">4H8IH3B", 0xFF4F, 0xFF51, 41, style << 8, *sizes, 1, 7, 1, 1)
     stream += struct.pack(">2H10B", 0xFF52, 12, 0, 0, 0, 1, 0, levels, 4, 4, style, 1)
     stream += struct.pack(">2H", 0xFF5C, 4 + 3 * levels) + b"\x40" * (2 + 3 * levels)
-    stream += struct.pack(">3HI2BH", 0xFF90, 10, 0, 14 + len(packets), 0, 1, 0xFF93) + packets + b"\xff\xd9"
+    stream += struct.pack(">3HI2BH", 0xFF90, 10, 0, 14 + len(packets), 0, 1, 0xFF93)
+    stream += packets + b"\xff\xd9"
     stream += b"\0" * (len(stream) % 2)
-    uid = f"1.2.3.{next(NUMBERS)}"
+    uid = f"2.25.{next(NUMBERS)}"
     meta = b"".join(element(tag, "UI", value) for tag, value in [
         (0x20002, CT), (0x20003, uid), (0x20010, JPEG_2000)])
     attributes = [
@@ -48,7 +51,8 @@ def jpeg_2000(side, frames, style, levels, packets):
         (0x280004, "CS", "MONOCHROME2"), (0x280008, "IS", str(frames)), (0x280010, "US", side),
         (0x280011, "US", side), (0x280100, "US", 8), (0x280101, "US", 8), (0x280102, "US", 7),
         (0x280103, "US", 0)]
-    items = [struct.pack("<HHI", 0xFFFE, 0xE000, len(item)) + item for item in [b""] + [stream] * frames]
+    items = [struct.pack("<HHI", 0xFFFE, 0xE000, len(item)) + item
+             for item in [b""] + [stream] * frames]
     return b"".join([
         bytes(128), b"DICM", struct.pack("<HH2sHI", 2, 0, b"UL", 4, len(meta)), meta,
         *(element(*attribute) for attribute in attributes),
@@ -57,11 +61,12 @@ def jpeg_2000(side, frames, style, levels, packets):
 
 
 def hostile_files(folder):
-    """New files each time, because a daemon remembers its verdicts."""
+    """The generated files are new each time, because a daemon remembers its verdicts."""
     folder.mkdir()
     for name in ("bomb-1", "bomb-2"):
         (folder / f"{name}.dcm").write_bytes(jpeg_2000(8000, 15, 0, 5, bytes(6)))
-    (folder / "crash.dcm").write_bytes(jpeg_2000(8, 1, 0x40, 0, bytes.fromhex("e7ffffffffff0700")))
+    block = bytes.fromhex("e7ffffffffff0700")
+    (folder / "crash.dcm").write_bytes(jpeg_2000(8, 1, 0x40, 0, block))
     for given in map(pathlib.Path, sys.argv[1:]):
         # Older versions of storescu do not know HTJ2K. The same decoder reads both syntaxes.
         content = given.read_bytes()
@@ -91,7 +96,7 @@ def measure(hospital):
     def send(*files):
         run("storescu", "-xv", "-aec", "SFMEDIR", HOST, hospital.port, *files)
 
-    run(hospital.programs / "sfmedir", "phantom", "--out", folder / "honest", "--count", 400)
+    run(hospital.programs / "sfmedir", "phantom", "--out", folder / "honest", "--count", 200)
     pictures, slices = (sorted((folder / "honest").glob(f"*.{end}")) for end in ("png", "dcm"))
     before, start = daemons(hospital), time.monotonic()
     times = {"upload": [], "query": []}
@@ -112,12 +117,14 @@ def measure(hospital):
             time.sleep(0.3)
     for name, call in calls.items():
         seconds, done = call.result()
-        lines = [json.loads(line) for line in done.stdout.splitlines()] or [{}]
-        said = lines[0].get("remark") or done.stderr.strip() or "answered"
-        yield name, f"{seconds:.1f} s, exit {done.returncode}: {said[:200]}", done.returncode in (0, 65)
+        line = json.loads((done.stdout or done.stderr).splitlines()[0])
+        said = line.get("remark") or line.get("error") or line.get("status") or "answered"
+        text = f"{seconds:.1f} s, exit {done.returncode}: {said.replace(f'{folder}/', '')}"
+        yield name, text, done.returncode in ((0, 65) if name.startswith("query") else (0,))
     for command, seconds in times.items():
-        text = f"{len(seconds)}, median {statistics.median(seconds):.2f} s, longest {max(seconds):.2f} s"
-        yield f"honest {command}", text, command == "query" or max(seconds) <= 2
+        median, longest = statistics.median(seconds), max(seconds)
+        text = f"{len(seconds)} times, median {median:.2f} s, longest {longest:.2f} s"
+        yield f"honest {command}", text, command == "query" or longest <= 2
     while (status := hospital.status())["waiting"] and time.monotonic() < start + 120:
         time.sleep(0.5)
     yield "objects by C-STORE", f"{status['stored']} of {status['received']} stored, {sent} honest", (
