@@ -127,8 +127,8 @@ def measure(hospital):
         yield f"honest {command}", text, command == "query" or longest <= 2
     while (status := hospital.status())["waiting"] and time.monotonic() < start + 120:
         time.sleep(0.5)
-    yield "objects by C-STORE", f"{status['stored']} of {status['received']} stored, {sent} honest", (
-        status["stored"] >= sent)
+    text = f"{status['stored']} of {status['received']} stored, {sent} of them honest"
+    yield "objects by C-STORE", text, status["stored"] >= sent
     yield f"spool after {time.monotonic() - start:.0f} s", (
         f"{status['waiting']} waiting, {status['refused']} refused"), not status["waiting"]
     yield "daemons that ended", len(before - daemons(hospital)), before <= daemons(hospital)
