@@ -104,10 +104,10 @@ struct BenchAuditCommand: ToolCommand {
         group.addTask {
           let query = SimilarityQuery(
             channel: try connection.imageUser(), timeouts: CallTimeouts(),
-            QueryImagesHeader(count: 10, withImages: originals, everyPicture: true))
+            QueryImagesHeader(count: 10, withImages: originals, everySeries: true))
           for number in 0..<Self.queriesOfClient {
             let item = items[(client * Self.queriesOfClient + number) % items.count]
-            try await query.run(path: item.path, sizeBytes: item.sizeBytes) { result, call in
+            try await query.run(.file(item.path, sizeBytes: item.sizeBytes)) { result, call in
               guard result.imageStatus == 0 else {
                 throw CommandFailure(.unavailable, result.problem)
               }

@@ -60,3 +60,33 @@ struct CatalogueFile {
     return studyName + [uid]
   }
 }
+
+/// Collects from the files of a series what filters and words can find.
+struct SeriesTerms {
+  var facets: Set<Facet> = []
+  private(set) var texts: [String]
+  /// Each pair once, as far as they fit into an entry.
+  private(set) var labels: [Label] = []
+  private var labelBytes = 0
+
+  private static let maximumLabelBytes = 64 << 10
+
+  init(_ central: OwnImage) {
+    let tags = central.tags ?? ImageTags()
+    texts =
+      tags.dicom.map {
+        [$0.modality, $0.plane, $0.bodyPart, $0.studyDescription, $0.seriesDescription]
+      }
+      ?? [tags.fileName]
+    add(central)
+  }
+
+  mutating func add(_ image: OwnImage) {
+    for label in image.tags?.labels ?? [] where !facets.contains(Facet(label)) {
+      texts.append(label.value)
+      labelBytes += label.key.utf8.count + label.value.utf8.count + 16
+      if labelBytes <= Self.maximumLabelBytes { labels.append(label) }
+    }
+    facets.formUnion(Facet.all(of: image))
+  }
+}

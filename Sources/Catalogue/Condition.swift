@@ -64,6 +64,9 @@ package struct Condition: Sendable {
   private(set) var dates: ClosedRange<UInt32>?
   /// A series can have slices in several planes, so a ranking checks each. Nil admits all.
   private(set) var planes: Set<UInt8>?
+  /// The filter also admits files without a modality, because they may be of one that it names.
+  /// Only their likeness speaks for that.
+  let prefersModality: Bool
 
   static let lastDate: UInt32 = 99_999_999
   private static let maximumBytes = 4096
@@ -78,6 +81,7 @@ package struct Condition: Sendable {
     }
     try require(
       filter.encoded().count <= Self.maximumBytes, "a filter may have \(Self.maximumBytes) bytes")
+    prefersModality = filter.modalities.contains("")
     let lists: [(Facet.Kind, [String])] = [
       (.modality, filter.modalities), (.plane, filter.planes), (.bodyPart, filter.bodyParts),
       (.sex, filter.sexes), (.collection, filter.collections), (.patient, filter.patients),

@@ -88,7 +88,8 @@ package actor ImageIndex {
     let slices = pictures.isEmpty ? 0 : max(1, image.tags?.frames ?? 1)
     let place = SeriesPlace(
       series: try catalogue().insert(CatalogueFile(id: id, image: image, slices: slices)),
-      plane: Condition.number(ofPlane: image.tags?.dicom?.plane ?? ""))
+      plane: Condition.number(ofPlane: image.tags?.dicom?.plane ?? ""),
+      hasModality: image.tags?.dicom?.modality.isEmpty == false)
     var failures: UInt64 = 0
     for picture in pictures {
       do throws(SealedRecordError) {
@@ -122,7 +123,9 @@ package actor ImageIndex {
   /// The pictures of the series that meet the condition, as they are now.
   package func pictures(meeting condition: Condition) throws -> SearchedPictures {
     let series = condition.admitsAll ? nil : try committed().numbers(meeting: condition)
-    return tables.pictures(in: SearchScope(series: series, planes: condition.planes))
+    return tables.pictures(
+      in: SearchScope(
+        series: series, planes: condition.planes, prefersModality: condition.prefersModality))
   }
 
   /// A picture of the image, or nil if searches do not find it.

@@ -14,8 +14,8 @@ final class SQLiteCatalogue: Catalogue {
   private var changed: Set<Int64> = []
   private var lastNumber: Int64 = 0
 
-  /// Limits for a series whose files all differ. They bound the size of its entry.
-  private static let (maximumVariants, maximumLabelBytes, maximumReports) = (256, 64 << 10, 8)
+  /// Limits for a series whose files all differ. They bound the work for it, and its entry.
+  private static let (maximumVariants, maximumReports) = (10_000, 8)
 
   init() throws {
     database = try Database.inMemory()
@@ -147,28 +147,24 @@ final class SQLiteCatalogue: Catalogue {
     }
     let pictures = files.contains { $0.slices > 0 } ? files.filter { $0.slices > 0 } : files
     let central = pictures[pictures.count / 2]
-    var variants: Set<Int64> = []
-    let images = try ([central] + files).filter { variants.insert($0.variant).inserted }
-      .prefix(Self.maximumVariants).map { try image(inRow: $0.row) }
     var entry = SeriesEntry(
       files: UInt64(files.count), bytes: files.reduce(0) { $0.addingClamped(UInt64($1.bytes)) },
       slices: files.reduce(0) { $0 + UInt64($1.slices) })
-    var room = Self.maximumLabelBytes
-    for label in images.flatMap({ $0.tags?.labels ?? [] })
-    where room > 0 && !entry.labels.contains(where: { Facet($0) == Facet(label) }) {
-      entry.labels.append(label)
-      room -= label.key.utf8.count + label.value.utf8.count + 64
+    let first = try image(inRow: central.row)
+    var terms = SeriesTerms(first)
+    var variants: Set = [central.variant]
+    for file in files where variants.count < Self.maximumVariants {
+      if variants.insert(file.variant).inserted { terms.add(try image(inRow: file.row)) }
     }
+    entry.labels = terms.labels
     let reports = try database.all(
       """
       SELECT hash FROM series JOIN reports USING (study) WHERE number = ? AND files > 0
       ORDER BY text LIMIT \(Self.maximumReports)
       """, [key]
     ) { String($0.integer(0)) }
-    var facets = Set(images.flatMap(Facet.all))
-    if !reports.isEmpty { facets.insert(Facet(.labelKey, Label.report)) }
-    let tags = images[0].tags ?? ImageTags()
-    let date = min(UInt32(tags.dicom?.studyDate ?? "") ?? 0, Condition.lastDate)
+    if !reports.isEmpty { terms.facets.insert(Facet(.labelKey, Label.report)) }
+    let date = min(UInt32(first.tags?.dicom?.studyDate ?? "") ?? 0, Condition.lastDate)
     let position = Self.positions(on: date).upperBound - number
     try database.query(
       """
@@ -177,17 +173,10 @@ final class SQLiteCatalogue: Catalogue {
       """,
       [
         .integer(position), .integer(central.row), .blob(entry.encoded()),
-        .text(facets.map(Self.token).joined(separator: " ")),
-        .text(Self.words(of: tags, entry.labels)), .text(reports.joined(separator: " ")), key,
+        .text(terms.facets.map(Self.token).joined(separator: " ")),
+        .text(terms.texts.joined(separator: "\n")), .text(reports.joined(separator: " ")), key,
       ])
     return position
-  }
-
-  private static func words(of tags: ImageTags, _ labels: [Label]) -> String {
-    let texts = tags.dicom.map {
-      [$0.modality, $0.plane, $0.bodyPart, $0.studyDescription, $0.seriesDescription]
-    }
-    return ((texts ?? [tags.fileName]) + labels.map(\.value)).joined(separator: "\n")
   }
 
   // MARK: Reads

@@ -41,7 +41,7 @@ struct Labelling: Sendable {
       return try await label(image: owner.naming.imageID(fileDigest: digest).bytes, request.labels)
     case .uid(let uid) where !uid.isEmpty:
       return try await label(
-        [.study, .series, .instance].map { Group(attribute: $0, value: uid) }, request)
+        [.study, .series, .instance, .accession].map { Group(attribute: $0, value: uid) }, request)
     case .accession(let number) where !number.isEmpty:
       return try await label([Group(attribute: .accession, value: number)], request)
     default:

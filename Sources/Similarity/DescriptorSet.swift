@@ -32,9 +32,12 @@ public struct DescriptorSet: Sendable {
     public var patient: UInt64
     public var series: UInt32
     public var distance: Int
+    /// The scope has put it behind all others.
+    var isPostponed = false
 
     public static func < (left: Match, right: Match) -> Bool {
-      (left.distance, left.image, left.frame) < (right.distance, right.image, right.frame)
+      guard left.isPostponed == right.isPostponed else { return right.isPostponed }
+      return (left.distance, left.image, left.frame) < (right.distance, right.image, right.frame)
     }
   }
 
@@ -143,8 +146,8 @@ public struct DescriptorSet: Sendable {
     }
   }
 
-  /// The distance of a picture outside the scope. The largest real one is 64 * 254^2.
-  private static let excluded: UInt32 = 1 << 23
+  /// Marks in the bits above a distance, which is at most 64 * 254^2.
+  private static let (postponed, excluded): (UInt32, UInt32) = (1 << 22, 1 << 23)
 
   private func distances(to query: DescriptorQuery, in scope: SearchScope) -> [UInt32] {
     let room = chunks.count * Chunk.entryCount
@@ -152,9 +155,13 @@ public struct DescriptorSet: Sendable {
       for (number, chunk) in chunks.enumerated() {
         let start = distances.baseAddress! + number * Chunk.entryCount
         chunk.distances(to: query, into: start)
-        if scope.admitsAll { continue }
-        for (entry, place) in chunk.places.enumerated() where !scope.admits(place) {
-          start[entry] = Self.excluded
+        if scope.treatsAllAlike { continue }
+        for (entry, place) in chunk.places.enumerated() {
+          if !scope.admits(place) {
+            start[entry] = Self.excluded
+          } else if scope.postpones(place, at: start[entry]) {
+            start[entry] |= Self.postponed
+          }
         }
       }
       written = count
@@ -170,7 +177,8 @@ public struct DescriptorSet: Sendable {
       matches.append(
         Match(
           image: chunk.images[entry], frame: chunk.frames[entry], patient: chunk.patients[entry],
-          series: chunk.places[entry].series, distance: Int(distance)))
+          series: chunk.places[entry].series, distance: Int(distance & ~Self.postponed),
+          isPostponed: distance >= Self.postponed))
     }
     return matches.sorted()
   }

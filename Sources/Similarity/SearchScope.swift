@@ -1,9 +1,12 @@
-/// The series of a picture, and the plane in which it lies. The catalogue gives both numbers.
+/// What the catalogue says about a picture. It chooses the numbers of series and planes.
 public struct SeriesPlace: Sendable, Equatable {
   public var series: UInt32
   public var plane: UInt8
+  public var hasModality: Bool
 
-  public init(series: UInt32 = 0, plane: UInt8 = 0) { (self.series, self.plane) = (series, plane) }
+  public init(series: UInt32 = 0, plane: UInt8 = 0, hasModality: Bool = false) {
+    (self.series, self.plane, self.hasModality) = (series, plane, hasModality)
+  }
 }
 
 /// Numbers of series, with one bit for each number up to the largest.
@@ -30,13 +33,21 @@ public struct SearchScope: Sendable {
   /// A bit for each plane.
   private let planes: UInt64
 
+  private let prefersModality: Bool
+
   /// Nil admits all series, or all planes.
-  public init(series: SeriesSet? = nil, planes: Set<UInt8>? = nil) {
+  /// - Parameter prefersModality: pictures without a modality come last if they are hardly alike.
+  public init(series: SeriesSet? = nil, planes: Set<UInt8>? = nil, prefersModality: Bool = false) {
     self.series = series
     self.planes = planes?.reduce(0) { $0 | 1 << UInt64($1) } ?? .max
+    self.prefersModality = prefersModality
   }
 
-  var admitsAll: Bool { series == nil && planes == .max }
+  var treatsAllAlike: Bool { series == nil && planes == .max && !prefersModality }
+
+  func postpones(_ place: SeriesPlace, at distance: UInt32) -> Bool {
+    prefersModality && !place.hasModality && Likeness(distance: Int(distance)) == .hardlyAlike
+  }
 
   func admits(_ place: SeriesPlace) -> Bool {
     planes >> UInt64(place.plane) & 1 == 1 && series?.contains(place.series) != false

@@ -43,16 +43,16 @@ import Testing
     #expect(command.parallel == 8)
     #expect(command.connection.config == "c.toml")
     #expect(command.connection.timeouts == CallTimeouts(chosenSeconds: 5))
-    let tags = try UploadCommand.tags(command.tagTexts)
-    #expect(tags.map(\.key) == ["x", "y"])
-    #expect(tags.map(\.value) == ["1", "a=b"])
+    let labels = try LabelCommand.labels(command.label)
+    #expect(labels.map(\.key) == ["x", "y"])
+    #expect(labels.map(\.value) == ["1", "a=b"])
   }
 
   /// The owner would refuse them only after it has received the first file.
-  @Test func tagsThatTheOwnerWouldRefuseAreUsageErrors() {
-    let long = "k=" + String(repeating: "v", count: 1024)
-    for tags in [Array(repeating: "a=b", count: 65), [long], ["a=\0"]] {
-      #expect(throws: ValidationError.self) { try UploadCommand.tags(tags) }
+  @Test func labelsThatTheOwnerWouldRefuseAreUsageErrors() {
+    let long = "k=" + String(repeating: "v", count: 1025)
+    for labels in [Array(repeating: "a=b", count: 65), [long], ["a=\0"]] {
+      #expect(throws: ValidationError.self) { try LabelCommand.labels(labels) }
     }
     #expect(exitCode("upload a --label \(long)") == 64)
   }
@@ -60,8 +60,8 @@ import Testing
   /// "=" and the combining mark after it form one `Character`.
   @Test func valuesMayStartWithACombiningMark() throws {
     let text = "name=\u{301}x"
-    let tag = try #require(try UploadCommand.tags([text]).first)
-    #expect(tag.key == "name" && tag.value == "\u{301}x")
+    let label = try #require(try LabelCommand.labels([text]).first)
+    #expect(label.key == "name" && label.value == "\u{301}x")
     let metadata = try #require(try RPCCallCommand.metadata([text]).first)
     #expect(metadata.key == "name" && metadata.value == Array("\u{301}x".utf8))
   }
@@ -80,7 +80,7 @@ import Testing
 
   @Test func queryOptions() throws {
     let command = try parse("query i.png -k 7 --out o --montage m.png", QueryCommand.self)
-    #expect(command.image == "i.png")
+    #expect(command.query == "i.png")
     #expect(command.count == 7)
     #expect(command.out == "o")
     #expect(command.montage == "m.png")
@@ -162,7 +162,7 @@ import Testing
     "get 00112233445566778899aabbccddeeff -o - --json", "dev up --slaves 2",
     "dev up --threshold 3", "dev up --threshold 3 --shadows 3", "dev up --threshold 3 --shadows 6",
     "dev up --threshold 9 --shadows 10 --slaves 10", "keys rotate master", "nonsense",
-    "ls --timeout 0", "ls --all --removed", "rm --erase", "rm --owner mo-1",
+    "ls --timeout 0", "ls --sex F --removed", "rm --erase", "rm --owner mo-1",
     "rm --undo --erase 00112233445566778899aabbccddeeff",
     "rm --wait 00112233445566778899aabbccddeeff",
     "rm --erase --owner mo-1 00112233445566778899aabbccddeeff", "keys retire image",
@@ -208,7 +208,7 @@ import Testing
 
   @Test func allCommandsHaveJSONAndAnExample() {
     let all = commands(below: SFMedIR.self)
-    #expect(all.count == 109)
+    #expect(all.count == 108)
     for command in all {
       let help = command.helpMessage(columns: 100)
       #expect(help.contains("--json"), "\(command)")

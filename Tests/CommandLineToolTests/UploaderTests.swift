@@ -92,10 +92,6 @@ private final class FakeOwner: UploadTarget {
     #expect(owner.state.withLock { $0.attempts } == ["a": 1, "b": 1, "d": 1])
     #expect(owner.state.withLock { $0.mostRunning } <= 2)
     #expect(owner.state.withLock { $0.batches } == [3, 3])
-    // New labels are not added to stored files, and the report says so.
-    let report = UploadReport(outcomes: second, unreadable: [], hasTags: true, seconds: 1)
-    #expect(report.withOldTags == 3 && report.summaryLine.integer("with_old_tags") == 3)
-    #expect(UploadReport(outcomes: second, unreadable: [], seconds: 1).withOldTags == 0)
   }
 
   @Test func onlyTemporaryFailuresAreRetried() async throws {

@@ -2,8 +2,10 @@ import Base
 import Dicom
 import Enrollment
 import ImageTestSupport
+import Imaging
 import Messages
 import RPC
+import TestSupport
 import Testing
 
 @testable import ImageUser
@@ -157,6 +159,7 @@ extension UserFixture {
 
   @Test func aLongListHasEachSeriesOnceAndALimitCutsIt() async throws {
     let fixture = try UserFixture()
+    fixture.master.sendChanges(inMessagesOf: 50)
     let long = String(repeating: "word ", count: 1000)
     for patient in 1...250 { try await fixture.store(report(long, patient: patient)) }
     #expect(try await Set(fixture.patients(.init())).count == 250)
@@ -185,6 +188,24 @@ extension UserFixture {
     let reference = try await fixture.store(
       scan(4, patient: 1, [.modality: "CT", orientation: sagittal]))
     #expect(try await !fixture.search(query).results.contains { $0.imageID == reference.bytes })
+    await fixture.stop()
+  }
+
+  @Test func aPictureWithoutAModalityComesLastUnlessItIsAlike() async throws {
+    let fixture = try UserFixture()
+    let copy = PngEncoder.encode(try ImageDecoder.decode(scan(0, patient: 1)).image)
+    try await fixture.store(copy, patient: "copy")
+    for index in 1...8 { try await fixture.store(TestImages.png(index), patient: "png \(index)") }
+    try await fixture.store(TestImages.jpeg, patient: "photo")
+    // A slice of noise, which is less alike than any of the pictures.
+    var noise = try DicomObject(scan(9, patient: 2)).dataSet
+    noise.set(.pixelData, bytes: SeededEntropy(seed: 1).bytes(64 * 64 * 2))
+    try await fixture.store(noise.file())
+    let results = try await fixture.search(scan(0, patient: 1), count: 20).results
+    let place = try #require(results.firstIndex { $0.tags?.patient == "ID-2" })
+    #expect(results.first?.tags?.patient == "copy" && results.count == 11 && place < 10)
+    #expect(results[..<place].allSatisfy { $0.likeness != .hardlyAlike })
+    #expect(results[(place + 1)...].contains { $0.similarity > results[place].similarity })
     await fixture.stop()
   }
 

@@ -179,11 +179,15 @@ private let lastingKey = PeerKey(digest: [1], expiresAtMilliseconds: .max)
     // Downloads and queries share a limit of the same size.
     for index in [0, 1, 2, 3, 4, 0] { _ = try await browser.fixture.get(ids[index].bytes) }
     let call = try await browser.fixture.open(scan(0, patient: 1), count: 7, withImages: true) {
-      $0.everySeries = true
+      $0.byCode = true
     }
     var files = 0
     while let answer = try await browser.fixture.next(call) { files += answer.file.isEmpty ? 0 : 1 }
     #expect(files == (part == "HEAD" ? 5 : 7))
+    let drawn = try await browser.fixture.search(scan(0, patient: 1), count: 7) {
+      ($0.byCode, $0.withPreviews) = (true, true)
+    }
+    #expect(drawn.results.count { $0.preview?.samples.count == 64 * 64 } == files)
     if part == "HEAD" {
       #expect(await browser.fixture.refusalOfGet(ids[5].bytes)?.reason == "HeadOfOtherSite")
     }

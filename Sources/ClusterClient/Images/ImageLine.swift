@@ -49,9 +49,8 @@ package enum ImageLine {
   /// If the files of a series differ, their values are joined by commas.
   package static func object(_ labels: [Label]) -> JSONObject {
     var pairs = JSONObject()
-    for label in labels {
-      let values = labels.filter { $0.key == label.key }.map(\.value)
-      pairs[label.key] = .string(values.joined(separator: ", "))
+    for (key, group) in Dictionary(grouping: labels, by: \.key).sorted(by: { $0.key < $1.key }) {
+      pairs[key] = .string(group.map(\.value).joined(separator: ", "))
     }
     return pairs
   }

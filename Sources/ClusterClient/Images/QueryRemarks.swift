@@ -50,7 +50,7 @@ package enum QueryRemarks {
   /// What the kind of the query has left out, or nil.
   package static func ownKind(_ summary: QuerySummary) -> String? {
     guard let kind = summary.ownKind?.kind, !kind.isEmpty else { return nil }
-    return "Compared only with \(printable(kind)) and with pictures that state no kind; "
+    return "Compared only with \(printable(kind)), and with pictures that state no modality; "
       + "--any-kind compares all."
   }
 
