@@ -51,7 +51,8 @@ struct PreparedFile {
   private mutating func describePictures(_ reading: Reading) {
     let size = reading.pictures.last?.storedSize ?? (0, 0)
     let isCase = reading.pictures.contains { $0.exclusion == nil }
-    let exclusion = isCase ? "" : reading.pictures.first?.exclusion?.description
+    let exclusion =
+      isCase ? "" : (reading.exclusion ?? reading.pictures.first?.exclusion)?.description
     // A decoder's message may quote the file, so other sites do not get it.
     let noCase = exclusion ?? "it has no usable picture"
     (contents.shared.width, contents.shared.height, contents.shared.noCase) = (
