@@ -16,7 +16,8 @@ public struct ImageOwnerLimits: Sendable {
   public init() {}
 
   /// Number of uploads in progress. While some are encrypted, others are transferred.
-  var imagesInWork: Int { workers * 4 }
+  /// The minimum leaves places beside a gateway and an uploader that each send four bombs.
+  var imagesInWork: Int { max(16, workers * 4) }
 
   /// Limit for files and encrypted images in memory. Decoded pictures are in the readers.
   var memoryBytes: Int { max(1 << 30, Self.memoryBytes(ofFile: maximumImageBytes)) }

@@ -74,13 +74,13 @@ public final class ReaderPool: Sendable {
   ) {
     (self.program, self.limits, self.logger) = (program, limits, logger)
     // With more places than processors, a small file does not wait for the start of a few bombs.
-    quickPlaces = workers + 6
+    quickPlaces = workers + 10
     quickLane = AdmissionGate(
       name: "files being decoded", places: quickPlaces, bytes: 1, queueLimit: 256 + 4 * workers)
     // One caller never gets all places of a gate.
     slowLane = AdmissionGate(
       name: "large files being decoded", places: min(workers, 4) + 1, bytes: 1,
-      queueLimit: 8 * workers)
+      queueLimit: max(16, 8 * workers))
   }
 
   /// Throws unless the installed reader starts and confines itself. Blocks.

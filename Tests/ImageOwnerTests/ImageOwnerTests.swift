@@ -264,17 +264,17 @@ final class OwnerFixture: Sendable {
     }
     let gate = TestGate()
     fixture.master.stop(MasterCloudMethods.putImage, at: gate)
-    // One worker allows four images in work. One caller gets three of these places.
-    let uploads = (0..<4).map { index in
+    // One worker allows 16 images in work. One caller gets 12 of these places.
+    let uploads = (0..<13).map { index in
       Task { try await fixture.store(TestImages.png(index)) }
     }
     let inWork = fixture.owner.imagesInWork
-    #expect(await eventually { inWork.load.places == 3 && inWork.load.waiting == 1 })
-    let error = await fixture.refusal(TestImages.png(9))
+    #expect(await eventually { inWork.load.places == 12 && inWork.load.waiting == 1 })
+    let error = await fixture.refusal(TestImages.png(13))
     #expect((error?.code, error?.reason) == (.resourceExhausted, "QueueFull"))
     gate.open()
     for upload in uploads { _ = try await upload.value }
-    #expect(fixture.master.images().count == 4)
+    #expect(fixture.master.images().count == 13)
     await fixture.stop()
   }
 
