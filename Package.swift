@@ -401,6 +401,7 @@ let package = Package(
       dependencies: [
         "Base", "Campaigns", "DaemonSupport", "Dicom", "Enrollment", "Federation", "ImageCipher",
         "ImageOwner", "ImagePipeline", "ImageTestSupport", "Imaging", "Messages", "Monitoring",
+        "PictureReading",
         "RPC", "Similarity", "TestSupport",
       ]),
     .testTarget(

@@ -53,6 +53,7 @@ enum AuditPolicy {
     ImageUserMethods.similar.name: ("searched", .query),
     ImageUserMethods.getImage.name: ("opened", .sent),
     MasterCloudMethods.fetchImage.name: ("opened", .sent),
+    MasterCloudMethods.reportResults.name: ("opened", .sent),
     ImageOwnerMethods.storeImage.name: ("stored", .received),
     MasterCloudMethods.putImage.name: ("stored", .received),
     ImageOwnerMethods.checkImages.name: ("checked", .query),

@@ -98,7 +98,7 @@ int sfm_sandbox_limit_files(const char *readable, const char *writable) {
       .handled_access_fs = (2 * LANDLOCK_ACCESS_FS_MAKE_SYM - 1) | truncating};
   int rules = (int)syscall(SYS_landlock_create_ruleset, &handled, sizeof handled, 0);
   if (rules < 0) return errno;
-  // DCMTK loads its dictionary, and libdispatch reads the state of its threads. Landlock refuses
+  // Libraries load time zones, and libdispatch reads the state of its threads. Landlock refuses
   // the memory, the environment and the descriptors of other processes in /proc.
   const char *folders[] = {readable, "/usr/share", "/proc", "/sys/devices/system/cpu"};
   for (size_t at = 0; readable && at < COUNT(folders); at++) {

@@ -727,6 +727,51 @@ void   sfmedir__v1__fetch_regions_request__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__fetch_regions_request__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   sfmedir__v1__report_results_request__init
+                     (Sfmedir__V1__ReportResultsRequest         *message)
+{
+  static const Sfmedir__V1__ReportResultsRequest init_value = SFMEDIR__V1__REPORT_RESULTS_REQUEST__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__report_results_request__get_packed_size
+                     (const Sfmedir__V1__ReportResultsRequest *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__report_results_request__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__report_results_request__pack
+                     (const Sfmedir__V1__ReportResultsRequest *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__report_results_request__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__report_results_request__pack_to_buffer
+                     (const Sfmedir__V1__ReportResultsRequest *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__report_results_request__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__ReportResultsRequest *
+       sfmedir__v1__report_results_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__ReportResultsRequest *)
+     protobuf_c_message_unpack (&sfmedir__v1__report_results_request__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__report_results_request__free_unpacked
+                     (Sfmedir__V1__ReportResultsRequest *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__report_results_request__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   sfmedir__v1__described_regions__init
                      (Sfmedir__V1__DescribedRegions         *message)
 {
@@ -3015,6 +3060,44 @@ const ProtobufCMessageDescriptor sfmedir__v1__fetch_regions_request__descriptor 
   sfmedir__v1__fetch_regions_request__field_indices_by_name,
   1,  sfmedir__v1__fetch_regions_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__fetch_regions_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__report_results_request__field_descriptors[1] =
+{
+  {
+    "image_ids",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__ReportResultsRequest, n_image_ids),
+    offsetof(Sfmedir__V1__ReportResultsRequest, image_ids),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__report_results_request__field_indices_by_name[] = {
+  0,   /* field[0] = image_ids */
+};
+static const ProtobufCIntRange sfmedir__v1__report_results_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__report_results_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ReportResultsRequest",
+  "ReportResultsRequest",
+  "Sfmedir__V1__ReportResultsRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ReportResultsRequest),
+  1,
+  sfmedir__v1__report_results_request__field_descriptors,
+  sfmedir__v1__report_results_request__field_indices_by_name,
+  1,  sfmedir__v1__report_results_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__report_results_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__described_regions__field_descriptors[6] =
@@ -5845,7 +5928,7 @@ const ProtobufCEnumDescriptor sfmedir__v1__shadow_state__descriptor =
   sfmedir__v1__shadow_state__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__master_cloud__method_descriptors[27] =
+static const ProtobufCMethodDescriptor sfmedir__v1__master_cloud__method_descriptors[28] =
 {
   { "PutImage", &sfmedir__v1__put_image_header__descriptor, &sfmedir__v1__put_image_reply__descriptor },
   { "HasImages", &sfmedir__v1__has_images_request__descriptor, &sfmedir__v1__has_images_reply__descriptor },
@@ -5853,6 +5936,7 @@ static const ProtobufCMethodDescriptor sfmedir__v1__master_cloud__method_descrip
   { "FetchImage", &sfmedir__v1__fetch_image_request__descriptor, &sfmedir__v1__fetch_image_header__descriptor },
   { "StreamChanges", &sfmedir__v1__stream_changes_request__descriptor, &sfmedir__v1__image_changes__descriptor },
   { "FetchRegions", &sfmedir__v1__fetch_regions_request__descriptor, &sfmedir__v1__image_regions__descriptor },
+  { "ReportResults", &sfmedir__v1__report_results_request__descriptor, &sfmedir__v1__empty__descriptor },
   { "DeleteImage", &sfmedir__v1__delete_image_request__descriptor, &sfmedir__v1__delete_image_reply__descriptor },
   { "RestoreImage", &sfmedir__v1__delete_image_request__descriptor, &sfmedir__v1__delete_image_reply__descriptor },
   { "ListRecords", &sfmedir__v1__list_records_request__descriptor, &sfmedir__v1__list_images_reply__descriptor },
@@ -5876,33 +5960,34 @@ static const ProtobufCMethodDescriptor sfmedir__v1__master_cloud__method_descrip
   { "ListOwners", &sfmedir__v1__empty__descriptor, &sfmedir__v1__list_owners_reply__descriptor },
 };
 const unsigned sfmedir__v1__master_cloud__method_indices_by_name[] = {
-  22,        /* AcceptState */
-  19,        /* AddSlave */
-  10,        /* CheckExcluded */
-  15,        /* ClusterStatus */
-  23,        /* CopyState */
-  12,        /* CountCodes */
-  6,        /* DeleteImage */
-  16,        /* ExplainImage */
+  23,        /* AcceptState */
+  20,        /* AddSlave */
+  11,        /* CheckExcluded */
+  16,        /* ClusterStatus */
+  24,        /* CopyState */
+  13,        /* CountCodes */
+  7,        /* DeleteImage */
+  17,        /* ExplainImage */
   3,        /* FetchImage */
   5,        /* FetchRegions */
   1,        /* HasImages */
-  17,        /* ListEndangered */
-  14,        /* ListImages */
-  24,        /* ListMasters */
-  26,        /* ListOwners */
-  8,        /* ListRecords */
+  18,        /* ListEndangered */
+  15,        /* ListImages */
+  25,        /* ListMasters */
+  27,        /* ListOwners */
+  9,        /* ListRecords */
   0,        /* PutImage */
-  20,        /* RemoveSlave */
-  9,        /* ResealImage */
-  7,        /* RestoreImage */
+  21,        /* RemoveSlave */
+  6,        /* ReportResults */
+  10,        /* ResealImage */
+  8,        /* RestoreImage */
   2,        /* SearchImages */
-  11,        /* SetCodes */
-  21,        /* SetQuota */
-  18,        /* SetSlaveCondition */
-  13,        /* SetWithheld */
+  12,        /* SetCodes */
+  22,        /* SetQuota */
+  19,        /* SetSlaveCondition */
+  14,        /* SetWithheld */
   4,        /* StreamChanges */
-  25         /* UpgradeCluster */
+  26         /* UpgradeCluster */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__master_cloud__descriptor =
 {
@@ -5911,7 +5996,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__master_cloud__descriptor =
   "MasterCloud",
   "Sfmedir__V1__MasterCloud",
   "sfmedir.v1",
-  27,
+  28,
   sfmedir__v1__master_cloud__method_descriptors,
   sfmedir__v1__master_cloud__method_indices_by_name
 };
@@ -5963,13 +6048,21 @@ void sfmedir__v1__master_cloud__fetch_regions(ProtobufCService *service,
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
   service->invoke(service, 5, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
+void sfmedir__v1__master_cloud__report_results(ProtobufCService *service,
+                                               const Sfmedir__V1__ReportResultsRequest *input,
+                                               Sfmedir__V1__Empty_Closure closure,
+                                               void *closure_data)
+{
+  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
+  service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
 void sfmedir__v1__master_cloud__delete_image(ProtobufCService *service,
                                              const Sfmedir__V1__DeleteImageRequest *input,
                                              Sfmedir__V1__DeleteImageReply_Closure closure,
                                              void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 7, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__restore_image(ProtobufCService *service,
                                               const Sfmedir__V1__DeleteImageRequest *input,
@@ -5977,7 +6070,7 @@ void sfmedir__v1__master_cloud__restore_image(ProtobufCService *service,
                                               void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 7, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 8, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__list_records(ProtobufCService *service,
                                              const Sfmedir__V1__ListRecordsRequest *input,
@@ -5985,7 +6078,7 @@ void sfmedir__v1__master_cloud__list_records(ProtobufCService *service,
                                              void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 8, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 9, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__reseal_image(ProtobufCService *service,
                                              const Sfmedir__V1__ResealImageRequest *input,
@@ -5993,7 +6086,7 @@ void sfmedir__v1__master_cloud__reseal_image(ProtobufCService *service,
                                              void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 9, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 10, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__check_excluded(ProtobufCService *service,
                                                const Sfmedir__V1__CheckExcludedRequest *input,
@@ -6001,7 +6094,7 @@ void sfmedir__v1__master_cloud__check_excluded(ProtobufCService *service,
                                                void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 10, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 11, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__set_codes(ProtobufCService *service,
                                           const Sfmedir__V1__SetCodesRequest *input,
@@ -6009,7 +6102,7 @@ void sfmedir__v1__master_cloud__set_codes(ProtobufCService *service,
                                           void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 11, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 12, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__count_codes(ProtobufCService *service,
                                             const Sfmedir__V1__Empty *input,
@@ -6017,7 +6110,7 @@ void sfmedir__v1__master_cloud__count_codes(ProtobufCService *service,
                                             void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 12, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 13, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__set_withheld(ProtobufCService *service,
                                              const Sfmedir__V1__SetWithheldRequest *input,
@@ -6025,7 +6118,7 @@ void sfmedir__v1__master_cloud__set_withheld(ProtobufCService *service,
                                              void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 13, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 14, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__list_images(ProtobufCService *service,
                                             const Sfmedir__V1__ListImagesRequest *input,
@@ -6033,7 +6126,7 @@ void sfmedir__v1__master_cloud__list_images(ProtobufCService *service,
                                             void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 14, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 15, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__cluster_status(ProtobufCService *service,
                                                const Sfmedir__V1__Empty *input,
@@ -6041,7 +6134,7 @@ void sfmedir__v1__master_cloud__cluster_status(ProtobufCService *service,
                                                void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 15, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 16, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__explain_image(ProtobufCService *service,
                                               const Sfmedir__V1__ExplainImageRequest *input,
@@ -6049,7 +6142,7 @@ void sfmedir__v1__master_cloud__explain_image(ProtobufCService *service,
                                               void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 16, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 17, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__list_endangered(ProtobufCService *service,
                                                 const Sfmedir__V1__ListEndangeredRequest *input,
@@ -6057,7 +6150,7 @@ void sfmedir__v1__master_cloud__list_endangered(ProtobufCService *service,
                                                 void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 17, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 18, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__set_slave_condition(ProtobufCService *service,
                                                     const Sfmedir__V1__SetSlaveConditionRequest *input,
@@ -6065,7 +6158,7 @@ void sfmedir__v1__master_cloud__set_slave_condition(ProtobufCService *service,
                                                     void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 18, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 19, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__add_slave(ProtobufCService *service,
                                           const Sfmedir__V1__SlaveEntry *input,
@@ -6073,7 +6166,7 @@ void sfmedir__v1__master_cloud__add_slave(ProtobufCService *service,
                                           void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 19, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 20, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__remove_slave(ProtobufCService *service,
                                              const Sfmedir__V1__RemoveSlaveRequest *input,
@@ -6081,7 +6174,7 @@ void sfmedir__v1__master_cloud__remove_slave(ProtobufCService *service,
                                              void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 20, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 21, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__set_quota(ProtobufCService *service,
                                           const Sfmedir__V1__SetQuotaRequest *input,
@@ -6089,7 +6182,7 @@ void sfmedir__v1__master_cloud__set_quota(ProtobufCService *service,
                                           void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 21, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 22, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__accept_state(ProtobufCService *service,
                                              const Sfmedir__V1__Empty *input,
@@ -6097,7 +6190,7 @@ void sfmedir__v1__master_cloud__accept_state(ProtobufCService *service,
                                              void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 22, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 23, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__copy_state(ProtobufCService *service,
                                            const Sfmedir__V1__Empty *input,
@@ -6105,7 +6198,7 @@ void sfmedir__v1__master_cloud__copy_state(ProtobufCService *service,
                                            void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 23, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 24, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__list_masters(ProtobufCService *service,
                                              const Sfmedir__V1__Empty *input,
@@ -6113,7 +6206,7 @@ void sfmedir__v1__master_cloud__list_masters(ProtobufCService *service,
                                              void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 24, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 25, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__upgrade_cluster(ProtobufCService *service,
                                                 const Sfmedir__V1__Empty *input,
@@ -6121,7 +6214,7 @@ void sfmedir__v1__master_cloud__upgrade_cluster(ProtobufCService *service,
                                                 void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 25, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 26, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__list_owners(ProtobufCService *service,
                                             const Sfmedir__V1__Empty *input,
@@ -6129,7 +6222,7 @@ void sfmedir__v1__master_cloud__list_owners(ProtobufCService *service,
                                             void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 26, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 27, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__init (Sfmedir__V1__MasterCloud_Service *service,
                                       Sfmedir__V1__MasterCloud_ServiceDestroy destroy)

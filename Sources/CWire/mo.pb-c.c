@@ -1931,7 +1931,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__check_instances_reply__descriptor 
   (ProtobufCMessageInit) sfmedir__v1__check_instances_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__label_images_request__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__label_images_request__field_descriptors[7] =
 {
   {
     "image_id",
@@ -2005,6 +2005,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__label_images_request__field_d
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "series_of",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__LabelImagesRequest, target_case),
+    offsetof(Sfmedir__V1__LabelImagesRequest, series_of),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__label_images_request__field_indices_by_name[] = {
   3,   /* field[3] = accession */
@@ -2012,12 +2024,13 @@ static const unsigned sfmedir__v1__label_images_request__field_indices_by_name[]
   0,   /* field[0] = image_id */
   4,   /* field[4] = labels */
   5,   /* field[5] = patient_ids */
+  6,   /* field[6] = series_of */
   2,   /* field[2] = uid */
 };
 static const ProtobufCIntRange sfmedir__v1__label_images_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__label_images_request__descriptor =
 {
@@ -2027,14 +2040,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__label_images_request__descriptor =
   "Sfmedir__V1__LabelImagesRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__LabelImagesRequest),
-  6,
+  7,
   sfmedir__v1__label_images_request__field_descriptors,
   sfmedir__v1__label_images_request__field_indices_by_name,
   1,  sfmedir__v1__label_images_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__label_images_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__label_images_reply__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__label_images_reply__field_descriptors[3] =
 {
   {
     "images",
@@ -2060,15 +2073,28 @@ static const ProtobufCFieldDescriptor sfmedir__v1__label_images_reply__field_des
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "outranked",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__LabelImagesReply, outranked),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__label_images_reply__field_indices_by_name[] = {
   1,   /* field[1] = changed */
   0,   /* field[0] = images */
+  2,   /* field[2] = outranked */
 };
 static const ProtobufCIntRange sfmedir__v1__label_images_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 0, 3 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__label_images_reply__descriptor =
 {
@@ -2078,7 +2104,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__label_images_reply__descriptor =
   "Sfmedir__V1__LabelImagesReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__LabelImagesReply),
-  2,
+  3,
   sfmedir__v1__label_images_reply__field_descriptors,
   sfmedir__v1__label_images_reply__field_indices_by_name,
   1,  sfmedir__v1__label_images_reply__number_ranges,

@@ -1049,7 +1049,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__series_filter__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__series_filter__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__series_entry__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__series_entry__field_descriptors[6] =
 {
   {
     "central",
@@ -1111,10 +1111,23 @@ static const ProtobufCFieldDescriptor sfmedir__v1__series_entry__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "collections",
+    6,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__SeriesEntry, n_collections),
+    offsetof(Sfmedir__V1__SeriesEntry, collections),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__series_entry__field_indices_by_name[] = {
   2,   /* field[2] = bytes */
   0,   /* field[0] = central */
+  5,   /* field[5] = collections */
   1,   /* field[1] = files */
   4,   /* field[4] = labels */
   3,   /* field[3] = slices */
@@ -1122,7 +1135,7 @@ static const unsigned sfmedir__v1__series_entry__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__series_entry__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__series_entry__descriptor =
 {
@@ -1132,7 +1145,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__series_entry__descriptor =
   "Sfmedir__V1__SeriesEntry",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SeriesEntry),
-  5,
+  6,
   sfmedir__v1__series_entry__field_descriptors,
   sfmedir__v1__series_entry__field_indices_by_name,
   1,  sfmedir__v1__series_entry__number_ranges,

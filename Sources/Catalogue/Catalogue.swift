@@ -65,6 +65,7 @@ struct CatalogueFile {
 struct SeriesTerms {
   var facets: Set<Facet> = []
   private(set) var texts: [String]
+  private(set) var collections: Set<String> = []
   /// Each pair once, as far as they fit into an entry.
   private(set) var labels: [Label] = []
   private var labelBytes = 0
@@ -87,6 +88,7 @@ struct SeriesTerms {
       labelBytes += label.key.utf8.count + label.value.utf8.count + 16
       if labelBytes <= Self.maximumLabelBytes { labels.append(label) }
     }
+    collections.insert(image.collection)
     facets.formUnion(Facet.all(of: image))
   }
 }

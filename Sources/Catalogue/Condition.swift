@@ -81,6 +81,9 @@ package struct Condition: Sendable {
     }
     try require(
       filter.encoded().count <= Self.maximumBytes, "a filter may have \(Self.maximumBytes) bytes")
+    try require(
+      !filter.labels.contains { $0.key == Label.report && !$0.value.isEmpty },
+      "a report can be found only by its words")
     prefersModality = filter.modalities.contains("")
     let lists: [(Facet.Kind, [String])] = [
       (.modality, filter.modalities), (.plane, filter.planes), (.bodyPart, filter.bodyParts),

@@ -3,6 +3,7 @@ import Enrollment
 import ImageCipher
 import ImagePipeline
 import Messages
+import RPC
 import Similarity
 
 /// The descriptors and the catalogue of all images that a user can open. Changes from the masters
@@ -142,6 +143,11 @@ package actor ImageIndex {
   /// In the order of their instance numbers, without their reports.
   package func files(ofSeries number: UInt32, from offset: Int, limit: Int) throws -> [OwnImage] {
     try committed().files(ofSeries: number, from: offset, limit: limit)
+  }
+
+  /// Those of the images that belong to another site.
+  package func images(_ ids: [ImageID], outside site: String) throws -> [ImageID] {
+    try ids.filter { try slice($0).map { Identity.site(of: $0.file.owner) != site } ?? false }
   }
 
   package func slice(_ id: ImageID) throws -> CatalogueSlice? { try committed().slice(id) }

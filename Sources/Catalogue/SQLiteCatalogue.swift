@@ -12,10 +12,14 @@ final class SQLiteCatalogue: Catalogue {
   private let database: Database
   /// The series whose rows in `series` and `search` are outdated.
   private var changed: Set<Int64> = []
+  /// The studies that have gained or lost a report.
+  private var changedStudies: Set<Int64> = []
   private var lastNumber: Int64 = 0
 
-  /// Limits for a series whose files all differ. They bound the work for it, and its entry.
+  /// These limits bound the work for one change, and the size of an entry.
   private static let (maximumVariants, maximumReports) = (10_000, 8)
+  /// Further series of a study have only the reports of their own files.
+  private static let seriesWithReports = 256
 
   init() throws {
     database = try Database.inMemory()
@@ -95,9 +99,9 @@ final class SQLiteCatalogue: Catalogue {
   private func count(report: Int64, by step: Int64) throws {
     try database.query(
       "UPDATE reports SET files = files + ? WHERE hash = ?", [.integer(step), .integer(report)])
-    changed.formUnion(
+    changedStudies.formUnion(
       try database.all(
-        "SELECT number FROM reports JOIN series USING (study) WHERE hash = ? AND files = ?",
+        "SELECT study FROM reports WHERE hash = ? AND files = ?",
         [.integer(report), .integer(max(step, 0))]
       ) { $0.integer(0) })
   }
@@ -105,6 +109,7 @@ final class SQLiteCatalogue: Catalogue {
   func commit() throws {
     guard !changed.isEmpty else { return }
     try database.begin()
+    for study in changedStudies { changed.formUnion(try seriesSharingReports(in: study)) }
     // FTS5 starts a new segment whenever a row id falls, so both passes are sorted.
     var old: [Int64] = []
     for number in changed {
@@ -118,7 +123,28 @@ final class SQLiteCatalogue: Catalogue {
     }
     try database.query("DELETE FROM reports WHERE files = 0")
     try database.commit()
-    changed = []
+    (changed, changedStudies) = ([], [])
+  }
+
+  private func seriesSharingReports(in study: Int64) throws -> [Int64] {
+    try database.all(
+      "SELECT number FROM series WHERE study = ? ORDER BY number LIMIT \(Self.seriesWithReports)",
+      [.integer(study)]
+    ) { $0.integer(0) }
+  }
+
+  /// The hashes of the reports of a series: first those of its own files, then those of its study.
+  private func reports(ofSeries number: Int64, own: [Int64]) throws -> [String] {
+    let others = try database.all(
+      """
+      SELECT hash, study FROM series JOIN reports USING (study) WHERE number = ? AND files > 0
+      LIMIT \(Self.maximumReports)
+      """, [.integer(number)]
+    ) { (hash: $0.integer(0), study: $0.integer(1)) }
+    let shares = try others.first.map { try seriesSharingReports(in: $0.study).contains(number) }
+    var seen: Set<Int64> = [0]
+    return (own + (shares == true ? others.map(\.hash) : [])).filter { seen.insert($0).inserted }
+      .prefix(Self.maximumReports).map(String.init)
   }
 
   /// An index without content deletes a row by the same texts that have added it.
@@ -138,9 +164,17 @@ final class SQLiteCatalogue: Catalogue {
   private func summarise(_ number: Int64) throws -> Int64? {
     let key = DatabaseValue.integer(number)
     let files = try database.all(
-      "SELECT rowid, slices, bytes, variant FROM files WHERE series = ? ORDER BY instance, id",
+      """
+      SELECT rowid, slices, bytes, variant, report FROM files WHERE series = ?
+      ORDER BY instance, id
+      """,
       [key]
-    ) { (row: $0.integer(0), slices: $0.integer(1), bytes: $0.integer(2), variant: $0.integer(3)) }
+    ) {
+      (
+        row: $0.integer(0), slices: $0.integer(1), bytes: $0.integer(2), variant: $0.integer(3),
+        report: $0.integer(4)
+      )
+    }
     guard !files.isEmpty else {
       try database.query("DELETE FROM series WHERE number = ?", [key])
       return nil
@@ -156,13 +190,8 @@ final class SQLiteCatalogue: Catalogue {
     for file in files where variants.count < Self.maximumVariants {
       if variants.insert(file.variant).inserted { terms.add(try image(inRow: file.row)) }
     }
-    entry.labels = terms.labels
-    let reports = try database.all(
-      """
-      SELECT hash FROM series JOIN reports USING (study) WHERE number = ? AND files > 0
-      ORDER BY text LIMIT \(Self.maximumReports)
-      """, [key]
-    ) { String($0.integer(0)) }
+    (entry.labels, entry.collections) = (terms.labels, Array(terms.collections.sorted().prefix(64)))
+    let reports = try reports(ofSeries: number, own: files.map(\.report))
     if !reports.isEmpty { terms.facets.insert(Facet(.labelKey, Label.report)) }
     let date = min(UInt32(first.tags?.dicom?.studyDate ?? "") ?? 0, Condition.lastDate)
     let position = Self.positions(on: date).upperBound - number

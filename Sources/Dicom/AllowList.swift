@@ -57,8 +57,17 @@ struct AllowList {
         result.set(tag, items: items.map(apply))
       case (.clean, .bytes): result.set(tag, set.string(tag).map { clean($0, tag, in: set) } ?? "")
       case (.keep, .bytes(let bytes)):
-        guard let type = Self.type(of: bytes, found: element.tag.vr, expected: vr) else { continue }
-        result[DicomTag(number: tag.number, type)] = element.value
+        if let type = Self.type(of: bytes, found: element.tag.vr, expected: vr) {
+          result[DicomTag(number: tag.number, type)] = element.value
+        } else if case let numbers = set.numbers(tag).compactMap({ Int(exactly: $0) }),
+          !numbers.isEmpty
+        {
+          // Pictures are made from numbers of the wrong type too, and must not change.
+          if vr == .ds || vr == .is {
+            result.set(tag, numbers.map(String.init).joined(separator: "\\"))
+          }
+          if vr == .us { result.set(tag, numbers[0]) }
+        }
       default: continue
       }
     }

@@ -197,6 +197,7 @@ extension PermissionTable {
       MasterCloudMethods.fetchImage.name: [.imageOwner, .imageUser],
       MasterCloudMethods.streamChanges.name: [.imageUser],
       MasterCloudMethods.fetchRegions.name: [.imageUser],
+      MasterCloudMethods.reportResults.name: [.imageUser],
       MasterCloudMethods.listImages.name: [.imageOwner, .imageUser],
       MasterCloudMethods.clusterStatus.name: [.imageOwner, .imageUser, .operator, .auditor],
       MasterCloudMethods.explainImage.name: [.operator],

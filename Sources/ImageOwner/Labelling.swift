@@ -17,17 +17,33 @@ struct Labelling: Sendable {
   private struct Group {
     let attribute: ImageNaming.Attribute
     let value: String
+    /// Not nil: only the images of this patient.
+    var patient: String?
 
     var isStudy: Bool { attribute == .study || attribute == .accession }
 
     /// Checks the sealed tags, because a master could list any record.
     func contains(_ dicom: DicomTags) -> Bool {
-      switch attribute {
+      guard patient == nil || patient == dicom.patientID else { return false }
+      return switch attribute {
       case .study: dicom.studyUid == value
       case .series: dicom.seriesUid == value
       case .instance: dicom.instanceUid == value
       case .accession: dicom.accession == value
       }
+    }
+  }
+
+  /// The ids of the images that a call has seen.
+  private struct Tally {
+    var visible: Set<[UInt8]> = []
+    var changed: Set<[UInt8]> = []
+    var outranked: Set<[UInt8]> = []
+
+    var reply: LabelImagesReply {
+      LabelImagesReply(
+        images: UInt64(visible.count), changed: UInt64(changed.intersection(visible).count),
+        outranked: UInt64(outranked.intersection(visible).count))
     }
   }
 
@@ -37,6 +53,13 @@ struct Labelling: Sendable {
     context.audit(detail: request.labels.map(\.key).joined(separator: " "))
     switch request.target {
     case .imageID(let id): return try await label(image: id, request.labels)
+    case .seriesOf(let id):
+      guard let record = try await visibleRecord(id) else { return LabelImagesReply() }
+      guard let dicom = try await owner.opened(record).tags.dicom, !dicom.seriesUid.isEmpty else {
+        return try await label(image: id, request.labels)
+      }
+      return try await label(
+        [Group(attribute: .series, value: dicom.seriesUid, patient: dicom.patientID)], request)
     case .fileDigest(let digest) where digest.count == 32:
       return try await label(image: owner.naming.imageID(fileDigest: digest).bytes, request.labels)
     case .uid(let uid) where !uid.isEmpty:
@@ -49,21 +72,20 @@ struct Labelling: Sendable {
     }
   }
 
+  private func visibleRecord(_ id: [UInt8]) async throws -> ImageRecord? {
+    do {
+      let record = try await owner.record(id, context)
+      return record.removedAtMilliseconds == 0 ? record : nil
+    } catch let error as RPCError where error.code == .notFound { return nil }
+  }
+
   private func label(image id: [UInt8], _ labels: [Label]) async throws -> LabelImagesReply {
-    let stored: ImageRecord
-    do { stored = try await owner.record(id, context) } catch let error as RPCError
-      where error.code == .notFound
-    {
-      return LabelImagesReply()
+    guard let stored = try await visibleRecord(id) else { return LabelImagesReply() }
+    let tally = Locked(Tally())
+    try await owner.update(stored, context) {
+      try await changed($0, by: labels.marked(ofStudy: false), tally)
     }
-    guard stored.removedAtMilliseconds == 0 else { return LabelImagesReply() }
-    var reply = LabelImagesReply(images: 1)
-    try await owner.update(stored, context) { record in
-      let new = try await changed(record, by: labels.marked(ofStudy: false))
-      if new != nil { reply.changed = 1 }
-      return new
-    }
-    return reply
+    return tally.withLock { $0.reply }
   }
 
   /// Labels the first group that has images.
@@ -102,34 +124,39 @@ struct Labelling: Sendable {
   private func spread(
     _ labels: [Label], over token: [UInt8], where matches: @escaping @Sendable (DicomTags) -> Bool
   ) async throws -> LabelImagesReply {
-    let (found, done) = (Locked(Set<[UInt8]>()), Locked(Set<[UInt8]>()))
+    let tally = Locked(Tally())
     for _ in 0..<Self.maximumPasses {
       owner.labelPasses.withLock { $0 += 1 }
-      let before = done.withLock { $0 }
+      let before = tally.withLock { $0.changed }
       _ = try await owner.updateAll(.token(token), within: context) { record in
-        let id = record.imageID
-        guard !before.contains(id), let dicom = try await owner.opened(record).tags.dicom,
-          matches(dicom)
+        guard !before.contains(record.imageID),
+          let dicom = try await owner.opened(record).tags.dicom, matches(dicom)
         else { return nil }
-        if record.removedAtMilliseconds == 0 { found.withLock { _ = $0.insert(id) } }
-        let new = try await changed(record, by: labels)
-        if new != nil { done.withLock { _ = $0.insert(id) } }
-        return new
+        return try await changed(record, by: labels, tally)
       }
-      guard done.withLock({ $0 }) == before else { continue }
-      let images = found.withLock { $0 }
-      return LabelImagesReply(
-        images: UInt64(images.count), changed: UInt64(before.intersection(images).count))
+      let after = tally.withLock { $0 }
+      if after.changed == before { return after.reply }
     }
     throw ImageOwner.keepsChanging
   }
 
   /// Nil if the record has these labels already.
-  private func changed(_ record: ImageRecord, by changes: [Label]) async throws -> ImageRecord? {
-    let present = try await owner.opened(record).tags.labels
-    let labels = present.changed(by: changes)
-    guard labels != present else { return nil }
-    context.audit(images: [record.imageID])
+  private func changed(_ record: ImageRecord, by changes: [Label], _ tally: Locked<Tally>)
+    async throws -> ImageRecord?
+  {
+    let (tags, id) = (try await owner.opened(record).tags, record.imageID)
+    // A report of the whole study must not hide the text of a report that is a file itself.
+    let labels = tags.labels.changed(
+      by: changes.filter { !(tags.isDocument && $0.ofStudy && $0.key == Label.report) })
+    tally.withLock { tally in
+      if record.removedAtMilliseconds == 0 { tally.visible.insert(id) }
+      if labels != tags.labels { tally.changed.insert(id) }
+      if let wanted = changes[Label.diagnosis], wanted != labels[Label.diagnosis] ?? "" {
+        tally.outranked.insert(id)
+      }
+    }
+    guard labels != tags.labels else { return nil }
+    context.audit(images: [id])
     return try await owner.resealed(record, into: record.collection, labels: labels)
   }
 
@@ -151,13 +178,13 @@ struct Labelling: Sendable {
     return try await adding(inherited, to: record)
   }
 
-  /// The new copy of an instance with the labels of the replaced one, if both have one patient.
+  /// A new upload with the labels of the copy that it replaces or restores, for one patient.
   func keepingLabels(of replaced: ImageRecord, in record: ImageRecord) async throws -> ImageRecord {
     guard let old = try? await owner.opened(replaced).tags,
       try await owner.opened(record).tags.dicom?.patientID == old.dicom?.patientID
     else { return record }
     // The text of a report must disappear with the report.
-    let kept = old.labels.filter { $0.key != Label.report || $0.ofStudy }
+    let kept = old.labels.filter { $0.key != Label.report || !old.isDocument }
     return try await adding(kept, to: record) ?? record
   }
 

@@ -165,13 +165,14 @@ extension ImageOwner {
     }
   }
 
-  /// Restores a removed image with the labels and the collection of its new upload.
+  /// Restores a removed image in the collection of its new upload, and adds the new labels.
   private func restore(as new: ImageRecord, replacing replaced: [UInt8], _ context: CallContext)
     async throws
   {
     _ = try await repair(new.imageID, context)
     try await update(record(new.imageID, context), context) { stored in
-      var record = new
+      var record = try await Labelling(owner: self, context: context).keepingLabels(
+        of: stored, in: new)
       record.keepWithholding(of: stored)
       if context.isFromGateway, stored.withheld { record.withheld = true }
       let stays = context.isFromGateway && stored.isInDefault

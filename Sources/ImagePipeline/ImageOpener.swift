@@ -41,6 +41,8 @@ public struct ImageOpener: Sendable {
     }
     let dataKey = try dataKey(of: record, imageID)
     var contents = RecordContents(shared: try tags(of: record, dataKey))
+    // A dishonest owner could fill the catalogues of other sites with texts.
+    contents.shared.labels = contents.shared.sharedLabels
     try addIdentity(of: record, imageID, to: &contents)
     return OpenedRecord(
       owner: record.owner, contents: contents, sealedBytes: record.sealedBytes, dataKey: dataKey)

@@ -26,6 +26,16 @@ extension Label {
     text.lowercased().split(whereSeparator: \.isWhitespace).joined(separator: "_")
   }
 
+  /// A label as a person has written it.
+  public init(writtenKey: String, value: String) {
+    switch Self.key(from: writtenKey) {
+    case Self.report: self.init(report: value)
+    case Self.source: self.init(key: Self.source, value: value.lowercased())
+    case Self.date: self.init(key: Self.date, value: CalendarDay(value)?.text ?? value)
+    case let key: self.init(key: key, value: value)
+    }
+  }
+
   /// A report, cut to the limit.
   public init(report text: String) {
     // Leave room for the mark of the cut, so that the text is cut only once.
@@ -64,6 +74,12 @@ extension [Label] {
       try require(!label.value.utf8.contains(0), "the value of \(key) contains a zero byte")
       let limit = key == Label.report ? Label.maximumReportBytes : Label.maximumValueBytes
       try require(size <= limit, "the value of \(key) has \(size) bytes; the limit is \(limit)")
+      try require(
+        key != Label.source || (Self.sources + [Self.correction, ""]).contains(label.value),
+        "\(key) must be pathology, follow-up or report")
+      try require(
+        key != Label.date || label.value == CalendarDay(label.value)?.text ?? "",
+        "\(key) must be a date like 2026-03-01")
       total += key.utf8.count + size
     }
     try require(
@@ -73,36 +89,49 @@ extension [Label] {
 
   /// The labels after a change, sorted by key. A label without a value removes its key.
   ///
-  /// A new diagnosis replaces system, source and date of the old one. If it names a source, it
-  /// must not be weaker or older than the present one; otherwise only missing labels are added.
+  /// A new diagnosis replaces system, source and date of the old one. If it is weaker, only labels
+  /// that do not belong to it are changed.
   public func changed(by changes: [Label]) -> [Label] {
     let ofDiagnosis = [Label.diagnosis, Label.system, Label.source, Label.date]
     var labels = [String: Label](map { ($0.key, $0) }) { $1 }
     var changes = changes
-    if let new = changes.evidence, let old = evidence, new < old {
+    if changes.isWeaker(than: self) {
       changes.removeAll {
         ofDiagnosis.contains($0.key) || $0.key == Label.report && labels[$0.key] != nil
       }
-    } else if let new = changes[Label.diagnosis], new != self[Label.diagnosis] {
+    } else if let new = changes.first(where: { $0.key == Label.diagnosis }),
+      new.value != self[Label.diagnosis]
+    {
       for key in ofDiagnosis { labels[key] = nil }
+      // Otherwise a repeated import would undo a person's correction.
+      if self[Label.source] != nil, changes[Label.source] == nil, !new.value.isEmpty {
+        labels[Label.source] = Label(
+          key: Label.source, value: Self.correction, ofStudy: new.ofStudy)
+        labels[Label.date] = first { $0.key == Label.date }
+      }
     } else if changes[Label.diagnosis] == nil, changes[Label.report] != nil,
       self[Label.diagnosis] != nil
     {
       // The source of a mere text is not that of the diagnosis.
       changes.removeAll { ofDiagnosis.contains($0.key) }
     }
-    for change in changes {
-      // A report of the whole study must not hide the text of a report that is a file itself.
-      if change.key == Label.report, change.ofStudy, labels[change.key]?.ofStudy == false {
-        continue
-      }
-      labels[change.key] = change.value.isEmpty ? nil : change
-    }
+    for change in changes { labels[change.key] = change.value.isEmpty ? nil : change }
     return labels.values.sorted { $0.key < $1.key }
   }
 
   /// From the least to the most reliable.
   private static let sources = ["report", "follow-up", "pathology"]
+  /// The source of a diagnosis by which a person has replaced one with a source.
+  private static let correction = "correction"
+
+  private func isWeaker(than present: [Label]) -> Bool {
+    guard let new = evidence else { return false }
+    guard present[Label.source] == Self.correction else {
+      return present.evidence.map { new < $0 } ?? false
+    }
+    // Only a later result of pathology beats a correction.
+    return new <= (Self.sources.count - 1, 1, present[Label.date] ?? "")
+  }
 
   private var evidence: (source: Int, hasDiagnosis: Int, date: String)? {
     self[Label.source].flatMap(Self.sources.firstIndex).map {
@@ -124,21 +153,20 @@ extension ImageTags {
     return codes.filter { [Label.diagnosis, Label.system, Label.source].contains($0.key) }
   }
 
-  /// The labels that may enter the record of another patient of the same site: the shared ones,
-  /// and of a DICOM object also a few words without a long number.
-  public var anonymousLabels: [Label] {
+  /// The labels that may enter the record of another patient: the shared ones, and those with
+  /// these keys.
+  public func summaryLabels(adding keys: Set<String>) -> [Label] {
     let shared = sharedLabels
-    return labels.filter { label in
-      let words = label.value.split(separator: " ").map(String.init)
-      let isPlain =
-        dicom != nil && ![Label.patient, Label.study, Label.report].contains(label.key)
-        && words.count <= 3 && words.allSatisfy(\.isCode)
-        && label.value.count(where: \.isNumber) < 4
-      return shared.contains(label) || isPlain && !namesPatient(label.value)
-    }
+    return labels.filter { shared.contains($0) || keys.contains($0.key) && !namesPatient($0.value) }
   }
 
-  private func namesPatient(_ text: String) -> Bool {
+  /// Whether the label `report` is the text of the file itself.
+  public var isDocument: Bool {
+    dicom != nil && width == 0 && labels.contains { $0.key == Label.report && !$0.ofStudy }
+  }
+
+  /// Whether the text contains the patient's name, id or accession number.
+  public func namesPatient(_ text: String) -> Bool {
     let dicom = dicom ?? DicomTags()
     let names = dicom.patientName.split { !$0.isLetter }.map(String.init)
     let own = names + [dicom.patientID, dicom.accession, labels[Label.patient] ?? ""]
@@ -147,7 +175,8 @@ extension ImageTags {
     )
     // Short values occur in codes by chance.
     return own.map { $0.lowercased() }.contains { value in
-      value == text || value.count > 2 && words.contains(value[...])
+      let isTelling = value.count > (value.allSatisfy(\.isLetter) ? 1 : 2)
+      return value == text || isTelling && words.contains(value[...])
         || value.count > 5 && text.contains(value)
     }
   }

@@ -10,6 +10,8 @@ import Similarity
 /// see neither. Later cases are worse.
 public enum RecordMatch: Comparable, Sendable {
   case matches
+  /// The reader has crashed or run out of time. That depends on the machine, so it proves nothing.
+  case unreadable
   /// A code names a model that this daemon lacks, and none of its own models gives that code. The
   /// owner may be ahead, or may lie.
   case unconfirmedCode
@@ -30,6 +32,12 @@ public enum RecordMatch: Comparable, Sendable {
     throws(PipelineError)
   {
     self = .matches
+    switch reading.failure {
+    case .crashed, .tooSlow:
+      self = .unreadable
+      return
+    default: break
+    }
     guard let id = ImageID(record.imageID) else { return }
     let (opener, versions) = (DescriptorOpener(keys), models.judges(of: record).map(\.version))
     for picture in record.pictures {

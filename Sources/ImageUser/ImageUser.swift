@@ -17,6 +17,8 @@ public final class ImageUser: Sendable {
   let master: ServiceClient
   let reads: MasterReads
   let limits: ImageUserLimits
+  /// The keys of the labels that summary pictures show besides a coded diagnosis.
+  let summaryLabels: Set<String>
   let logger: Logger
   let readers: ReaderPool
   /// Limits the summary pictures that are drawn at the same time.
@@ -42,6 +44,7 @@ public final class ImageUser: Sendable {
     models: ModelSource, readers: ReaderPool, keys: KeySource, master: ServiceClient,
     anyMaster: ServiceClient? = nil,
     limits: ImageUserLimits = ImageUserLimits(), indexPath: String? = nil,
+    summaryLabels: Set<String> = [],
     audit: (any AuditTrail)? = nil, logger: Logger
   ) {
     self.identity = identity
@@ -50,7 +53,7 @@ public final class ImageUser: Sendable {
     self.keys = keys
     self.master = master
     reads = MasterReads(leader: master, any: anyMaster)
-    self.limits = limits
+    (self.limits, self.summaryLabels) = (limits, summaryLabels)
     self.logger = logger
     computing = AdmissionGate(
       name: "summary pictures", places: limits.workers, bytes: limits.memoryBytes,

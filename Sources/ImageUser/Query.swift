@@ -12,19 +12,23 @@ struct Query: Sendable {
   let tags: ImageTags
   /// Nil for a file.
   var stored: (image: ImageID, owner: String)?
+  /// Whether its own kind includes files that state no modality.
+  var admitsUnstated = true
 
   /// Radiographs have one of these, depending on the detector.
   private static let radiography = ["CR", "DX"]
   private static let catchUpTimeout = Duration.seconds(5)
 
   /// The modalities and planes that a search admits by default, unless the filter names its own.
-  /// Files that state none are always admitted.
+  /// Files that state no plane are always admitted.
   func ownKind(for header: QueryImagesHeader) -> SeriesFilter {
     var kind = SeriesFilter()
     guard !header.anyKind, let dicom = tags.dicom else { return kind }
     if !dicom.modality.isEmpty, header.filter?.modalities.isEmpty != false {
       let modality = String(decoding: dicom.modality.utf8.prefix(16), as: UTF8.self)
-      kind.modalities = (Self.radiography.contains(modality) ? Self.radiography : [modality]) + [""]
+      kind.modalities =
+        (Self.radiography.contains(modality) ? Self.radiography : [modality])
+        + (admitsUnstated ? [""] : [])
     }
     if !dicom.plane.isEmpty, header.filter?.planes.isEmpty != false {
       kind.planes = [dicom.plane, ""]

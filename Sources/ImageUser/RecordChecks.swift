@@ -78,7 +78,7 @@ final class RecordChecks: Sendable {
       let reading = try await readers.read(file, job, for: nil)
       match = try RecordMatch(record, reading, models: set, keys: ring)
     }
-    if match != .matches { try await report(record, match) }
+    if match > .unreadable { try await report(record, match) }
     let digest = Self.digest(of: record, set)
     results.withLock { results in
       if results.matching.count + results.mismatching.count >= Self.maximumResults {

@@ -48,7 +48,28 @@ struct ResultRelay: Sendable {
 
   private var needsFiles: Bool { header.withImages || header.withPreviews }
 
+  /// The candidates that the catalogue alone describes. An outdated one may have images that this
+  /// site may no longer open.
+  private var described: ArraySlice<Ranking.Candidate> {
+    ranking.candidates.prefix(needsFiles || !ranking.isCurrent ? 0 : Int(header.count))
+  }
+
+  /// One call tells the masters' audit which images of other sites the reader sees.
+  private func reportOtherSites() async throws {
+    guard let index = ranking.index, !described.isEmpty else { return }
+    let ids = try await index.images(described.map(\.image), outside: user.site).map(\.bytes)
+    if ids.isEmpty { return }
+    _ = try await user.reads.ask(
+      maximumAgeMilliseconds: header.maximumAgeMilliseconds, within: context
+    ) {
+      try await $0.unary(
+        MasterCloudMethods.reportResults, ReportResultsRequest(imageIDs: ids),
+        CallOptions(within: context))
+    }
+  }
+
   func run(to call: ImageUser.QueryCall) async throws {
+    try await reportOtherSites()
     try await withThrowingTaskGroup(of: (Int, Fetched?).self) { group in
       var (next, sent, gone) = (0, 0, 0)
       var ready: [Int: Fetched?] = [:]
@@ -58,7 +79,7 @@ struct ResultRelay: Sendable {
         let (number, own) = (next, Turn(after: turn))
         (next, turn) = (next + 1, own)
         group.addTask {
-          let result = try await fetch(ranking.candidates[number], own)
+          let result = try await fetch(number, own)
           // Keep the order, even if this result failed early.
           await own.wait()
           own.end()
@@ -96,9 +117,8 @@ struct ResultRelay: Sendable {
 
   /// Nil if the image was removed, or ranked by a false or unconfirmed record. If it cannot be
   /// fetched or decrypted, the result contains the problem.
-  private func fetch(
-    _ candidate: Ranking.Candidate, _ turn: Turn
-  ) async throws -> Fetched? {
+  private func fetch(_ number: Int, _ turn: Turn) async throws -> Fetched? {
+    let candidate = ranking.candidates[number]
     var fetched = Fetched(
       result: QueryResult(imageID: candidate.image.bytes, frame: candidate.frame))
     if header.byCode {
@@ -113,8 +133,7 @@ struct ResultRelay: Sendable {
       (fetched.result.series, fetched.result.slice) = (
         known.series, known.slicesBefore + UInt64(candidate.frame) + 1
       )
-      // An outdated catalogue may have images that this site may no longer open.
-      if !needsFiles, ranking.isCurrent, known.file.problem.isEmpty,
+      if number < described.count, known.file.problem.isEmpty,
         !user.checks.isSuspect(owner: known.file.owner)
       {
         (fetched.result.owner, fetched.result.tags) = (known.file.owner, known.file.tags)
@@ -142,7 +161,8 @@ struct ResultRelay: Sendable {
         whole.memory?.leave()
         match = whole.match
       }
-      if let match, match == .otherPicture || (match != .matches && header.byCode) {
+      let isUnproven = match == .unreadable && user.checks.isSuspect(owner: opened.sealed.owner)
+      if let match, match == .otherPicture || isUnproven || (match != .matches && header.byCode) {
         opened.memory?.leave()
         return nil
       }

@@ -15,7 +15,11 @@ struct DicomRendering: Sendable {
     (set, self.samples, self.exclusion) = (object.dataSet, samples, exclusion)
     let classUID = set.string(.classUID) ?? object.meta.string(.mediaClassUID) ?? ""
     hasCTClass = DicomUID.storageFamily(of: classUID) == 2
-    isCT = set.string(.modality).map { $0 == "CT" } ?? hasCTClass
+    // Pseudonymisation drops a modality that is not in capitals.
+    let modality = set.string(.modality).flatMap {
+      $0.utf8.allSatisfy { (65...90).contains($0) } ? $0 : nil
+    }
+    isCT = modality.map { $0 == "CT" } ?? hasCTClass
     if samples.stored.photometric == "PALETTE COLOR" {
       for color: UInt16 in 0..<3 {
         palette.append(try LookupTable(palette: color, in: set, isSigned: samples.isSigned))
@@ -28,14 +32,15 @@ struct DicomRendering: Sendable {
   func frame(_ index: Int, _ decoded: DicomSamples.Decoded) throws(ImageError) -> Frame {
     let attributes = FrameAttributes(set, frame: index)
     let type = attributes.holder(of: .frameType).string(.frameType)
-    let exclusion = exclusion ?? type.flatMap(Exclusion.init(imageType:))
+    let exclusion =
+      exclusion ?? type.flatMap { Exclusion(imageType: $0, modality: set.string(.modality) ?? "") }
     let geometry = Geometry(pixelShape: attributes.pixelShape)
     guard samples.stored.photometric.hasPrefix("MONO") else {
       return colors(decoded).frame(geometry, exclusion: exclusion)
     }
     var pixels = try grays(StoredValues(decoded.bytes, samples.format), attributes)
     // Not `exclusion`: it depends on descriptions, and pseudonymisation must not change a picture.
-    if Exclusion(imageType: type ?? set.string(.imageType) ?? "") != nil {
+    if Exclusion(imageType: type ?? set.string(.imageType) ?? "", modality: "CT") != nil {
       pixels.isHounsfield = false
     }
     return pixels.frame(geometry, exclusion: exclusion, mayBePhotograph: true)
@@ -134,10 +139,10 @@ private struct FrameAttributes {
     (0x0018, 0x9329), (0x0018, 0x9504), (0x0018, 0x9751),
   ].map { (group: UInt16, element: UInt16) in DicomTag(group, element, .sq) }
 
-  /// Pixel Spacing, Imager Pixel Spacing, Nominal Scanned Pixel Spacing, Image Plane Pixel Spacing
-  /// and Pixel Aspect Ratio. Each has the height of a pixel first.
+  /// Pixel Spacing, Imager Pixel Spacing, Nominal Scanned Pixel Spacing and Pixel Aspect Ratio.
+  /// Each has the height of a pixel first.
   private static let spacings = [
-    (0x0028, 0x0030), (0x0018, 0x1164), (0x0018, 0x2010), (0x3002, 0x0011), (0x0028, 0x0034),
+    (0x0028, 0x0030), (0x0018, 0x1164), (0x0018, 0x2010), (0x0028, 0x0034),
   ].map { (group: UInt16, element: UInt16) in DicomTag(group, element, .ds) }
 
   /// The most specific first.

@@ -51,19 +51,28 @@ public enum Exclusion: String, Sendable, CaseIterable, CustomStringConvertible {
       || words.contains(where: { word in Self.localizers.contains(where: word.hasSuffix) })
     {
       self = .localizer
+    } else if type.hasPrefix("DERIVED"),
+      words.contains(where: Self.parameters.contains)
+        || words.starts(with: ["APPARENT", "DIFFUSION"])
+    {
+      self = .parameterMap
     } else {
-      self.init(imageType: type)
+      self.init(imageType: type, modality: modality)
     }
   }
 
   /// The reason that an Image Type or a Frame Type gives.
-  init?(imageType: String) {
+  init?(imageType: String, modality: String) {
     let words = Vocabulary.words(in: imageType)
+    // In a photograph of the eye FA is an angiogram, and so is a ROADMAP of X-rays.
+    let mayBeMap = ["CT", "MR", "PT", "NM", "US"].contains(modality)
     if words.contains(where: Self.localizers.contains) {
       self = .localizer
     } else if words.contains("SEGMENTATION") {
       self = .mask
-    } else if words.contains(where: { Self.parameters.contains($0) || $0.hasSuffix("MAP") }) {
+    } else if mayBeMap,
+      words.contains(where: { Self.parameters.contains($0) || $0.hasSuffix("MAP") })
+    {
       self = .parameterMap
     } else if words.contains("SECONDARY"), words.contains("DOSE") || words.contains("PROT") {
       self = .textPage

@@ -29,7 +29,7 @@ struct NiftiFile: FrameSource {
   private var isHounsfield = false
 
   var frameCount: Int { through.count }
-  var exclusion: Exclusion? { Exclusion(intent: header.intent) }
+  private(set) var exclusion: Exclusion?
 
   /// Accepts only single files. A pair of `.hdr` and `.img` has another magic word.
   static func recognizes(_ file: [UInt8]) -> Bool {
@@ -76,6 +76,11 @@ struct NiftiFile: FrameSource {
       content = result.bytes
     }
     voxels = content[range]
+    exclusion = Exclusion(intent: header.intent)
+    // The slices at the ends of a mask have too little of it to be recognized.
+    if exclusion == nil, frameCount > 1, frame(frameCount / 2).exclusion == .mask {
+      exclusion = .mask
+    }
     if header.channels == 1, exclusion == nil { isHounsfield = Hounsfield.isEvident(in: sample()) }
   }
 

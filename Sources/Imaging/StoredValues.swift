@@ -116,6 +116,8 @@ enum StoredValues: Sendable {
     }
     // Noise and dithering have about as many borders as pixels outside the background.
     let foreground = count - (areas.values.max() ?? 0)
-    return areas.count > 1 && 2 * borders <= foreground && 8 * borders <= count
+    // So has the mask of a small nodule or of vessels.
+    let isPlain = areas.count == 2 || small && !mayBePhotograph
+    return areas.count > 1 && (isPlain || 2 * borders <= foreground) && 8 * borders <= count
   }
 }

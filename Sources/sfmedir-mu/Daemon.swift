@@ -43,6 +43,7 @@ struct ImageUserCommand: AsyncParsableCommand {
       let masters = try file.masters(isRequired: true)
       let modelPath = try file.absolutePath("model")
       let limits = try ImageUserLimits(file)
+      let summaryLabels = Set(try file.has("summary_labels") ? file.strings("summary_labels") : [])
       let web = try WebSettings.read(file)
       try file.finish()
       return NodeDaemon(
@@ -64,7 +65,8 @@ struct ImageUserCommand: AsyncParsableCommand {
             node.certificates.identity.expiresAtMilliseconds
           }, models: models, readers: readers, keys: try await node.keys(), master: leader,
           anyMaster: anyMaster, limits: limits,
-          indexPath: settings.stateDirectory + "/pictures.index", audit: node.audit,
+          indexPath: settings.stateDirectory + "/pictures.index", summaryLabels: summaryLabels,
+          audit: node.audit,
           logger: node.logger)
         let page = try await offload {
           try web.map {

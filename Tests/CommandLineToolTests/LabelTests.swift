@@ -66,6 +66,6 @@ import Testing
     sheet.add(OwnImage(imageID: id.bytes, tags: tags))
     let rows = try rows(sheet.text)
     #expect(rows.map(\.target) == [.id(id)])
-    #expect(rows.first?.labels == [Label(key: "group", value: "1"), labels[0]])
+    #expect(rows.first?.labels == [labels[0]])
   }
 }

@@ -39,7 +39,7 @@ import Testing
     mcs witness: Exchange
     mcs witness operator auditor: ConsensusStatus
     mcs operator: ListStateMarks ListBadShadows StartScrub SlaveStatus
-    mu: SearchImages StreamChanges FetchRegions
+    mu: SearchImages StreamChanges FetchRegions ReportResults
     reader: QueryImages OpenPage GetImage 
     reader uploader: ListSeries
     reader operator: UserStatus

@@ -8,6 +8,7 @@ import RPC
 import Testing
 
 @testable import ImageOwner
+@testable import PictureReading
 
 /// DICOM objects with a real master.
 @Suite struct StudyTests {
@@ -334,6 +335,7 @@ import Testing
     #expect(try await label(.fileDigest(sha256(slice().file())), ["a": "1"]) == [1, 0])
     #expect(try await label(.uid("1.2.3.2"), ["b": "2"]) == [1, 1])
     #expect(try await label(.uid("1.2.2"), ["c": "3"]) == [2, 2])
+    #expect(try await label(.seriesOf(first), ["c": "3"]) == [2, 0])
     #expect(try await label(.uid("1.2.1"), ["d": "4"]) == [3, 3])
     #expect(try await label(.accession("A-0815"), ["c": "", "d": "5"]) == [3, 3])
     #expect(try await label(.accession("A-0815"), ["e": "6"], patients: ["other"]) == [0, 0])
@@ -350,12 +352,17 @@ import Testing
   @Test func labelsOfAStudyReachLaterImagesAndCorrectionsKeepTheirOwn() async throws {
     let first = try await store(slice()).imageID
     let document = try await store(report("Mr Miller is ill")).imageID
+    try await label(.imageID(first), ["report": "wrong"])
     try await label(.accession("A-0815"), ["diagnosis": "C71", "report": "imported"])
+    #expect(try await fetch(first).tags.labels["report"] == "imported")
     try await label(.imageID(first), ["key": "yes"])
     let later = try await fetch(store(slice(2)).imageID).tags.labels
     #expect(later.text == "diagnosis=C71" && later["report"] == "imported")
     #expect(try await fetch(document).tags.labels["report"] == "Mr Miller is ill")
     let corrected = try await store(slice(1, [.patientName: "MUELLER"])).imageID
+    #expect(try await fetch(corrected).tags.labels.text == "diagnosis=C71 key=yes")
+    _ = try await fixture.ask(ImageOwnerMethods.removeImage, .init(imageID: corrected))
+    try await store(slice(1, [.patientName: "MUELLER"]))
     #expect(try await fetch(corrected).tags.labels.text == "diagnosis=C71 key=yes")
     let moved = try await store(slice(1, [.patientID: "2", .studyUID: "1.9"])).imageID
     #expect(try await fetch(moved).tags.labels == [])
@@ -402,6 +409,9 @@ import Testing
     record.pictures = [record.pictures[0], record.pictures[63]]
     let (model, keys) = (fixture.owner.models.set.current, TestImages.keys())
     #expect(try RecordMatch(record, file: file, models: ModelSet(model), keys: keys) == .matches)
+    let verdict = try RecordMatch(
+      record, Reading(.tooSlow(seconds: 10)), models: ModelSet(model), keys: keys)
+    #expect(verdict == .unreadable && !verdict.isFalse)
     file[(file.count - 256)...].reverse()
     #expect(
       try RecordMatch(record, file: file, models: ModelSet(model), keys: keys) == .otherPicture)

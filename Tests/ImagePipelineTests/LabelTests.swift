@@ -58,23 +58,31 @@ import Testing
     #expect(present.changed(by: result("D33", "pathology", "20200303")) == present)
     let later = result("D33", "pathology", "20200305")
     #expect(present.changed(by: later) == later)
-    #expect(
-      present.changed(by: .init(["diagnosis": "glioma"]))
-        == .init(["diagnosis": "glioma", "report": "C71"]))
+    let corrected = present.changed(by: .init(["diagnosis": "glioma"]))
+    #expect(corrected["diagnosis"] == "glioma" && corrected["diagnosis_source"] == "correction")
+    #expect(corrected.changed(by: present) == corrected && corrected.changed(by: later) == later)
     #expect(present.changed(by: .init(["diagnosis": ""])) == .init(["report": "C71"]))
   }
 
-  @Test func labelsInAnotherPatientsRecordHaveNoNameNumberOrSentence() {
-    let plain: [Label] = .init(["diagnosis": "lung cancer", "grade": "3"])
-    let telling: [Label] = .init([
-      "born": "1950-01-02", "name": "Miller", "note": "sister of our head nurse", "patient": "x",
-      "report": "normal", "visit": "A-08",
-    ])
-    var tags = ImageTags(
-      labels: plain + telling, dicom: DicomTags(patientName: "MILLER^ANN", accession: "A-08"))
-    #expect(tags.anonymousLabels == plain)
-    // Nothing says what the name of a picture's patient is.
-    (tags.dicom, tags.labels) = (nil, .init(["diagnosis": "C71", "name": "Miller"]))
-    #expect(tags.anonymousLabels == .init(["diagnosis": "C71"]))
+  @Test func datesAndSourcesAreNormalisedOrRefused() throws {
+    let written = [
+      Label(writtenKey: "Diagnosis Date", value: "2024-12-01"),
+      Label(writtenKey: "diagnosis_source", value: "Pathology"),
+    ]
+    #expect(written.map(\.value) == ["20241201", "pathology"])
+    try written.check()
+    for wrong: [Label] in [
+      .init(["diagnosis_date": "1.12.24"]), .init(["diagnosis_source": "rumour"]),
+    ] {
+      #expect(throws: PipelineError.self) { try wrong.check() }
+    }
+  }
+
+  @Test func anotherPatientsRecordGetsOnlyACodedDiagnosisAndChosenLabels() {
+    let tags = ImageTags(
+      labels: .init(["diagnosis": "C71", "grade": "3", "hiv": "positive", "name": "Li Wu"]),
+      dicom: DicomTags(patientName: "LI^WU"))
+    #expect(tags.summaryLabels(adding: []).text == "diagnosis=C71")
+    #expect(tags.summaryLabels(adding: ["grade", "name"]).text == "diagnosis=C71 grade=3")
   }
 }

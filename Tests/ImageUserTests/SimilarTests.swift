@@ -80,7 +80,8 @@ import Testing
     try await fixture.store(
       scan(1, patient: 2), labels: ["diagnosis": "glioma", "mrn": "20260101"])
     try await fixture.store(scan(2, patient: 2), labels: ["grade": "4", "note": "Name"])
-    let card = try #require(try await fixture.cases(like: scan(0, patient: 1)).first).card(rank: 1)
+    let card = try #require(try await fixture.cases(like: scan(0, patient: 1)).first).card(
+      rank: 1, showing: ["grade", "note"])
     #expect(card.title == "1.  glioma  grade=4" && card.detail.hasPrefix("MR"))
     #expect(card.detail.hasSuffix("54 y F"))
     await fixture.stop()

@@ -135,6 +135,19 @@ import Testing
     #expect(try Pseudonymiser.restore(shared.file, remainder: shared.remainder) == file)
   }
 
+  @Test func numbersOfTheWrongTypeGiveOtherSitesTheSamePicture() throws {
+    for elements in [[0x1050: [90], 0x1051: [60]], [0x0034: [2, 1]]] {
+      var file = TestPicture.dicom()
+      file.functionalGroups = elements.sorted { $0.key < $1.key }.flatMap { number, values in
+        file.element(0x28, number, "US", values.flatMap { file.u16($0) })
+      }
+      #expect(
+        try ImageDecoder.decode(file.encoded())
+          != ImageDecoder.decode(TestPicture.dicom().encoded()))
+      try expectSamePictureAtOtherSites(file.encoded())
+    }
+  }
+
   @Test func paddingByteOfThePixelsMayBeMissing() {
     var file = TestDicom(rows: 39, columns: 47, bitsAllocated: 8, bitsStored: 8)
     file.samples = TestPicture.samples.indices

@@ -18,6 +18,14 @@ import Testing
     (["CT", "2", #"DERIVED\SECONDARY\REFORMATTED"#, "low dose chest"], nil),
     (["MR", "4", #"DERIVED\PRIMARY\DIFFUSION\TRACEW"#, "fat"], nil),
     (["DX", "1.1", #"ORIGINAL\PRIMARY"#, "skeletal survey"], nil),
+    (
+      ["MR", "4", #"DERIVED\SECONDARY\PROCESSED"#, "Apparent Diffusion Coefficient (mm2/s)"],
+      .parameterMap
+    ),
+    (["MR", "4", #"DERIVED\SECONDARY\OTHER"#, "ADC (10^-6 mm2/s)"], .parameterMap),
+    (["MR", "4", #"ORIGINAL\PRIMARY\OTHER"#, "DWI with ADC"], nil),
+    (["OP", "77.1.5.1", #"ORIGINAL\PRIMARY\\FA"#, ""], nil),
+    (["XA", "12.1", #"DERIVED\PRIMARY\SINGLE PLANE\ROADMAP"#, ""], nil),
   ]
 
   @Test(arguments: headers) func attributesNameObjectsThatAreNoCases(
@@ -31,6 +39,11 @@ import Testing
       + file.text(0x08, 0x103E, "LO", texts[3])
     #expect(try PictureFile(file.encoded()).exclusion == expected)
     #expect(try exclusion(file.encoded()) == expected)
+  }
+
+  @Test func theMaskOfASmallNoduleIsNoCase() throws {
+    let nodule = pattern(width: 64, height: 64) { x, y in abs(x - 30) + abs(y - 30) < 3 ? 255 : 0 }
+    #expect(try exclusion(PngEncoder.encode(nodule)) == .mask)
   }
 
   @Test func aFrameTypeExcludesOnlyItsFrame() throws {

@@ -14,7 +14,7 @@ if [ $# -lt 2 ] || [ ! -d "$1" ]; then
 fi
 if [ -z "${SFMEDIR_BIN:-}" ]; then
   "$root/cluster/install-dependencies.sh"
-  for product in sfmedir sfmedir-{kce,mcs,scs,mo,mu,trainer}; do
+  for product in sfmedir sfmedir-{kce,mcs,scs,mo,mu,reader,trainer}; do
     swift build --package-path "$root" -c release --product "$product" >&2
   done
 fi

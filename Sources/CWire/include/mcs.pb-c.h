@@ -32,6 +32,7 @@ typedef struct Sfmedir__V1__StreamChangesRequest Sfmedir__V1__StreamChangesReque
 typedef struct Sfmedir__V1__ImageChange Sfmedir__V1__ImageChange;
 typedef struct Sfmedir__V1__ImageChanges Sfmedir__V1__ImageChanges;
 typedef struct Sfmedir__V1__FetchRegionsRequest Sfmedir__V1__FetchRegionsRequest;
+typedef struct Sfmedir__V1__ReportResultsRequest Sfmedir__V1__ReportResultsRequest;
 typedef struct Sfmedir__V1__DescribedRegions Sfmedir__V1__DescribedRegions;
 typedef struct Sfmedir__V1__ImageRegions Sfmedir__V1__ImageRegions;
 typedef struct Sfmedir__V1__DeleteImageRequest Sfmedir__V1__DeleteImageRequest;
@@ -368,6 +369,20 @@ struct  Sfmedir__V1__FetchRegionsRequest
 #define SFMEDIR__V1__FETCH_REGIONS_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__fetch_regions_request__descriptor) \
     , 0,NULL, 0 }
+
+
+struct  Sfmedir__V1__ReportResultsRequest
+{
+  ProtobufCMessage base;
+  /*
+   * At most 1000.
+   */
+  size_t n_image_ids;
+  ProtobufCBinaryData *image_ids;
+};
+#define SFMEDIR__V1__REPORT_RESULTS_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__report_results_request__descriptor) \
+    , 0,NULL }
 
 
 struct  Sfmedir__V1__DescribedRegions
@@ -1362,6 +1377,25 @@ Sfmedir__V1__FetchRegionsRequest *
 void   sfmedir__v1__fetch_regions_request__free_unpacked
                      (Sfmedir__V1__FetchRegionsRequest *message,
                       ProtobufCAllocator *allocator);
+/* Sfmedir__V1__ReportResultsRequest methods */
+void   sfmedir__v1__report_results_request__init
+                     (Sfmedir__V1__ReportResultsRequest         *message);
+size_t sfmedir__v1__report_results_request__get_packed_size
+                     (const Sfmedir__V1__ReportResultsRequest   *message);
+size_t sfmedir__v1__report_results_request__pack
+                     (const Sfmedir__V1__ReportResultsRequest   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__report_results_request__pack_to_buffer
+                     (const Sfmedir__V1__ReportResultsRequest   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__ReportResultsRequest *
+       sfmedir__v1__report_results_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__report_results_request__free_unpacked
+                     (Sfmedir__V1__ReportResultsRequest *message,
+                      ProtobufCAllocator *allocator);
 /* Sfmedir__V1__DescribedRegions methods */
 void   sfmedir__v1__described_regions__init
                      (Sfmedir__V1__DescribedRegions         *message);
@@ -2001,6 +2035,9 @@ typedef void (*Sfmedir__V1__ImageChanges_Closure)
 typedef void (*Sfmedir__V1__FetchRegionsRequest_Closure)
                  (const Sfmedir__V1__FetchRegionsRequest *message,
                   void *closure_data);
+typedef void (*Sfmedir__V1__ReportResultsRequest_Closure)
+                 (const Sfmedir__V1__ReportResultsRequest *message,
+                  void *closure_data);
 typedef void (*Sfmedir__V1__DescribedRegions_Closure)
                  (const Sfmedir__V1__DescribedRegions *message,
                   void *closure_data);
@@ -2125,6 +2162,10 @@ struct Sfmedir__V1__MasterCloud_Service
                         const Sfmedir__V1__FetchRegionsRequest *input,
                         Sfmedir__V1__ImageRegions_Closure closure,
                         void *closure_data);
+  void (*report_results)(Sfmedir__V1__MasterCloud_Service *service,
+                         const Sfmedir__V1__ReportResultsRequest *input,
+                         Sfmedir__V1__Empty_Closure closure,
+                         void *closure_data);
   void (*delete_image)(Sfmedir__V1__MasterCloud_Service *service,
                        const Sfmedir__V1__DeleteImageRequest *input,
                        Sfmedir__V1__DeleteImageReply_Closure closure,
@@ -2223,6 +2264,7 @@ void sfmedir__v1__master_cloud__init (Sfmedir__V1__MasterCloud_Service *service,
       function_prefix__ ## fetch_image,\
       function_prefix__ ## stream_changes,\
       function_prefix__ ## fetch_regions,\
+      function_prefix__ ## report_results,\
       function_prefix__ ## delete_image,\
       function_prefix__ ## restore_image,\
       function_prefix__ ## list_records,\
@@ -2268,6 +2310,10 @@ void sfmedir__v1__master_cloud__fetch_regions(ProtobufCService *service,
                                               const Sfmedir__V1__FetchRegionsRequest *input,
                                               Sfmedir__V1__ImageRegions_Closure closure,
                                               void *closure_data);
+void sfmedir__v1__master_cloud__report_results(ProtobufCService *service,
+                                               const Sfmedir__V1__ReportResultsRequest *input,
+                                               Sfmedir__V1__Empty_Closure closure,
+                                               void *closure_data);
 void sfmedir__v1__master_cloud__delete_image(ProtobufCService *service,
                                              const Sfmedir__V1__DeleteImageRequest *input,
                                              Sfmedir__V1__DeleteImageReply_Closure closure,
@@ -2372,6 +2418,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__stream_changes_request__des
 extern const ProtobufCMessageDescriptor sfmedir__v1__image_change__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__image_changes__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__fetch_regions_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__report_results_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__described_regions__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__image_regions__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__delete_image_request__descriptor;

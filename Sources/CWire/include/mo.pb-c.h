@@ -279,7 +279,8 @@ typedef enum {
   SFMEDIR__V1__LABEL_IMAGES_REQUEST__TARGET_IMAGE_ID = 1,
   SFMEDIR__V1__LABEL_IMAGES_REQUEST__TARGET_FILE_DIGEST = 2,
   SFMEDIR__V1__LABEL_IMAGES_REQUEST__TARGET_UID = 3,
-  SFMEDIR__V1__LABEL_IMAGES_REQUEST__TARGET_ACCESSION = 4
+  SFMEDIR__V1__LABEL_IMAGES_REQUEST__TARGET_ACCESSION = 4,
+  SFMEDIR__V1__LABEL_IMAGES_REQUEST__TARGET_SERIES_OF = 7
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__LABEL_IMAGES_REQUEST__TARGET__CASE)
 } Sfmedir__V1__LabelImagesRequest__TargetCase;
 
@@ -304,10 +305,14 @@ struct  Sfmedir__V1__LabelImagesRequest
      */
     ProtobufCBinaryData file_digest;
     /*
-     * Of a study, a series or an instance.
+     * Of a study, a series or an instance. Else it is tried as an accession number.
      */
     char *uid;
     char *accession;
+    /*
+     * The id of any file of a series.
+     */
+    ProtobufCBinaryData series_of;
   };
 };
 #define SFMEDIR__V1__LABEL_IMAGES_REQUEST__INIT \
@@ -323,10 +328,14 @@ struct  Sfmedir__V1__LabelImagesReply
    */
   uint64_t images;
   uint64_t changed;
+  /*
+   * The images that keep another diagnosis, because it has stronger evidence.
+   */
+  uint64_t outranked;
 };
 #define SFMEDIR__V1__LABEL_IMAGES_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__label_images_reply__descriptor) \
-    , 0, 0 }
+    , 0, 0, 0 }
 
 
 struct  Sfmedir__V1__RemoveImageRequest

@@ -156,10 +156,15 @@ struct  Sfmedir__V1__SeriesEntry
    */
   size_t n_labels;
   Sfmedir__V1__Label **labels;
+  /*
+   * Those of its files, sorted; at most 64.
+   */
+  size_t n_collections;
+  char **collections;
 };
 #define SFMEDIR__V1__SERIES_ENTRY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__series_entry__descriptor) \
-    , NULL, 0, 0, 0, 0,NULL }
+    , NULL, 0, 0, 0, 0,NULL, 0,NULL }
 
 
 struct  Sfmedir__V1__ListSeriesRequest

@@ -25,13 +25,15 @@ package enum ImageLine {
     let (tags, dicom) = (central.tags ?? ImageTags(), central.tags?.dicom ?? DicomTags())
     var line: JSONObject = [
       "type": "series", "central_image_id": .string(central.imageID.hex),
-      "owner": .string(central.owner), "collection": .string(central.collection),
+      "owner": .string(central.owner),
+      "collections": .array(series.collections.map(JSONValue.string)),
       "files": JSONValue(series.files), "slices": JSONValue(series.slices),
       "bytes": JSONValue(series.bytes),
     ]
     addCase(tags, labels: series.labels, to: &line)
     let texts: KeyValuePairs<String, String> = [
-      "description": description(tags), "body_part": dicom.bodyPart, "age": dicom.age,
+      "description": description(tags, files: series.files), "body_part": dicom.bodyPart,
+      "age": dicom.age,
       "sex": dicom.sex, "study_date": dicom.studyDate, "accession": dicom.accession,
       "study_uid": dicom.studyUid, "series_uid": dicom.seriesUid,
     ]
@@ -77,14 +79,15 @@ package enum ImageLine {
 
   /// "4711, 54 y F"
   package static func patient(_ tags: ImageTags) -> String {
-    [shortened(tags.patient, to: 20), tags.dicom?.ageAndSex ?? ""].filter { !$0.isEmpty }
+    [cutAtEnd(tags.patient, to: 64), tags.dicom?.ageAndSex ?? ""].filter { !$0.isEmpty }
       .joined(separator: ", ")
   }
 
-  /// The description of the series or the study, or else the name of the file.
-  package static func description(_ tags: ImageTags) -> String {
+  /// The description of the series or the study, or else the name of its only file.
+  package static func description(_ tags: ImageTags, files: UInt64 = 1) -> String {
     let texts = [tags.dicom?.seriesDescription, tags.dicom?.studyDescription]
-    return texts.compactMap { $0 }.first { !$0.isEmpty } ?? tags.fileName
+    return texts.compactMap { $0 }.first { !$0.isEmpty }
+      ?? (files > 1 ? tags.dicom?.bodyPart ?? "" : tags.fileName)
   }
 
   /// YYYY-MM-DD, or empty.

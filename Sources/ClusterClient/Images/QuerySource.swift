@@ -44,7 +44,7 @@ package enum QuerySource {
   }
 
   private static func centralSlice(in folder: String) throws -> String {
-    var collector = FileCollector(recursive: false)
+    var collector = FileCollector(recursive: true)
     collector.add(folder)
     let slices = collector.items.compactMap { item in
       summary(ofFile: item.path).map { (path: item.path, summary: $0) }

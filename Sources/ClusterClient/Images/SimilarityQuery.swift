@@ -139,6 +139,8 @@ package struct QueryAnswer {
   /// Those of its series, if that is known.
   package var labels: [Label] { result.series?.labels ?? tags.labels }
 
+  package var description: String { ImageLine.description(tags, files: result.series?.files ?? 1) }
+
   /// "12/275", or empty for a single picture.
   package var slice: String {
     guard let slices = result.series?.slices, slices > 1 else { return "" }
@@ -193,7 +195,7 @@ package struct QueryAnswer {
       let tags = answer.tags
       table.add([
         "\(answer.result.rank)", answer.comparison, answer.result.imageID.hex, ImageLine.kind(tags),
-        ImageLine.patient(tags), shortened(ImageLine.description(tags), to: 32), answer.slice,
+        ImageLine.patient(tags), shortened(answer.description, to: 32), answer.slice,
         answer.result.owner, answer.path ?? "", ImageLine.labels(answer.labels, searched: text),
       ])
     }

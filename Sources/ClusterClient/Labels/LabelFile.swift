@@ -8,13 +8,14 @@ import Terminal
 package enum LabelTarget: Equatable, Sendable {
   case path(String)
   case id(ImageID)
+  case series(of: ImageID)
   case uid(String)
   case accession(String)
 
   /// For messages.
   package var text: String {
     switch self {
-    case .id(let id): id.description
+    case .id(let id), .series(let id): id.description
     case .path(let text), .uid(let text), .accession(let text): text
     }
   }
@@ -92,6 +93,9 @@ package struct LabelFile {
         line: 1,
         "no column names the images; call one path, id, uid, study_uid, series_uid or accession")
     }
+    // An export numbers its patients in the column "group".
+    let ignored =
+      Self.targetColumns + (columns.starts(with: ["image_id", "group"]) ? ["group"] : [])
     var rows: [LabelRow] = []
     for line in reader {
       guard line.fields.count == columns.count else {
@@ -107,7 +111,7 @@ package struct LabelFile {
       }
       // Spreadsheets and pandas write columns without a name.
       let labels = zip(columns, cells).filter {
-        !Self.targetColumns.contains($0) && !$0.isEmpty && !$1.isEmpty
+        !ignored.contains($0) && !$0.isEmpty && !$1.isEmpty
       }.map(Self.label)
       do throws(PipelineError) { try labels.check() } catch {
         throw failure(line: line.line, "\(error)")
@@ -121,8 +125,7 @@ package struct LabelFile {
   }
 
   private static func label(key: String, value: String) -> Label {
-    if value == removal { return Label(key: key) }
-    return key == Label.report ? Label(report: value) : Label(key: key, value: value)
+    value == removal ? Label(key: key) : Label(writtenKey: key, value: value)
   }
 
   private func target(_ text: String, in column: String, line: Int) throws -> LabelTarget {

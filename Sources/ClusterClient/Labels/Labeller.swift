@@ -23,6 +23,9 @@ package struct Labeller: Sendable {
       case .id(let id):
         reply = try await send(row, to: .imageID(id.bytes))
         missing = "this owner has no image \(name)"
+      case .series(let id):
+        reply = try await send(row, to: .seriesOf(id.bytes))
+        missing = "this owner has no image \(name)"
       case .path(let path):
         reply = try await apply(row, toFilesAt: path)
         missing = Files.exists(path) ? "\(name) is not stored" : "there is no file \(name)"
@@ -61,8 +64,7 @@ package struct Labeller: Sendable {
         row.patientIDs = [copy.patientID]
         reply = try await send(row, to: .uid(copy.instanceUID))
       }
-      sum.images = sum.images.addingClamped(reply.images)
-      sum.changed = sum.changed.addingClamped(reply.changed)
+      sum.add(reply)
     }
     return sum
   }
@@ -76,5 +78,13 @@ package struct Labeller: Sendable {
     return try await RestartPatience.run(timeouts) {
       try await owner.unary(ImageOwnerMethods.labelImages, request, options)
     }
+  }
+}
+
+extension LabelImagesReply {
+  package mutating func add(_ other: LabelImagesReply) {
+    images = images.addingClamped(other.images)
+    changed = changed.addingClamped(other.changed)
+    outranked = outranked.addingClamped(other.outranked)
   }
 }

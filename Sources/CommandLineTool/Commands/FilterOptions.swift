@@ -6,9 +6,10 @@ import Terminal
 
 /// The filters of `ls` and `query`.
 struct FilterOptions: ParsableArguments, Sendable {
-  static let title = "Filters (repeat one to accept several values)"
+  static let title = "Filters (all must match; repeat one, except --text, to accept several values)"
 
-  @Option(help: ArgumentHelp("Words in descriptions, labels and reports.", valueName: "words"))
+  @Option(
+    help: ArgumentHelp("All these words, in descriptions, labels or reports.", valueName: "words"))
   var text: [String] = []
   @Option(help: ArgumentHelp("A label, or any value of a key.", valueName: "key[=value]"))
   var label: [String] = []

@@ -17,12 +17,13 @@ struct LabelCommand: ToolCommand {
       sfmedir label --export <file>
       """,
     discussion: """
-      A target is a stored file or a folder of them, an image id, the UID of a study, series or \
-      instance, or an accession number. Labels of a study also reach files that join it later.
+      A target is a stored file or a folder of them, an id from 'sfmedir ls', the UID of a study, \
+      series or instance, or an accession number. An id stands for its whole series. Labels of a \
+      study also reach files that join it later.
 
-      In a CSV file, one column names the targets: path, id, uid, study_uid, series_uid, \
-      instance_uid or accession. Each other column is a key. An empty cell changes nothing, and \
-      (none) removes the label. HL7 results give the labels diagnosis and report.
+      In a CSV file, one column names the targets: path, id (of one file), uid, study_uid, \
+      series_uid, instance_uid or accession. Each other column is a key. An empty cell changes \
+      nothing, and (none) removes the label. HL7 results give the labels diagnosis and report.
 
       Labels stay at this site. Only a diagnosis of one word, such as C71.1, goes to the sites \
       that may open the image. docs/formats/labels.md has the details.
@@ -33,9 +34,9 @@ struct LabelCommand: ToolCommand {
         sfmedir label --import labels.csv
 
       JSON: a line {"type":"label"} for each target with origin, target, status (changed, \
-      unchanged, unmatched, failed), images, changed_images, error, advice, code, reason; then \
-      one {"type":"summary"} with changed, unchanged, unmatched, failed. With --export only one \
-      {"type":"summary"} with path, images, patients.
+      unchanged, unmatched, failed), images, changed_images, outranked_images, error, advice, \
+      code, reason; then one {"type":"summary"} with changed, unchanged, unmatched, failed. With \
+      --export only one {"type":"summary"} with path, images, patients.
 
       Exit codes: 0; 1 some targets are unmatched or failed; 65 a file is invalid; 66 the only \
       target is unmatched.
@@ -47,6 +48,8 @@ struct LabelCommand: ToolCommand {
   @Option(help: ArgumentHelp("Remove this key from all targets; repeatable.", valueName: "key"))
   var remove: [String] = []
 
+  @Flag(help: "An id stands for its file, not for its series.") var file = false
+
   @Option(
     name: .customLong("import"), parsing: .upToNextOption,
     help: ArgumentHelp("Read targets and labels from CSV or HL7 files.", valueName: "file"))
@@ -54,8 +57,8 @@ struct LabelCommand: ToolCommand {
 
   @Option(
     help: ArgumentHelp(
-      "Write this owner's labelled pictures as CSV, for training. Withheld patients, ids of "
-        + "patients and reports are left out.", valueName: "file"))
+      "Write this owner's labelled pictures as CSV, for training. Withheld patients, reports, "
+        + "and labels with the patient's name or id are left out.", valueName: "file"))
   var export: String?
 
   @OptionGroup var outputOptions: OutputOptions
@@ -72,7 +75,7 @@ struct LabelCommand: ToolCommand {
         guard let (key, value) = keyAndValue(text), !value.isEmpty else {
           throw ValidationError("a label must be key=value, not '\(text)'")
         }
-        return Label(key: Label.key(from: key), value: value)
+        return Label(writtenKey: key, value: value)
       } + keys.map { Label(key: Label.key(from: $0)) }
     do throws(PipelineError) { try labels.check() } catch { throw ValidationError("\(error)") }
     return labels
@@ -106,7 +109,7 @@ struct LabelCommand: ToolCommand {
         if Files.exists(word) {
           .path(word)
         } else if let id = ImageID(hex: word) {
-          .id(id)
+          file ? .id(id) : .series(of: id)
         } else if word.count(where: { $0 == "." }) > 1, DicomUID.isValid(word) {
           .uid(word)
         } else if ImageFormat.fileEndings.contains(where: { word.hasSuffix(".\($0)") }) {
@@ -146,8 +149,9 @@ struct LabelCommand: ToolCommand {
         (line["images"], line["changed_images"]) = (
           JSONValue(reply.images), JSONValue(reply.changed)
         )
-        sum.images = sum.images.addingClamped(reply.images)
-        sum.changed = sum.changed.addingClamped(reply.changed)
+        line["outranked_images"] = JSONValue(reply.outranked)
+        sum.add(reply)
+        if reply.outranked > 0 { output.remark(Self.remark(onOutranked: row)) }
       } catch {
         let failure = CommandFailure(error)
         // Other failures would repeat with each row.
@@ -177,6 +181,11 @@ struct LabelCommand: ToolCommand {
     return failures.isEmpty ? .success : .someFailed
   }
 
+  private static func remark(onOutranked row: LabelRow) -> String {
+    (row.origin.isEmpty ? printable(row.target.text) : row.origin)
+      + ": the stored diagnosis stays, because it is later, better proven or a correction"
+  }
+
   private func write(_ path: String, _ output: Output) async throws -> ExitStatus {
     try OutputPaths.check([path])
     let cluster = try await connection.connect(output)
@@ -196,6 +205,7 @@ struct LabelCommand: ToolCommand {
     output.print(
       "\(printable(path)): \(Units.count(images, "picture")) of \(Units.count(patients, "patient"))"
     )
+    if images > 0 { output.print("labels: \(printable(sheet.keys.joined(separator: ", ")))") }
     return ListCommand.reportProblems(of: unreadable, output)
   }
 }
@@ -208,7 +218,7 @@ struct LabelSheet {
   mutating func add(_ image: OwnImage) {
     guard !image.withheld, let tags = image.tags, tags.noCase.isEmpty else { return }
     let omitted = [Label.patient, Label.study, Label.report, "group", "image_id"]
-    let labels = tags.labels.filter { !omitted.contains($0.key) }
+    let labels = tags.labels.filter { !omitted.contains($0.key) && !tags.namesPatient($0.value) }
     if labels.isEmpty { return }
     let names = [
       tags.patient, tags.dicom?.studyUid, tags.labels[Label.study], tags.labels["group"],
@@ -219,8 +229,10 @@ struct LabelSheet {
     rows.append((image.imageID.hex, group, labels))
   }
 
+  var keys: [String] { Set(rows.flatMap { $0.labels.map(\.key) }).sorted() }
+
   var text: String {
-    let keys = Set(rows.flatMap { $0.labels.map(\.key) }).sorted()
+    let keys = keys
     let lines =
       [["image_id", "group"] + keys]
       + rows.map { row in [row.id, "\(row.group)"] + keys.map { row.labels[$0] ?? "" } }

@@ -21,10 +21,10 @@ struct ListCommand: ToolCommand {
         sfmedir ls --patient 4711 --files
 
       JSON: all series, each as a line {"type":"series"} with central_image_id, owner, \
-      collection, files, slices, bytes, modality, plane, patient, labels, description, body_part, \
-      age, sex, study_date, accession, study_uid, series_uid, and then a line {"type":"image"} for \
-      each of its files with image_id, owner, file_name, format, width, height, frames, \
-      file_bytes, file_sha256, modality, plane, patient, labels, sealed_bytes, \
+      collections, files, slices, bytes, modality, plane, patient, labels, description, \
+      body_part, age, sex, study_date, accession, study_uid, series_uid, and then a line \
+      {"type":"image"} for each of its files with image_id, owner, file_name, format, width, \
+      height, frames, file_bytes, file_sha256, modality, plane, patient, labels, sealed_bytes, \
       stored_at_milliseconds, collection, withheld, removed_at_milliseconds, and error if it \
       cannot be decrypted; dicom, pseudonymised, stays_at_site and no_case if they apply; at last \
       one {"type":"summary"} with series, images, bytes.
@@ -187,8 +187,9 @@ struct ListCommand: ToolCommand {
       let names = (withUIDs ? tags.dicom : nil) ?? DicomTags()
       table.add([
         image.imageID.hex, ImageLine.date(tags), ImageLine.kind(tags), ImageLine.patient(tags),
-        shortened(ImageLine.description(tags), to: 32), entry.slices > 0 ? "\(entry.slices)" : "-",
-        place(of: image), names.accession, names.studyUid, names.seriesUid,
+        shortened(ImageLine.description(tags, files: entry.files), to: 32),
+        entry.slices > 0 ? "\(entry.slices)" : "-",
+        place(of: image, in: entry.collections), names.accession, names.studyUid, names.seriesUid,
         ImageLine.labels(entry.labels, searched: text),
       ])
     }
@@ -205,7 +206,8 @@ struct ListCommand: ToolCommand {
       let tags = image.tags ?? ImageTags()
       table.add([
         image.imageID.hex, shortened(tags.fileName, to: 32), ImageLine.kind(tags),
-        ImageLine.patient(tags), Units.bytes(tags.fileBytes), place(of: image),
+        ImageLine.patient(tags), Units.bytes(tags.fileBytes),
+        place(of: image, in: [image.collection]),
         Units.time(
           milliseconds: areRemoved ? image.removedAtMilliseconds : image.storedAtMilliseconds),
         (tags.noCase.isEmpty ? "" : "(no case: \(tags.noCase)) ") + tags.labels.text,
@@ -214,7 +216,9 @@ struct ListCommand: ToolCommand {
     return table.withoutEmptyColumns
   }
 
-  private static func place(of image: OwnImage) -> String {
-    image.withheld ? "(withheld)" : "\(image.owner):\(image.collection)"
+  /// A series with files in several collections may be withheld only in part.
+  private static func place(of image: OwnImage, in collections: [String]) -> String {
+    image.withheld && collections.count == 1
+      ? "(withheld)" : "\(image.owner):\(collections.joined(separator: ","))"
   }
 }

@@ -15,7 +15,9 @@ enum QueryMontage {
     let results = answers.map { answer in
       Montage.Result(
         image: ShownImage(answer.result.preview), rank: Int(answer.result.rank),
-        note: answer.comparison, lines: lines(answer.tags, answer.labels, slice: answer.slice))
+        note: answer.comparison,
+        lines: lines(
+          answer.tags, answer.labels, slice: answer.slice, files: answer.result.series?.files ?? 1))
     }
     // The region is in pixels of the whole picture.
     func scaled(_ length: UInt32) -> Int { Int(length) * picture.width / max(1, Int(tags.width)) }
@@ -33,13 +35,16 @@ enum QueryMontage {
         + QueryRemarks.warnings(summary, of: printable(name)))
   }
 
-  private static func lines(_ tags: ImageTags, _ labels: [Label], slice: String = "") -> [String] {
+  private static func lines(
+    _ tags: ImageTags, _ labels: [Label], slice: String = "", files: UInt64 = 1
+  ) -> [String] {
     let kind = ImageLine.kind(tags) + (slice.isEmpty ? "" : ", slice \(slice)")
     let pairs =
       labels.filter { $0.key == Label.diagnosis }.map(\.value)
       + [labels.filter { $0.key != Label.diagnosis }.text]
     return [
-      kind, ImageLine.patient(tags), ImageLine.description(tags), pairs.joined(separator: " "),
+      kind, ImageLine.patient(tags), ImageLine.description(tags, files: files),
+      pairs.joined(separator: " "),
     ]
     .filter { !$0.isEmpty }.map { printable(cutAtEnd($0, to: 64)) }
   }

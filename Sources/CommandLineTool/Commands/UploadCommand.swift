@@ -21,8 +21,7 @@ struct UploadCommand: ToolCommand {
       duplicate, not_an_image, skipped, failed, not_tried), bytes, image_id, sealed_bytes, \
       shadow_bytes, remarks (unknown_kind, nearly_constant), duplicate_of, remark, error, advice, \
       code, reason; then one {"type":"summary"} with files, stored, already_stored, duplicates, \
-      not_images, skipped, failed, not_tried,  bytes, sealed_bytes, shadow_bytes, \
-      seconds.
+      not_images, skipped, failed, not_tried, bytes, sealed_bytes, shadow_bytes, seconds.
 
       Exit codes: 0 all images are stored; 1 some files failed or were not tried; 65 no file \
       is an image; see docs/command-line.md.
@@ -84,6 +83,9 @@ struct UploadCommand: ToolCommand {
         continue
       }
       _ = try await labeller.apply(LabelRow(target: .id(id), labels: labels))
+    }
+    if !labels.isEmpty, report.alreadyStored > 0 {
+      output.remark("files that were already stored have the labels too")
     }
     if collection != nil, report.alreadyStored > 0 {
       output.remark(

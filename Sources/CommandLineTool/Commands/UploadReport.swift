@@ -20,7 +20,6 @@ struct UploadReport {
   private(set) var shadowBytes: UInt64 = 0
   private let unreadable: [FileError]
   private let skipped: [SkippedFile]
-
   private let fileCount: Int
   private let seconds: Double
 
@@ -30,7 +29,6 @@ struct UploadReport {
   ) {
     self.unreadable = unreadable
     self.skipped = skipped
-
     self.seconds = seconds
     fileCount = outcomes.count + unreadable.count
     failures = unreadable.map { ($0.path, CommandFailure($0)) }
@@ -74,8 +72,7 @@ struct UploadReport {
     var notes: [String] = []
     if !reply.dropped.isEmpty { notes.append("skipped: \(reply.dropped)") }
     if let tags = reply.tags, !tags.noCase.isEmpty {
-      let stored = tags.width == 0 ? "stored without a picture" : "stored as no case"
-      notes.append("\(stored), so searches do not find it: \(tags.noCase)")
+      notes.append("stored, but searches do not find it: \(tags.noCase)")
     }
     if !reply.staysAtSite.isEmpty {
       notes.append("it stays in the collection 'default': \(reply.staysAtSite)")

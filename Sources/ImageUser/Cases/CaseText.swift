@@ -25,8 +25,9 @@ enum CaseText {
     } else if cases < CaseSheet.maximumCases {
       notes.append("No further patients were found.")
     }
-    if let kind = summary.ownKind?.kind, !kind.isEmpty {
-      notes.append("Compared with \(kind) only.")
+    if let own = summary.ownKind, !own.kind.isEmpty {
+      let others = own.modalities.contains("") ? ", and with pictures that state no modality" : ""
+      notes.append("Compared only with \(own.kind)\(others).")
     }
     if summary.remarks.contains(.nearlyConstant) {
       notes.append("The query is almost blank.")

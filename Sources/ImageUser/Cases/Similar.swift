@@ -20,16 +20,20 @@ extension ImageUser {
       guard DicomUID.isValid(attributes.string(.studyUID) ?? "") else {
         throw RPCError(.invalidArgument, "the query has no Study Instance UID for the answer")
       }
-      let query = try await Query(
+      var query = try await Query(
         file: file, QueryImagesHeader(), previewSide: CaseSearch.querySide, at: self,
         for: call.context.caller)
+      // The summary would have to hide their pictures.
+      query.admitsUnstated = false
       return (query, attributes)
     }
     call.context.audit(detail: "summary picture for the PACS")
     let search = try await findCases(like: query, QueryImagesHeader(), call.context)
     let number = await page?.keep(search, for: nil)
     let file = try await computing.run(for: nil) {
-      try await offload { search.answer(in: study, number: number) }
+      try await offload { [summaryLabels] in
+        search.answer(in: study, number: number, showing: summaryLabels)
+      }
     }
     try await call.send(SimilarHeader(fileBytes: UInt64(file.count)))
     try await call.send(bulk: file)
@@ -41,13 +45,14 @@ extension CaseSearch {
   /// is another instance of the same series.
   ///
   /// - Parameter number: of the search on the page.
-  fileprivate func answer(in study: DataSet, number: String?) -> [UInt8] {
+  fileprivate func answer(in study: DataSet, number: String?, showing keys: Set<String>) -> [UInt8]
+  {
     let sheet = CaseSheet(
       query: CaseSheet.Card(
         image: picture, title: "Query",
         note: subject.instanceNumber > 0 ? "image \(subject.instanceNumber)" : "",
         detail: caption),
-      cases: cases.enumerated().map { $1.card(rank: $0 + 1) },
+      cases: cases.enumerated().map { $1.card(rank: $0 + 1, showing: keys) },
       notes: notes
         + (number.map { ["Series and reports: search \($0) on the SFMedIR page."] } ?? [])
     )
@@ -63,8 +68,9 @@ extension CaseSearch {
 
 extension CaseSearch.Case {
   /// The card enters another patient's record, so it has no name, number, date, site or free text.
-  func card(rank: Int) -> CaseSheet.Card {
-    let (dicom, labels) = (tags.dicom ?? DicomTags(), tags.anonymousLabels)
+  /// - Parameter keys: of the labels that the administrator allows besides a coded diagnosis.
+  func card(rank: Int, showing keys: Set<String> = []) -> CaseSheet.Card {
+    let (dicom, labels) = (tags.dicom ?? DicomTags(), tags.summaryLabels(adding: keys))
     // Without DICOM attributes, nothing says whether a name is burnt into the pixels.
     let mayShowName = tags.dicom == nil || tags.burntInText || !tags.staysAtSite.isEmpty
     let diagnosis = labels[Label.diagnosis].map {

@@ -48,6 +48,15 @@ extension MasterService {
     try await call.send(bulk: sealed)
   }
 
+  func reportResults(_ request: ReportResultsRequest, _ context: CallContext) throws -> Empty {
+    guard request.imageIDs.count <= Self.maximumResults else {
+      throw RPCError(.invalidArgument, "a call may name \(Self.maximumResults) images")
+    }
+    for id in request.imageIDs { _ = try RecordRules.imageID(id) }
+    context.audit(images: request.imageIDs, detail: "tags only")
+    return Empty()
+  }
+
   func searchImages(
     _ call: ServerCall<SearchImagesRequest, SearchResult>
   ) async throws {

@@ -258,6 +258,7 @@ public final class MasterService: Sendable {
     }
     router.streaming(MasterCloudMethods.streamChanges) { try await self.streamChanges($0) }
     router.streaming(MasterCloudMethods.fetchRegions) { try await self.fetchRegions($0) }
+    router.unary(MasterCloudMethods.reportResults) { try self.reportResults($0, $1) }
     router.unary(MasterCloudMethods.listImages) { try await self.listImages($0, $1) }
     router.unary(MasterCloudMethods.clusterStatus) { _, _ in try await self.status() }
     registerRecordMethods(on: &router)

@@ -326,6 +326,22 @@ public struct FetchRegionsRequest: WireMessage, Equatable {
   }
 }
 
+public struct ReportResultsRequest: WireMessage, Equatable {
+  public var imageIDs: [[UInt8]] = []
+
+  public init() {}
+  public init(
+    imageIDs: [[UInt8]] = []
+  ) {
+    self.imageIDs = imageIDs
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReportResultsRequest>) { sfmedir__v1__report_results_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ReportResultsRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&imageIDs, &c.image_ids, &c.n_image_ids)
+  }
+}
+
 public struct DescribedRegions: WireMessage, Equatable {
   public var imageID: [UInt8] = []
   public var frame: UInt32 = 0
@@ -1281,6 +1297,8 @@ public enum MasterCloudMethods {
     "sfmedir.v1.MasterCloud/StreamChanges", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
   public static let fetchRegions = Method<FetchRegionsRequest, ImageRegions>(
     "sfmedir.v1.MasterCloud/FetchRegions", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
+  public static let reportResults = Method<ReportResultsRequest, Empty>(
+    "sfmedir.v1.MasterCloud/ReportResults", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let deleteImage = Method<DeleteImageRequest, DeleteImageReply>(
     "sfmedir.v1.MasterCloud/DeleteImage", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let restoreImage = Method<DeleteImageRequest, DeleteImageReply>(

@@ -325,6 +325,7 @@ public struct LabelImagesRequest: WireMessage, Equatable {
     case fileDigest([UInt8])
     case uid(String)
     case accession(String)
+    case seriesOf([UInt8])
   }
 
   public var target: Target?
@@ -356,6 +357,9 @@ public struct LabelImagesRequest: WireMessage, Equatable {
       case .accession(let v):
         c.target_case.rawValue = 4
         c.accession = v.wire(in: a)
+      case .seriesOf(let v):
+        c.target_case.rawValue = 7
+        c.series_of = v.wire(in: a)
       case nil: break
       }
     } else {
@@ -364,6 +368,7 @@ public struct LabelImagesRequest: WireMessage, Equatable {
       case 2: target = .fileDigest(.init(wire: c.file_digest, in: a))
       case 3: target = .uid(try .init(wire: c.uid, in: a))
       case 4: target = .accession(try .init(wire: c.accession, in: a))
+      case 7: target = .seriesOf(.init(wire: c.series_of, in: a))
       default: break
       }
     }
@@ -375,19 +380,22 @@ public struct LabelImagesRequest: WireMessage, Equatable {
 public struct LabelImagesReply: WireMessage, Equatable {
   public var images: UInt64 = 0
   public var changed: UInt64 = 0
+  public var outranked: UInt64 = 0
 
   public init() {}
   public init(
-    images: UInt64 = 0, changed: UInt64 = 0
+    images: UInt64 = 0, changed: UInt64 = 0, outranked: UInt64 = 0
   ) {
     self.images = images
     self.changed = changed
+    self.outranked = outranked
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__LabelImagesReply>) { sfmedir__v1__label_images_reply__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__LabelImagesReply, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&images, &c.images)
     try a.copy(&changed, &c.changed)
+    try a.copy(&outranked, &c.outranked)
   }
 }
 

@@ -107,17 +107,19 @@ public struct SeriesEntry: WireMessage, Equatable {
   public var bytes: UInt64 = 0
   public var slices: UInt64 = 0
   public var labels: [Label] = []
+  public var collections: [String] = []
 
   public init() {}
   public init(
     central: OwnImage? = nil, files: UInt64 = 0, bytes: UInt64 = 0, slices: UInt64 = 0,
-    labels: [Label] = []
+    labels: [Label] = [], collections: [String] = []
   ) {
     self.central = central
     self.files = files
     self.bytes = bytes
     self.slices = slices
     self.labels = labels
+    self.collections = collections
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SeriesEntry>) { sfmedir__v1__series_entry__init(c) }
@@ -127,6 +129,7 @@ public struct SeriesEntry: WireMessage, Equatable {
     try a.copy(&bytes, &c.bytes)
     try a.copy(&slices, &c.slices)
     try a.copy(&labels, &c.labels, &c.n_labels)
+    try a.copy(&collections, &c.collections, &c.n_collections)
   }
 }
 

@@ -163,6 +163,7 @@ public let registeredMessageTypes: [any WireMessage.Type] = [
   ImageChange.self,
   ImageChanges.self,
   FetchRegionsRequest.self,
+  ReportResultsRequest.self,
   DescribedRegions.self,
   ImageRegions.self,
   DeleteImageRequest.self,

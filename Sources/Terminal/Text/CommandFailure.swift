@@ -112,7 +112,7 @@ package struct CommandFailure: Error, Equatable, Sendable, CustomStringConvertib
     "NoSuchMember": "'sfmedir member list' lists the members",
     "NameTaken": "'sfmedir member show NAME' shows its key",
     "SeveralPatients": "name the study by its UID instead; 'sfmedir ls --uids' shows it",
-    "UnusableFilter": "--text takes plain words; 'sfmedir help ls' describes the filters",
+    "UnusableFilter": "--text finds plain words; 'sfmedir help ls' describes the filters",
     "NoSuchSeries": "'sfmedir ls --uids' shows the UIDs of series",
     "CatalogueBehind": "wait until 'sfmedir status' shows a complete index, and try again",
     "NotRemovable": "'sfmedir ls' and 'sfmedir ls --removed' list this owner's images",
