@@ -171,9 +171,10 @@ extension ImageOwner {
   {
     _ = try await repair(new.imageID, context)
     try await update(record(new.imageID, context), context) { stored in
-      var record = try await Labelling(owner: self, context: context).keepingLabels(
-        of: stored, in: new)
+      var record = new
       record.keepWithholding(of: stored)
+      record = try await Labelling(owner: self, context: context).keepingLabels(
+        of: stored, in: record)
       if context.isFromGateway, stored.withheld { record.withheld = true }
       let stays = context.isFromGateway && stored.isInDefault
       return try await resealed(
