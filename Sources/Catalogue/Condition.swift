@@ -54,6 +54,24 @@ struct Facet: Hashable, Sendable {
   }
 }
 
+/// Properties of a file that can speak against it as a result.
+struct Traits: OptionSet, Sendable {
+  let rawValue: UInt8
+
+  static let noModality = Traits(rawValue: 1)
+  static let head = Traits(rawValue: 2)
+  static let belowHead = Traits(rawValue: 4)
+}
+
+extension Traits {
+  init(_ dicom: DicomTags) {
+    self = dicom.modality.isEmpty ? .noModality : []
+    let region = BodyRegion(
+      describedBy: dicom.bodyPart, dicom.seriesDescription, dicom.studyDescription)
+    if let region { insert(region == .head ? .head : .belowHead) }
+  }
+}
+
 /// A valid filter, in a form that does not depend on the engine of the catalogue.
 package struct Condition: Sendable {
   /// A series must have a facet of each group.
@@ -64,9 +82,8 @@ package struct Condition: Sendable {
   private(set) var dates: ClosedRange<UInt32>?
   /// A series can have slices in several planes, so a ranking checks each. Nil admits all.
   private(set) var planes: Set<UInt8>?
-  /// The filter also admits files without a modality, because they may be of one that it names.
-  /// Only their likeness speaks for that.
-  let prefersModality: Bool
+  /// A ranking puts pictures with one of these traits last, unless their likeness speaks for them.
+  private(set) var doubted: Traits = []
 
   static let lastDate: UInt32 = 99_999_999
   private static let maximumBytes = 4096
@@ -84,7 +101,7 @@ package struct Condition: Sendable {
     try require(
       !filter.labels.contains { $0.key == Label.report && !$0.value.isEmpty },
       "a report can be found only by its words")
-    prefersModality = filter.modalities.contains("")
+    if filter.modalities.contains("") { doubted = .noModality }
     let lists: [(Facet.Kind, [String])] = [
       (.modality, filter.modalities), (.plane, filter.planes), (.bodyPart, filter.bodyParts),
       (.sex, filter.sexes), (.collection, filter.collections), (.patient, filter.patients),
@@ -108,6 +125,12 @@ package struct Condition: Sendable {
       .filter { $0.contains { $0.isLetter || $0.isNumber } }.map(String.init)
     try require(!words.isEmpty || filter.text.isEmpty, "the text has no letter and no digit")
     try require(words.count <= Self.maximumWords, "the text may have \(Self.maximumWords) words")
+  }
+
+  /// Doubts the pictures that name another region of the body than the query does.
+  package mutating func prefer(regionOf query: DicomTags) {
+    let own = Traits(query).intersection([.head, .belowHead])
+    if !own.isEmpty { doubted.formUnion(own == .head ? .belowHead : .head) }
   }
 
   var admitsAll: Bool { groups.isEmpty && words.isEmpty && dates == nil }

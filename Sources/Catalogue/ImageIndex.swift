@@ -90,7 +90,7 @@ package actor ImageIndex {
     let place = SeriesPlace(
       series: try catalogue().insert(CatalogueFile(id: id, image: image, slices: slices)),
       plane: Condition.number(ofPlane: image.tags?.dicom?.plane ?? ""),
-      hasModality: image.tags?.dicom?.modality.isEmpty == false)
+      traits: Traits(image.tags?.dicom ?? DicomTags()).rawValue)
     var failures: UInt64 = 0
     for picture in pictures {
       do throws(SealedRecordError) {
@@ -126,7 +126,7 @@ package actor ImageIndex {
     let series = condition.admitsAll ? nil : try committed().numbers(meeting: condition)
     return tables.pictures(
       in: SearchScope(
-        series: series, planes: condition.planes, prefersModality: condition.prefersModality))
+        series: series, planes: condition.planes, doubted: condition.doubted.rawValue))
   }
 
   /// A picture of the image, or nil if searches do not find it.

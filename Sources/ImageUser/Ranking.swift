@@ -60,7 +60,8 @@ extension ImageUser {
     (filter.modalities, filter.planes) = (
       filter.modalities + kind.modalities, filter.planes + kind.planes
     )
-    let condition = try Condition(filter)
+    var condition = try Condition(filter)
+    if !header.anyKind, let dicom = query.tags.dicom { condition.prefer(regionOf: dicom) }
     let snapshot = await index.current(timeout: Self.catchUpTimeout)
     var index = snapshot.index
     ranking.summary.ownKind = kind

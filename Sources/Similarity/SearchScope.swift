@@ -1,11 +1,12 @@
-/// What the catalogue says about a picture. It chooses the numbers of series and planes.
+/// What the catalogue says about a picture. It chooses the meaning of all numbers.
 public struct SeriesPlace: Sendable, Equatable {
   public var series: UInt32
   public var plane: UInt8
-  public var hasModality: Bool
+  /// Bits that may speak against the picture in a search.
+  public var traits: UInt8
 
-  public init(series: UInt32 = 0, plane: UInt8 = 0, hasModality: Bool = false) {
-    (self.series, self.plane, self.hasModality) = (series, plane, hasModality)
+  public init(series: UInt32 = 0, plane: UInt8 = 0, traits: UInt8 = 0) {
+    (self.series, self.plane, self.traits) = (series, plane, traits)
   }
 }
 
@@ -33,20 +34,20 @@ public struct SearchScope: Sendable {
   /// A bit for each plane.
   private let planes: UInt64
 
-  private let prefersModality: Bool
+  private let doubted: UInt8
 
   /// Nil admits all series, or all planes.
-  /// - Parameter prefersModality: pictures without a modality come last if they are hardly alike.
-  public init(series: SeriesSet? = nil, planes: Set<UInt8>? = nil, prefersModality: Bool = false) {
+  /// - Parameter doubted: pictures with one of these traits come last if they are hardly alike.
+  public init(series: SeriesSet? = nil, planes: Set<UInt8>? = nil, doubted: UInt8 = 0) {
     self.series = series
     self.planes = planes?.reduce(0) { $0 | 1 << UInt64($1) } ?? .max
-    self.prefersModality = prefersModality
+    self.doubted = doubted
   }
 
-  var treatsAllAlike: Bool { series == nil && planes == .max && !prefersModality }
+  var treatsAllAlike: Bool { series == nil && planes == .max && doubted == 0 }
 
   func postpones(_ place: SeriesPlace, at distance: UInt32) -> Bool {
-    prefersModality && !place.hasModality && Likeness(distance: Int(distance)) == .hardlyAlike
+    place.traits & doubted != 0 && Likeness(distance: Int(distance)) == .hardlyAlike
   }
 
   func admits(_ place: SeriesPlace) -> Bool {

@@ -209,6 +209,27 @@ extension UserFixture {
     await fixture.stop()
   }
 
+  @Test func aSliceOfAnotherRegionComesLastUnlessItIsAlike() async throws {
+    let fixture = try UserFixture()
+    for (patient, part) in [(1, "HEAD"), (2, "CHEST"), (3, "NECK")] {
+      var noise = try DicomObject(
+        scan(
+          patient, patient: patient,
+          [.bodyPart: part, .seriesDescription: "", .studyDescription: ""])
+      ).dataSet
+      noise.set(.pixelData, bytes: SeededEntropy(seed: 1).bytes(64 * 64 * 2))
+      try await fixture.store(noise.file())
+    }
+    try await fixture.store(scan(0, patient: 4))
+    for (part, last) in [("ABDOMEN", "ID-1"), ("BRAIN", "ID-2")] {
+      let query = try scan(
+        0, patient: 9, [.bodyPart: part, .seriesDescription: "", .studyDescription: ""])
+      let found = try await fixture.found(.init(count: 9), file: query)
+      #expect(found.count == 4 && found.first == "ID-4" && found.last == last, "\(found)")
+    }
+    await fixture.stop()
+  }
+
   @Test func aResultIsASeriesAtItsBestSliceAndNeedsNoCall() async throws {
     let fixture = try UserFixture()
     for index in 1...4 {

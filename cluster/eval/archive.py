@@ -5,7 +5,8 @@
 
 DIR/manifest.csv has the columns path, group (the patient), modality, plane and region. Each CT
 slice with the region "trunk" is a query. The figure is the share of the five nearest other patients
-that have its modality, plane and region. Files outside the manifest count as wrong results.
+that have its modality, plane and region. A slice outside the manifest counts like its series, and
+any other file as a wrong result.
 SFMEDIR_BIN names the folder of the programs.
 """
 
@@ -43,13 +44,20 @@ def store(folder):
     return paths
 
 
-def search(rows, paths, *options):
+def describe_series(rows, paths):
+    """Returns a row of the manifest for each Series Instance UID."""
+    files = [line for line in sfmedir("ls") if "dicom" in line and paths[line["image_id"]] in rows]
+    return {line["dicom"]["series_uid"]: rows[paths[line["image_id"]]] for line in files}
+
+
+def search(rows, known, *options):
     right = wanted = 0
     for path, row in rows.items():
         if (row["modality"], row["region"]) != ("CT", "trunk"):
             continue
         lines = sfmedir("query", path, "-k", NEAREST + 3, *options)
-        found = [rows.get(paths[line["image_id"]], {}) for line in lines if "rank" in line]
+        found = [known.get(line.get("dicom", {}).get("series_uid"), {})
+                 for line in lines if "rank" in line]
         others = [one for one in found if one.get("group") != row["group"]][:NEAREST]
         right += sum(all(one.get(key) == row[key] for key in KIND) for one in others)
         wanted += NEAREST
@@ -64,9 +72,9 @@ def main(folder):
         os.environ["SFMEDIR_CONFIG"] = f"{work}/sfmedir-dev/cli.toml"
         sfmedir("dev", "up")
         try:
-            paths = store(folder)
-            search(rows, paths)
-            search(rows, paths, "--any-kind")
+            known = describe_series(rows, store(folder))
+            search(rows, known)
+            search(rows, known, "--any-kind")
         finally:
             sfmedir("dev", "down")
 
