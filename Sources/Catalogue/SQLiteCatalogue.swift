@@ -50,6 +50,8 @@ final class SQLiteCatalogue: Catalogue {
   // MARK: Changes
 
   func insert(_ file: CatalogueFile) throws -> UInt32 {
+    // All changes share one transaction, because a commit in memory visits every page.
+    try database.begin()
     let (name, study) = (Self.hash(file.seriesName), Self.hash(file.studyName))
     let known = try database.first("SELECT number FROM series WHERE name = ?", [.integer(name)]) {
       $0.integer(0)
@@ -90,6 +92,7 @@ final class SQLiteCatalogue: Catalogue {
       "SELECT series, report FROM files WHERE id = ?", [.blob(id.bytes)]
     ) { (series: $0.integer(0), report: $0.integer(1)) }
     guard let found else { return }
+    try database.begin()
     try database.query("DELETE FROM files WHERE id = ?", [.blob(id.bytes)])
     changed.insert(found.series)
     if found.report != 0 { try count(report: found.report, by: -1) }
@@ -108,7 +111,6 @@ final class SQLiteCatalogue: Catalogue {
 
   func commit() throws {
     guard !changed.isEmpty else { return }
-    try database.begin()
     for study in changedStudies { changed.formUnion(try seriesSharingReports(in: study)) }
     // FTS5 starts a new segment whenever a row id falls, so both passes are sorted.
     var old: [Int64] = []
