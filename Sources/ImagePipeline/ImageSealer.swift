@@ -116,7 +116,8 @@ public struct ImageSealer: Sendable {
       bitsPerSample: reading.pictures.last?.bitsPerSample ?? 0, digest: shared.fileDigest,
       entropy: entropy,
       cores: file.bytes.count > Self.parallelBytes ? QMS1.availableCores : 1)
-    (record.sealedBytes, record.sealedTag) = (UInt64(sealed.count), sealed.suffix(QMS1.tagBytes))
+    record.sealedBytes = UInt64(sealed.count)
+    record.sealedTag = Array(sealed[(sealed.count - QMS1.tagBytes)...])
     try prepared.contents.seal(
       into: &record, imageID, dataKey: dataKey, keys: keys, entropy: entropy)
     return SealedImage(

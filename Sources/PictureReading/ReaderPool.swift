@@ -191,7 +191,7 @@ public final class ReaderPool: Sendable {
       do {
         let process =
           try reader.process ?? ReaderProcess(program: program, stallSeconds: limits.stalled)
-        if reader.process == nil, reader.isBackground { process.lowerPriority() }
+        if reader.process == nil, reader.isBackground { process.lowerPriority(toNice: 15) }
         reader.process = process
         return try await body(process)
       } catch {

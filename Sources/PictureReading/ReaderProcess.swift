@@ -39,6 +39,8 @@ final class ReaderProcess: @unchecked Sendable {
       throw Self.unusable("\(error); install it beside the daemon")
     }
     clock_getcpuclockid(child.pid, &processorClock)
+    // Many busy readers must not delay the daemons on their machine.
+    lowerPriority(toNice: 5)
     // The limits are checked after each timeout.
     var (timeout, bufferBytes) = (timeval(tv_sec: 0, tv_usec: 50_000), Int32(1 << 20))
     for option in [SO_RCVTIMEO, SO_SNDTIMEO] {
@@ -68,8 +70,8 @@ final class ReaderProcess: @unchecked Sendable {
   }
 
   /// A process cannot get its priority back.
-  func lowerPriority() {
-    setpriority(__priority_which_t(PRIO_PROCESS.rawValue), id_t(child.pid), 10)
+  func lowerPriority(toNice nice: Int32) {
+    setpriority(__priority_which_t(PRIO_PROCESS.rawValue), id_t(child.pid), nice)
   }
 
   /// Sends the models that the reader lacks.
