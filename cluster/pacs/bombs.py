@@ -3,8 +3,8 @@
 
   bombs.py [FILE...]
 
-Two decompression bombs, a file that crashes OpenJPEG, and each FILE arrive at the same time by
-upload, by C-STORE and as queries. SFMEDIR_BIN names the folder of the programs. Needs storescu.
+Two decompression bombs and each FILE, by default one that crashes OpenJPEG, arrive at the same time
+by upload, by C-STORE and as queries. SFMEDIR_BIN names the folder of the programs. Needs storescu.
 """
 
 import concurrent.futures
@@ -65,8 +65,9 @@ def hostile_files(folder):
     folder.mkdir()
     for name in ("bomb-1", "bomb-2"):
         (folder / f"{name}.dcm").write_bytes(jpeg_2000(8000, 15, 0, 5, bytes(6)))
-    block = bytes.fromhex("e7ffffffffff0700")
-    (folder / "crash.dcm").write_bytes(jpeg_2000(8, 1, 0x40, 0, block))
+    if not sys.argv[1:]:
+        block = bytes.fromhex("e7ffffffffff0700")
+        (folder / "crash.dcm").write_bytes(jpeg_2000(8, 1, 0x40, 0, block))
     for given in map(pathlib.Path, sys.argv[1:]):
         # Older versions of storescu do not know HTJ2K. The same decoder reads both syntaxes.
         content = given.read_bytes()
