@@ -81,7 +81,7 @@ import Testing
       for (name, line) in lines {
         let remark = try #require(line["remark"]?.text)
         #expect(remark.contains("stays in the collection 'default'"))
-        #expect(remark.contains("no case") == (derived[name] != nil))
+        #expect(remark.contains("do not find it") == (derived[name] != nil))
         try await expectIdentical(line, cluster)
       }
       for (name, file) in cases {
