@@ -141,7 +141,7 @@ private final class FakeOwner: UploadTarget {
   /// The first name may be refused, but the second may be valid.
   @Test func copiesOfRefusedFilesAreSent() async throws {
     let items = try items(["a": "1", "b": "1", "c": "1", "d": "2"])
-    let refusal = RPCError(.invalidArgument, "a name with a line break", reason: "UnusableTags")
+    let refusal = RPCError(.invalidArgument, "a name with a line break", reason: "UnusableLabels")
     let outcomes = await uploader(FakeOwner(failures: ["a": [refusal]]), concurrency: 2).run(items)
     #expect(statuses(outcomes) == ["failed", "stored", "duplicate", "stored"])
     guard case .duplicate(let path) = outcomes[2].result else { return }
@@ -182,7 +182,7 @@ private final class FakeOwner: UploadTarget {
     let owner = FakeOwner()
     let outcomes = await uploader(owner).run(items)
     #expect(statuses(outcomes) == ["failed", "stored"])
-    #expect(UploadReport.line(of: outcomes[0]).string("reason") == "UnusableTags")
+    #expect(UploadReport.line(of: outcomes[0]).string("reason") == "UnusableLabels")
     #expect(owner.state.withLock { $0.attempts } == ["c.png": 1])
   }
 

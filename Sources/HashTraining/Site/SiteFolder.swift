@@ -164,7 +164,9 @@ struct SiteFolder {
     let columns = rows.next()?.fields ?? []
     guard let column = columns.firstIndex(of: "class") ?? columns.firstIndex(of: "diagnosis"),
       column > 0
-    else { throw .badList(name: file, line: 1, reason: "no column class or code after the first") }
+    else {
+      throw .badList(name: file, line: 1, reason: "no column class or diagnosis after the first")
+    }
     var labels: [String: String] = [:]
     for row in rows {
       guard row.fields.count == columns.count else {
