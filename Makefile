@@ -35,6 +35,8 @@ demo: ## run a whole cluster on this machine; IMAGES=DIR uses your images
 test: ## run all tests
 	@cluster/install-dependencies.sh $(TEST_PACKAGES)
 	swift build --build-tests $(BUILD_OPTIONS)
+	@[ -e "$${XDG_CACHE_HOME:-$$HOME/.cache}/sfmedir/encoder.safetensors" ] || \
+	  .build/debug/sfmedir model fetch || echo "WARNING: the test of the real encoder is skipped"
 	$(call RUN_TESTS)
 
 # Each process needs its own file: merging at exit corrupts the counters of inlined functions.

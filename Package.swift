@@ -14,6 +14,9 @@ let onLoops = fast + [.enableUpcomingFeature("NonisolatedNonsendingByDefault")]
 /// nothing else faster.
 let cold = house + [.unsafeFlags(["-Onone"], .when(configuration: .release))]
 
+let optimized: [CSetting] = [.unsafeFlags(["-O2"])]
+let vectorized: [CSetting] = [.unsafeFlags(["-O3"])]
+
 func library(_ name: String) -> LinkerSetting { .linkedLibrary(name) }
 
 let argumentParser = Target.Dependency.product(
@@ -38,29 +41,23 @@ let package = Package(
   targets: [
     // Level 0: system libraries and C.
     .target(
-      name: "COpenSSL", cSettings: [.unsafeFlags(["-O2"])],
-      linkerSettings: [.linkedLibrary("ssl"), .linkedLibrary("crypto")]),
-    .target(
-      name: "COpenBLAS", cSettings: [.unsafeFlags(["-O3"])],
-      linkerSettings: [.linkedLibrary("openblas")]),
-    .target(
-      name: "CISAL", cSettings: [.unsafeFlags(["-O2"])], linkerSettings: [.linkedLibrary("isal")]),
-    .target(name: "CZlib", linkerSettings: [.linkedLibrary("z")]),
-    .target(name: "CSQLite", linkerSettings: [.linkedLibrary("sqlite3")]),
+      name: "COpenSSL", cSettings: optimized, linkerSettings: ["ssl", "crypto"].map(library)),
+    .target(name: "COpenBLAS", cSettings: vectorized, linkerSettings: [library("openblas")]),
+    .target(name: "CISAL", cSettings: optimized, linkerSettings: [library("isal")]),
+    .target(name: "CZlib", linkerSettings: [library("z")]),
+    .target(name: "CSQLite", linkerSettings: [library("sqlite3")]),
     .target(
       name: "CImage", cSettings: [.unsafeFlags(["-O3", "-isystem", "/usr/include/nifti"])],
       linkerSettings: ["png", "jpeg", "tiff", "nifti2"].map(library)),
     .target(
       name: "CDicom", cxxSettings: [.unsafeFlags(["-O2"])],
       linkerSettings: ["dcmjpeg", "oflog", "ofstd", "charls", "openjp2"].map(library)),
-    .target(
-      name: "CWire", cSettings: [.unsafeFlags(["-O2"])],
-      linkerSettings: [.linkedLibrary("protobuf-c")]),
-    .target(name: "CSystem", cSettings: [.unsafeFlags(["-O3"])]),
+    .target(name: "CWire", cSettings: optimized, linkerSettings: [library("protobuf-c")]),
+    .target(name: "CSystem", cSettings: vectorized),
     .target(name: "CSandbox"),
-    .target(name: "CSyslog", linkerSettings: [.linkedLibrary("ssl"), .linkedLibrary("crypto")]),
-    .target(name: "CAllocationCount", cSettings: [.unsafeFlags(["-O2"])]),
-    .target(name: "CKernels", cSettings: [.unsafeFlags(["-O3"])]),
+    .target(name: "CSyslog", linkerSettings: ["ssl", "crypto"].map(library)),
+    .target(name: "CAllocationCount", cSettings: optimized),
+    .target(name: "CKernels", cSettings: vectorized),
 
     // Level 1
     .target(name: "Base", dependencies: ["COpenSSL", "CSystem"], swiftSettings: fast),
@@ -93,6 +90,9 @@ let package = Package(
       name: "Imaging", dependencies: ["Base", "CDicom", "CImage", "Dicom"], swiftSettings: fast),
     .target(
       name: "DeepHash", dependencies: ["Base", "CKernels", "COpenBLAS"], swiftSettings: fast),
+    .target(
+      name: "ImageEncoder", dependencies: ["Base", "CKernels", "COpenBLAS", "DeepHash"],
+      swiftSettings: fast),
 
     // Level 3
     .target(name: "Federation", dependencies: ["Base", "Shadows", crypto], swiftSettings: fast),
@@ -100,10 +100,10 @@ let package = Package(
       name: "DicomNetwork", dependencies: ["Base", "Dicom", "Transport"], swiftSettings: onLoops),
     .target(
       name: "Similarity",
-      dependencies: ["Base", "CKernels", "COpenBLAS", "DeepHash", "Imaging"], swiftSettings: fast),
+      dependencies: ["Base", "CKernels", "COpenBLAS", "DeepHash", "ImageEncoder", "Imaging"],
+      swiftSettings: fast),
     .target(
-      name: "Enrollment",
-      dependencies: ["Base", "COpenSSL", "Messages", "RPC", logging, crypto]),
+      name: "Enrollment", dependencies: ["Base", "COpenSSL", "Messages", "RPC", logging, crypto]),
     .target(
       name: "Audit", dependencies: ["Base", "CSyslog", "Messages", "Monitoring", "RPC", logging],
       swiftSettings: onLoops),
@@ -121,33 +121,32 @@ let package = Package(
     .target(
       name: "HashTraining",
       dependencies: [
-        "Base", "CKernels", "Campaigns", "DeepHash", "Dicom", "Imaging", "Similarity",
-      ],
-      swiftSettings: fast),
+        "Base", "CKernels", "Campaigns", "DeepHash", "Dicom", "ImageEncoder", "Imaging",
+        "Similarity",
+      ], swiftSettings: fast),
     .target(
       name: "PictureReading",
       dependencies: [
-        "Base", "Imaging", "Messages", "Monitoring", "Processes", "RPC", "Similarity", logging,
-      ],
-      swiftSettings: fast),
+        "Base", "ImageEncoder", "Imaging", "Messages", "Monitoring", "Processes", "RPC",
+        "Similarity", logging,
+      ], swiftSettings: fast),
     .target(
       name: "ImagePipeline",
       dependencies: [
-        "Base", "DeepHash", "Dicom", "Enrollment", "ImageCipher", "Imaging", "Messages",
-        "PictureReading", "RPC", "Similarity", logging,
+        "Base", "DeepHash", "Dicom", "Enrollment", "ImageCipher", "ImageEncoder", "Imaging",
+        "Messages", "PictureReading", "RPC", "Similarity", logging,
       ]),
     .target(
       name: "Catalogue",
       dependencies: [
         "Base", "Dicom", "Enrollment", "ImageCipher", "ImagePipeline", "Messages", "RPC", "SQLite",
         "Similarity",
-      ],
-      swiftSettings: fast),
+      ], swiftSettings: fast),
     .target(
       name: "ModelRollout",
       dependencies: [
-        "Base", "Campaigns", "DaemonSupport", "Enrollment", "ImagePipeline", "Messages", "RPC",
-        "Similarity", logging,
+        "Base", "Campaigns", "DaemonSupport", "Enrollment", "ImageEncoder", "ImagePipeline",
+        "Messages", "RPC", "Similarity", logging,
       ]),
 
     // Level 4: the roles, which meet only through Protos/
@@ -160,8 +159,8 @@ let package = Package(
     .target(
       name: "MasterCloud",
       dependencies: [
-        "Base", "Consensus", "Enrollment", "HammingIndex", "Messages", "Monitoring",
-        "RPC", "Raft", "Replication", "SQLite", "Shadows", logging,
+        "Base", "Consensus", "Enrollment", "HammingIndex", "Messages", "Monitoring", "RPC", "Raft",
+        "Replication", "SQLite", "Shadows", logging,
       ]),
     .target(
       name: "SlaveCloud",
@@ -169,15 +168,15 @@ let package = Package(
     .target(
       name: "ImageOwner",
       dependencies: [
-        "Base", "Campaigns", "DaemonSupport", "Enrollment", "Federation", "ImagePipeline",
-        "Messages", "Monitoring", "PictureReading", "Processes", "RPC", "Similarity", logging,
+        "Base", "Campaigns", "DaemonSupport", "Enrollment", "Federation", "ImageCipher",
+        "ImageEncoder", "ImagePipeline", "Messages", "Monitoring", "PictureReading", "Processes",
+        "RPC", "Similarity", logging,
       ]),
     .target(
       name: "ImageUser",
       dependencies: [
-        "Base", "Catalogue", "Dicom", "Enrollment", "ImageCipher", "ImagePipeline", "Imaging",
-        "Messages",
-        "Monitoring", "PictureReading", "RPC", "Similarity", logging,
+        "Base", "Catalogue", "Dicom", "Enrollment", "ImageCipher", "ImageEncoder", "ImagePipeline",
+        "Imaging", "Messages", "Monitoring", "PictureReading", "RPC", "Similarity", logging,
       ],
       resources: ["ohif.js", "page.css", "page.html", "page.js", "viewport.js"].map {
         .embedInCode("Page/\($0)")
@@ -210,13 +209,13 @@ let package = Package(
       name: "sfmedir-mo",
       dependencies: [
         "Base", "DaemonSupport", "ImageOwner", "ImagePipeline", "ModelRollout", "Monitoring",
-        "PictureReading", "RPC", "Similarity", argumentParser, logging,
+        "PictureReading", "RPC", argumentParser, logging,
       ]),
     .executableTarget(
       name: "sfmedir-mu",
       dependencies: [
         "Base", "DaemonSupport", "ImagePipeline", "ImageUser", "Messages", "ModelRollout",
-        "Monitoring", "PictureReading", "RPC", "Similarity", argumentParser, logging,
+        "Monitoring", "PictureReading", "RPC", argumentParser, logging,
       ]),
     .executableTarget(
       name: "sfmedir-reader",
@@ -231,24 +230,21 @@ let package = Package(
       name: "ClusterClient",
       dependencies: [
         "Base", "DaemonSupport", "Dicom", "Enrollment", "ImagePipeline", "Imaging", "Messages",
-        "RPC",
-        "Terminal", argumentParser, crypto, logging,
-      ],
-      swiftSettings: cold),
+        "RPC", "Terminal", argumentParser, crypto, logging,
+      ], swiftSettings: cold),
     .target(
       name: "DevCluster",
       dependencies: [
-        "Base", "ClusterClient", "Enrollment", "Messages", "Processes", "RPC", "Similarity",
-        "Terminal", logging,
-      ],
-      swiftSettings: cold),
+        "Base", "ClusterClient", "Enrollment", "ImageEncoder", "Messages", "Processes", "RPC",
+        "Similarity", "Terminal", logging,
+      ], swiftSettings: cold),
     .target(
       name: "ModelCommands",
       dependencies: [
-        "Base", "Campaigns", "DeepHash", "HashTraining", "Imaging", "Similarity", "Terminal",
+        "Base", "Campaigns", "DeepHash", "HashTraining", "ImageEncoder", "Imaging", "Similarity",
+        "Terminal",
         argumentParser,
-      ],
-      swiftSettings: cold),
+      ], swiftSettings: cold),
     .executableTarget(
       name: "sfmedir-trainer",
       dependencies: [
@@ -258,20 +254,18 @@ let package = Package(
       name: "Benchmarks",
       dependencies: [
         "Base", "CKernels", "Catalogue", "ClusterClient", "DeepHash", "DevCluster", "Enrollment",
-        "Federation", "HashTraining", "ImageCipher", "ImagePipeline", "Imaging", "Messages",
-        "ModelCommands", "Processes", "RPC", "SegmentStore",
-        "Shadows", "Similarity", "Terminal", argumentParser, histogram,
+        "Federation", "HashTraining", "ImageCipher", "ImageEncoder", "ImagePipeline", "Imaging",
+        "Messages", "ModelCommands", "Processes", "RPC", "SegmentStore", "Shadows", "Similarity",
+        "Terminal", argumentParser, histogram,
       ]),
     .target(
       name: "CommandLineTool",
       dependencies: [
         "Audit", "Base", "Benchmarks", "Campaigns", "ClusterClient", "DevCluster", "Dicom",
         "Enrollment", "ImagePipeline", "Imaging", "Messages", "ModelCommands", "ModelRollout",
-        "Processes", "RPC", "SegmentStore", "Terminal", argumentParser, logging,
-      ],
-      swiftSettings: cold),
-    .executableTarget(
-      name: "sfmedir", dependencies: ["CommandLineTool", "DaemonSupport"]),
+        "Processes", "RPC", "SegmentStore", "Similarity", "Terminal", argumentParser, logging,
+      ], swiftSettings: cold),
+    .executableTarget(name: "sfmedir", dependencies: ["CommandLineTool", "DaemonSupport"]),
 
     .target(
       name: "Simulator",
@@ -292,21 +286,18 @@ let package = Package(
       dependencies: ["Base", "CWire", "Enrollment", "Messages", "RPC", logging],
       path: "Tests/Support", swiftSettings: fast),
     .target(
-      name: "RPCTesting", dependencies: ["Base", "RPC", logging],
-      path: "Tests/RPCTesting", swiftSettings: onLoops),
+      name: "RPCTesting", dependencies: ["Base", "RPC", logging], path: "Tests/RPCTesting",
+      swiftSettings: onLoops),
     .target(
       name: "ImageTestSupport",
       dependencies: [
-        "Base", "DeepHash", "Dicom", "Enrollment", "ImagePipeline", "Imaging", "MasterCloud",
-        "Messages", "PictureReading", "RPC", "RPCTesting", "SegmentStore", "Similarity",
-        "SlaveCloud", "TestSupport", logging,
-      ],
-      path: "Tests/ImageSupport"),
+        "Base", "DeepHash", "Dicom", "Enrollment", "ImageEncoder", "ImagePipeline", "Imaging",
+        "MasterCloud", "Messages", "PictureReading", "RPC", "RPCTesting", "SegmentStore",
+        "Similarity", "SlaveCloud", "TestSupport", logging,
+      ], path: "Tests/ImageSupport"),
     .testTarget(name: "BaseTests", dependencies: ["Base", "TestSupport"]),
-    .testTarget(
-      name: "MessagesTests", dependencies: ["Base", "CWire", "Messages", "TestSupport"]),
-    .testTarget(
-      name: "TransportTests", dependencies: ["Base", "TestSupport", "Transport"]),
+    .testTarget(name: "MessagesTests", dependencies: ["Base", "CWire", "Messages", "TestSupport"]),
+    .testTarget(name: "TransportTests", dependencies: ["Base", "TestSupport", "Transport"]),
     .testTarget(
       name: "MonitoringTests",
       dependencies: ["Base", "Monitoring", "TestSupport", "Transport", metrics]),
@@ -337,8 +328,7 @@ let package = Package(
     .testTarget(
       name: "ReplicationTests",
       dependencies: ["Base", "Raft", "Replication", "SegmentStore", "Simulator"]),
-    .testTarget(
-      name: "SimulatorTests", dependencies: ["Base", "Raft", "Simulator"]),
+    .testTarget(name: "SimulatorTests", dependencies: ["Base", "Raft", "Simulator"]),
     .testTarget(
       name: "FederationTests", dependencies: ["Base", "Federation", "Shadows", "Simulator"],
       exclude: ["Reference"], resources: [.copy("Resources")]),
@@ -353,7 +343,7 @@ let package = Package(
     .testTarget(name: "ImagingTests", dependencies: ["Dicom", "Imaging"], swiftSettings: fast),
     .testTarget(
       name: "SimilarityTests",
-      dependencies: ["Base", "CKernels", "DeepHash", "Imaging", "Similarity"],
+      dependencies: ["Base", "CKernels", "DeepHash", "ImageEncoder", "Imaging", "Similarity"],
       resources: [.copy("Resources")]),
     .testTarget(
       name: "DeepHashTests",
@@ -376,8 +366,7 @@ let package = Package(
       dependencies: [
         "Audit", "Base", "Campaigns", "DaemonSupport", "Enrollment", "Federation", "KeyControl",
         "Messages", "Monitoring", "RPC", "Simulator", "TestSupport", logging,
-      ],
-      resources: [.copy("Resources")]),
+      ], resources: [.copy("Resources")]),
     .testTarget(
       name: "ModelRolloutTests",
       dependencies: [
@@ -393,24 +382,22 @@ let package = Package(
     .testTarget(
       name: "ImagePipelineTests",
       dependencies: [
-        "Base", "DeepHash", "Enrollment", "ImageCipher", "ImagePipeline",
-        "ImageTestSupport", "Imaging", "Messages", "RPC", "Similarity", "TestSupport",
+        "Base", "DeepHash", "Enrollment", "ImageCipher", "ImagePipeline", "ImageTestSupport",
+        "Imaging", "Messages", "RPC", "Similarity", "TestSupport",
       ]),
     .testTarget(
       name: "ImageOwnerTests",
       dependencies: [
         "Base", "Campaigns", "DaemonSupport", "Dicom", "Enrollment", "Federation", "ImageCipher",
         "ImageOwner", "ImagePipeline", "ImageTestSupport", "Imaging", "Messages", "Monitoring",
-        "PictureReading",
-        "RPC", "Similarity", "TestSupport",
+        "PictureReading", "RPC", "Similarity", "TestSupport",
       ]),
     .testTarget(
       name: "ImageUserTests",
       dependencies: [
-        "Base", "Catalogue", "Dicom", "Enrollment", "ImageCipher", "ImagePipeline",
-        "ImageTestSupport",
-        "ImageUser", "Imaging", "Messages", "Monitoring", "RPC", "Similarity", "TestSupport",
-        "Transport",
+        "Base", "Catalogue", "Dicom", "Enrollment", "ImageCipher", "ImageEncoder", "ImagePipeline",
+        "ImageTestSupport", "ImageUser", "Imaging", "Messages", "Monitoring", "RPC", "Similarity",
+        "TestSupport", "Transport",
       ]),
     .testTarget(
       name: "DicomNetworkTests", dependencies: ["Base", "Dicom", "DicomNetwork", "Transport"]),
@@ -436,15 +423,16 @@ let package = Package(
       name: "CommandLineToolTests",
       dependencies: [
         "Base", "Benchmarks", "Campaigns", "ClusterClient", "CommandLineTool", "DaemonSupport",
-        "DeepHash", "DevCluster", "HashTraining", "Messages", "ModelCommands", "RPC", "Terminal",
-        "TestSupport", argumentParser, logging,
+        "DeepHash", "DevCluster", "HashTraining", "Messages", "ModelCommands",
+        "RPC", "Terminal", "TestSupport", argumentParser, logging,
       ]),
     .testTarget(
       name: "ClusterTests",
       dependencies: [
-        "Base", "Dicom", "Enrollment", "ImageCipher", "ImagePipeline", "ImageTestSupport",
-        "Imaging", "KeyControl", "Messages", "RPC", "Similarity", "TestSupport", logging,
-      ]),
+        "Base", "Dicom", "Enrollment", "ImageCipher", "ImageEncoder", "ImagePipeline",
+        "ImageTestSupport", "Imaging", "KeyControl", "Messages", "RPC", "Similarity", "TestSupport",
+        logging,
+      ], exclude: ["hub.py"]),
   ],
   cLanguageStandard: .gnu17, cxxLanguageStandard: .cxx17
 )

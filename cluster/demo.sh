@@ -139,8 +139,8 @@ store_and_kill() {
   [ "$stored_count" -gt 0 ] || fail 'no image was stored'
   printf '%s images stored; %s was killed %s, the leader %s %s\n' \
     "$stored_count" "$victim" "$victim_moment" "$master" "$master_moment"
-  # A second upload must find all acknowledged images and send none.
-  again=$("$sfmedir" upload "$images" --recursive --json 2>/dev/null |
+  # A second upload must find all acknowledged images and send none. It waits for the embeddings.
+  again=$("$sfmedir" upload "$images" --recursive --wait --json 2>/dev/null |
     grep '"type":"summary"' || true)
   [ "$(number stored <<<"$again")" = 0 ] || fail "images were stored twice: $again"
   [ "$(number already_stored <<<"$again")" = "$stored_count" ] || fail "images are missing: $again"

@@ -33,6 +33,9 @@ struct BenchClusterOptions: ParsableArguments, Sendable {
     help: ArgumentHelp("The model for hash codes (default: as for 'dev up').", valueName: "file"))
   var model: String?
 
+  @Option(help: ArgumentHelp("An encoder for the daemons (default: none).", valueName: "file"))
+  var encoder: String?
+
   @Flag(help: "Log connections on standard error.") var verbose = false
 
   /// Runs the body with a temporary cluster.
@@ -42,6 +45,7 @@ struct BenchClusterOptions: ParsableArguments, Sendable {
     output.warnOfDebugBuild()
     var settings = settings
     settings.model = model
+    settings.encoder = try EncoderSource.chosenPath(option: encoder ?? EncoderSource.none)
     return try await DevCluster.temporarily(settings, output: output, verbose: verbose, body)
   }
 }

@@ -2,6 +2,7 @@ import ArgumentParser
 import Base
 import DevCluster
 import HashTraining
+import ImageEncoder
 import ModelCommands
 import Processes
 import Similarity
@@ -10,126 +11,134 @@ import Terminal
 struct BenchSearchCommand: ToolCommand {
   static let configuration = CommandConfiguration(
     commandName: "search",
-    abstract: "Measure the quality and speed of the similarity search, without a cluster.",
+    abstract: "Measure the quality and speed of the search on your pictures, without a cluster.",
     discussion: """
-      DIR has a folder for each data set, each with manifest.csv. All pictures form the database, \
-      and the test pictures are the queries. Pictures of one group belong to one patient.
+      DIR has manifest.csv, or folders with one each. All pictures form one database. The \
+      manifest needs the column path. A result is right if it has the query's class; without that \
+      column, its modality, plane and region. A group is a patient. With the column split, the \
+      test rows are the queries, and the train rows have labels. A box (x y width height) \
+      marks a finding.
+
+      P@10 is the share of right results among the ten nearest other patients. Embedding takes \
+      about a minute for 500 pictures on one core, and an attack 10 seconds.
 
       EXAMPLE
-        sfmedir bench search --data pictures/ --json
+        sfmedir bench search --data pictures/
+        sfmedir bench search --data tumours/ --attacks 100 --cache embeddings/
 
-      JSON: one line {"type":"search"} with pictures, queries, self_first, changed_top10, \
-      other_kind_share, same_class_share and by_code_same_class_share (tumour MRI, ten other \
-      patients), region_top10, region_top10_without_box, unknown_auroc, query_ms_1m, \
-      open_seconds_1m, median_distance, changed_distance; kinds has for each kind of picture name, \
-      queries, same_class, by_code, chance, other_kind.
+      JSON: a line {"type":"set"} for each set with name, pictures, queries, head (wins, \
+      precision, precision_without), and the figures that apply: chance, by_code, robust, \
+      no_labels, labels, other_set, self_first, changed, cropped, mirrored, region, \
+      region_without_box, nothing_alike, unknown_noticed, unknown_auroc, alarms, \
+      alarms_with_labels, attack_robust_clean, attack_robust, attack_clean, attack_unguarded, \
+      attack_guarded, attack_alarms; then one line {"type":"search"} with model, encoder, \
+      encode_ms, query_ms_1m, robust_ms_1m, open_seconds_1m, memory_mib_1m.
 
-      Exit codes: 0 done; 65 invalid pictures or model; 66 no such folder.
+      Exit codes: 0 done; 65 invalid manifest or model; 66 no such folder.
       """)
 
   @OptionGroup var outputOptions: OutputOptions
 
   @Option(
-    help: ArgumentHelp("The folder with the data sets.", valueName: "dir"), completion: .directory)
-  var data: String
+    help: ArgumentHelp("A folder with a manifest; repeatable.", valueName: "dir"),
+    completion: .directory)
+  var data: [String] = []
 
-  @Option(help: ArgumentHelp("The model (default: as for 'dev up').", valueName: "file"))
+  @Option(help: ArgumentHelp("The hash network (default: as for 'dev up').", valueName: "file"))
   var model: String?
 
   @Option(
-    help: ArgumentHelp(
-      "The list of classes (default: classes.json in the model's folder).", valueName: "file"))
-  var classes: String?
+    help: ArgumentHelp("The encoder, or 'none' (default: as for 'dev up').", valueName: "file"))
+  var encoder: String?
+
+  @Option(help: ArgumentHelp("Attack this many queries of each set.", valueName: "count"))
+  var attacks = 0
 
   @Option(
-    help: ArgumentHelp(
-      "Classes to treat as unknown, for unknown_auroc.", valueName: "class"))
-  var unknown = ["hand X-ray", "knee X-ray"]
+    help: ArgumentHelp("Keep the embeddings here, unencrypted, for later runs.", valueName: "dir"))
+  var cache: String?
 
-  /// The kind of picture for `same_class_share`.
-  private static let judgedKind = "tumour MRI"
+  private static let names: KeyValuePairs<SearchEvaluation.Figure, String> = [
+    .chance: "P@10 by chance", .byCode: "P@10 with --by-code", .robust: "P@10 with --robust",
+    .noLabels: "P@10 without labels", .labels: "P@10 with the train part's labels",
+    .otherSet: "results from another set", .selfFirst: "stored picture comes first",
+    .changed: "changed copy: in the top ten", .cropped: "copy cut to 80 %: in the top ten",
+    .mirrored: "mirrored copy: in the top ten", .region: "results with a finding, by its box",
+    .regionWithoutBox: "the same by the whole picture", .nothingAlike: "'nothing like it', wrongly",
+    .unknownNoticed: "'nothing like it', if its set is absent",
+    .unknownAUROC: "AUROC of that remark",
+    .alarms: "false alarms of the guard", .alarmsWithLabels: "the same with labels",
+    .attackRobustClean: "attack: P@10 with --robust before",
+    .attackRobust: "attack: P@10 with --robust after",
+    .attackClean: "attack: P@10 before", .attackUnguarded: "attack: P@10 after, without the guard",
+    .attackGuarded: "attack: P@10 after", .attackAlarms: "attack: alarms at its last step",
+  ]
+
+  func validate() throws { try (0...1000).check(attacks, of: "--attacks") }
 
   func execute(_ output: Output) async throws -> ExitStatus {
     output.warnOfDebugBuild()
-    do {
-      return try await ComputeThread.run { try measure(output) }
-    } catch {
-      throw CommandFailure(model: error)
+    var encoderPath = try EncoderSource.chosenPath(option: encoder)
+    if encoderPath == nil {
+      try await EncoderSource.provideStandard(output)
+      encoderPath = Files.exists(EncoderSource.standardPath) ? EncoderSource.standardPath : ""
+    }
+    if let cache { try Files.createDirectories(cache, mode: 0o700) }
+    return try await compute { [encoderPath] in
+      let path = try DefaultModel.find(
+        option: model, executableDirectory: ChildProcess.programFolder)
+      let encoder = try encoderPath.flatMap { $0.isEmpty ? nil : try EncoderModel(path: $0) }
+      let networks = SearchNetworks(
+        model: try HashModel(path: path), encoder: encoder, cache: cache)
+      if !data.isEmpty { show(try evaluate(networks, output).sets, to: output) }
+      var report = SearchSpeed.report(encoder)
+      report.add("type", "search")
+      report.add("model", .string(path))
+      report.add("encoder", .string(encoder?.configuration.name ?? ""))
+      report.show("processor time on one core", to: output)
+      return .success
     }
   }
 
-  private func measure(_ output: Output) throws -> ExitStatus {
-    let path = try DefaultModel.find(
-      option: model, executableDirectory: ChildProcess.programFolder)
-    let codeSpace = try CodeSpace(path: classes ?? "\(Files.parent(of: path))/classes.json")
-    let network = try HashModel(path: path)
-    let folder = try PictureFolder(directory: data, split: .group, seed: 1, codeSpace: codeSpace)
-    let evaluation = try SearchEvaluation(
-      folder, codeSpace: codeSpace, model: network, isCancelled: { Interruption.happened })
-    let regions = try RegionEvaluation(model: network, isCancelled: { Interruption.happened })
-    let auroc = try KnownPictures.auroc(
-      folder: folder, codeSpace: codeSpace, unknown: Set(unknown),
-      isCancelled: { Interruption.happened })
-    let speed = SearchSpeed()
-    let judged = evaluation.kinds.first { $0.name == Self.judgedKind }
-    let figures: [(key: String, text: String, value: Double)] = [
-      ("self_first", "stored pictures that are their own first result", evaluation.selfFirst),
-      (
-        "changed_top10", "changed copies with the original among ten results",
-        evaluation.changedInTopTen
-      ),
-      (
-        "other_kind_share", "pictures of another kind among ten results",
-        evaluation.otherKindShare
-      ),
-      (
-        "same_class_share", "same class among ten other patients, \(Self.judgedKind)",
-        judged?.sameClass ?? 0
-      ),
-      ("by_code_same_class_share", "the same with codes only", judged?.sameClassByCode ?? 0),
-      ("region_top10", "small findings found by a marked region", regions.byRegion),
-      ("region_top10_without_box", "the same without the region", regions.byWhole),
-      ("unknown_auroc", "recognition of unknown kinds (AUROC)", auroc),
-      (
-        "query_ms_1m", "milliseconds to rank a million pictures, one core",
-        speed.queryMilliseconds
-      ),
-      ("open_seconds_1m", "seconds to open a million descriptors, one core", speed.openSeconds),
-    ]
-    var line: JSONObject = [
-      "type": "search", "model": .string(path), "pictures": JSONValue(evaluation.pictures),
-      "queries": JSONValue(evaluation.queries),
-      "median_distance": JSONValue(evaluation.medianDistance),
-      "changed_distance": JSONValue(evaluation.changedDistance),
-    ]
-    for figure in figures { line[figure.key] = JSONValue(figure.value) }
-    line["kinds"] = .array(evaluation.kinds.map { .object(Self.object($0)) })
-    output.emit(BenchContext.added(to: line))
-    var table = Table([.init("what"), .init("figure", .right)])
-    for figure in figures { table.add([figure.text, Units.fixed(figure.value, digits: 3)]) }
+  private func evaluate(_ networks: SearchNetworks, _ output: Output) throws -> SearchEvaluation {
+    var effort = SearchEvaluation.Effort()
+    effort.attacks = attacks
+    let line = ProgressLine(output, messageSeconds: 60)
+    defer { line.end() }
+    return try SearchEvaluation(SearchManifest(folders: data), networks, effort) {
+      title, done, total in
+      if Interruption.happened { throw CancellationError() }
+      if done == 0 { line.begin(title) }
+      line.show("\(done) of \(total)")
+    }
+  }
+
+  private func show(_ sets: [SearchEvaluation.SetResult], to output: Output) {
+    var table = Table([.init("figure")] + sets.map { .init(printable($0.name), .right) })
+    table.add(["pictures"] + sets.map { "\($0.pictures)" })
+    table.add(["queries"] + sets.map { "\($0.queries)" })
+    for (figure, name) in Self.names where sets.contains(where: { $0.figures[figure] != nil }) {
+      table.add([name] + sets.map { $0.figures[figure].map { Units.fixed($0, digits: 3) } ?? "-" })
+    }
+    table.add(
+      ["head"] + sets.map { $0.head.map { $0.validation.wins ? "used" : "not used" } ?? "none" })
     output.print(table)
     output.print()
-    output.print(Self.table(evaluation.kinds))
-    return .success
-  }
-
-  private static func object(_ kind: SearchEvaluation.Kind) -> JSONObject {
-    [
-      "name": .string(kind.name), "queries": JSONValue(kind.queries),
-      "same_class": JSONValue(kind.sameClass), "by_code": JSONValue(kind.sameClassByCode),
-      "chance": JSONValue(kind.sameClassByChance), "other_kind": JSONValue(kind.otherKind),
-    ]
-  }
-
-  private static func table(_ kinds: [SearchEvaluation.Kind]) -> Table {
-    var table = Table([
-      .init("kind"), .init("queries", .right), .init("same class", .right),
-      .init("by code", .right), .init("chance", .right), .init("other kind", .right),
-    ])
-    for kind in kinds {
-      let shares = [kind.sameClass, kind.sameClassByCode, kind.sameClassByChance, kind.otherKind]
-      table.add([kind.name, "\(kind.queries)"] + shares.map { Units.fixed($0, digits: 3) })
+    for set in sets {
+      var line: JSONObject = [
+        "type": "set", "name": .string(set.name), "pictures": JSONValue(set.pictures),
+        "queries": JSONValue(set.queries),
+      ]
+      for (figure, _) in Self.names {
+        line[figure.rawValue] = set.figures[figure].map { JSONValue($0) }
+      }
+      line["head"] = (set.head?.validation).map {
+        .object([
+          "wins": .bool($0.wins), "precision": JSONValue($0.precision),
+          "precision_without": JSONValue($0.precisionWithout),
+        ])
+      }
+      output.emit(line)
     }
-    return table
   }
 }

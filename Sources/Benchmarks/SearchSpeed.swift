@@ -1,60 +1,86 @@
 import Base
+import DevCluster
 import Glibc
 import ImageCipher
+import ImageEncoder
 import Similarity
 
-/// The processor time on one core to decrypt and to rank a million stored pictures.
-struct SearchSpeed {
-  private(set) var queryMilliseconds = 0.0
-  private(set) var openSeconds = 0.0
-
+/// The processor time on one core to embed a picture, and to decrypt and rank a million.
+enum SearchSpeed {
   private static let pictures = 1_000_000
   /// Sealing is slower than opening: seal only this many, and open them repeatedly.
   private static let sealed = 20_000
 
-  init() {
-    let key = SecretBytes(randomCount: 32, entropy: SystemEntropy())
-    var random = SplitMix64(seed: 1)
-    let places = (0..<Self.sealed).map { _ in
-      let bytes = (0..<ImageID.byteCount).map { _ in UInt8.random(in: 0...255, using: &random) }
-      guard let id = ImageID(bytes) else { preconditionFailure("16 bytes are not an image id") }
-      return SealedDescriptor.Place(imageID: id, frame: 0, codeSpace: "radiology-1")
+  static func report(_ encoder: EncoderModel?) -> BenchReport {
+    var (report, random) = (BenchReport(), SplitMix64(seed: 1))
+    func bytes(_ count: Int) -> [UInt8] {
+      (0..<count).map { _ in UInt8(bitPattern: Int8(truncatingIfNeeded: random.next() % 81) - 40) }
     }
-    let texts = places.map { place in
-      let values = (0..<Descriptor.byteCount).map { _ in
-        UInt8(bitPattern: Int8.random(in: -127...127, using: &random))
+    if let encoder {
+      let (network, input) = (VisionTransformer(encoder), bytes(EncoderConfiguration.inputBytes))
+      report.add(
+        "encode_ms", milliseconds { _ = network.tokens(of: input) }, "embed a picture", "ms")
+    }
+    let key = SecretBytes(randomCount: 32, entropy: SystemEntropy())
+    let texts = (0..<sealed).map { _ in
+      guard let id = ImageID(bytes(ImageID.byteCount)) else {
+        preconditionFailure("16 bytes are not an image id")
       }
-      return SealedDescriptor.seal(
-        values + place.imageID.bytes, .whole, of: place, owner: "mo-1", under: key, keyVersion: 1,
-        entropy: SystemEntropy())
+      let place = SealedDescriptor.Place(imageID: id, frame: 0, codeSpace: "radiology-1")
+      let parts = [SealedDescriptor.Part.whole, .embedding].map {
+        SealedDescriptor.seal(
+          bytes($0.textBytes), $0, of: place, owner: "mo-1", under: key, keyVersion: 1,
+          entropy: SystemEntropy())
+      }
+      return (place: place, descriptor: parts[0], embedding: parts[1])
     }
     let opener = DescriptorOpener { _, _, _ in key }
     var table = DescriptorTable()
-    let begin = Self.processorSeconds()
-    for number in 0..<Self.pictures {
-      let at = number % Self.sealed
-      guard
-        let text = try? opener.open(
-          texts[at], .whole, of: places[at], owner: "mo-1", collection: "default"),
-        let descriptor = Descriptor(bytes: text),
-        let patient = UInt64(bigEndian: text, at: Descriptor.byteCount)
+    let (begin, memory) = (processorSeconds(), residentMebibytes())
+    for number in 0..<pictures {
+      let text = texts[number % sealed]
+      func opened(_ sealed: [UInt8], _ part: SealedDescriptor.Part) -> [UInt8] {
+        (try? opener.open(sealed, part, of: text.place, owner: "mo-1", collection: "default")) ?? []
+      }
+      guard let descriptor = Descriptor(bytes: opened(text.descriptor, .whole)),
+        let embedding = Embedding(bytes: opened(text.embedding, .embedding))
       else { preconditionFailure("a sealed descriptor cannot be opened") }
       table.insert(
         .init(
-          image: places[at].imageID, frame: UInt32(number), descriptor: descriptor,
-          patient: patient))
+          image: text.place.imageID, frame: UInt32(number), descriptor: descriptor,
+          patient: UInt64(number), embedding: embedding))
     }
-    openSeconds = Self.processorSeconds() - begin
-    let query = DescriptorQuery(
-      canvas: (0..<Thumbnail.canvasSide * Thumbnail.canvasSide).map { _ in
-        Float.random(in: 0...1, using: &random)
-      }, content: [Int8](repeating: 48, count: Descriptor.contentBytes))
-    let times = (0..<7).map { _ in
-      let begin = Self.processorSeconds()
-      _ = table.pictures.nearest(10, oneFor: .patient, to: query)
-      return Self.processorSeconds() - begin
+    report.add(
+      "open_seconds_1m", processorSeconds() - begin, "open a million embedded pictures", "s")
+    report.add(
+      "memory_mib_1m", residentMebibytes() - memory, "keep them, without the catalogue", digits: 0,
+      "MiB")
+    let canvas = bytes(Thumbnail.canvasSide * Thumbnail.canvasSide).map { Float($0) / 255 }
+    let search = Search([
+      (
+        table.pictures,
+        DescriptorQuery(
+          canvas: canvas, content: .init(repeating: 48, count: Descriptor.contentBytes))
+      )
+    ])
+    let encoded = Embedding(bytes: bytes(Embedding.count)).map { Search.Encoded($0, spread: 1) }
+    report.add(
+      "query_ms_1m", milliseconds { _ = search.nearest(10, oneFor: .patient, encoded: encoded) },
+      "rank them", "ms")
+    report.add(
+      "robust_ms_1m", milliseconds { _ = search.nearest(10, oneFor: .patient) },
+      "rank them with --robust", "ms")
+    return report
+  }
+
+  /// The median of several runs.
+  private static func milliseconds(_ body: () -> Void) -> Double {
+    let times = (0..<9).map { _ in
+      let begin = processorSeconds()
+      body()
+      return processorSeconds() - begin
     }
-    queryMilliseconds = times.sorted()[times.count / 2] * 1000
+    return 1000 * times.sorted()[times.count / 2]
   }
 
   /// The processor time of this thread, which excludes other work on the machine.
@@ -62,5 +88,11 @@ struct SearchSpeed {
     var time = timespec()
     clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time)
     return Double(time.tv_sec) + Double(time.tv_nsec) / 1e9
+  }
+
+  private static func residentMebibytes() -> Double {
+    let pages = ((try? ProcessTable.text("/proc/self/statm")) ?? "").split(separator: " ")
+      .dropFirst().first
+    return (pages.flatMap { Double($0) } ?? 0) * Double(getpagesize()) / 1_048_576
   }
 }

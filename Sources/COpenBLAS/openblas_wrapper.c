@@ -8,6 +8,17 @@ void dsygvd_(
     const int *a_stride, double *b, const int *b_stride, double *eigenvalues, double *work,
     const int *work_count, int *integers, const int *integer_count, int *info);
 
+void dposv_(
+    const char *triangle, const int *size, const int *count, double *a, const int *a_stride,
+    double *b, const int *b_stride, int *info);
+
+int sfmedir_solve_positive(int size, int count, double *a, double *b) {
+  int info;
+  // The lower triangle by rows is LAPACK's upper triangle by columns.
+  dposv_("U", &size, &count, a, &size, b, &size, &info);
+  return info;
+}
+
 void sfmedir_blas_set_thread_count(int count) { openblas_set_num_threads(count); }
 
 int sfmedir_symmetric_eigenvectors(int size, double *a, double *b, double *eigenvalues) {

@@ -571,7 +571,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__code_origin__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__code_origin__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__coding__field_descriptors[1] =
+static const ProtobufCFieldDescriptor sfmedir__v1__coding__field_descriptors[2] =
 {
   {
     "origins",
@@ -585,14 +585,27 @@ static const ProtobufCFieldDescriptor sfmedir__v1__coding__field_descriptors[1] 
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "encoder",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__Coding, encoder),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__coding__field_indices_by_name[] = {
+  1,   /* field[1] = encoder */
   0,   /* field[0] = origins */
 };
 static const ProtobufCIntRange sfmedir__v1__coding__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 1 }
+  { 0, 2 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__coding__descriptor =
 {
@@ -602,14 +615,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__coding__descriptor =
   "Sfmedir__V1__Coding",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__Coding),
-  1,
+  2,
   sfmedir__v1__coding__field_descriptors,
   sfmedir__v1__coding__field_indices_by_name,
   1,  sfmedir__v1__coding__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__coding__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__searchable_picture__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__searchable_picture__field_descriptors[7] =
 {
   {
     "frame",
@@ -671,18 +684,44 @@ static const ProtobufCFieldDescriptor sfmedir__v1__searchable_picture__field_des
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "sealed_embedding",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SearchablePicture, sealed_embedding),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "encoder",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SearchablePicture, encoder),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__searchable_picture__field_indices_by_name[] = {
   1,   /* field[1] = codes */
+  6,   /* field[6] = encoder */
   0,   /* field[0] = frame */
   2,   /* field[2] = sealed_descriptor */
+  5,   /* field[5] = sealed_embedding */
   3,   /* field[3] = sealed_regions */
   4,   /* field[4] = second_descriptor */
 };
 static const ProtobufCIntRange sfmedir__v1__searchable_picture__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__searchable_picture__descriptor =
 {
@@ -692,7 +731,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__searchable_picture__descriptor =
   "Sfmedir__V1__SearchablePicture",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SearchablePicture),
-  5,
+  7,
   sfmedir__v1__searchable_picture__field_descriptors,
   sfmedir__v1__searchable_picture__field_indices_by_name,
   1,  sfmedir__v1__searchable_picture__number_ranges,
@@ -1202,19 +1241,25 @@ const ProtobufCMessageDescriptor sfmedir__v1__slave_entry__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__slave_entry__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCEnumValue sfmedir__v1__picture_remark__enum_values_by_number[3] =
+static const ProtobufCEnumValue sfmedir__v1__picture_remark__enum_values_by_number[6] =
 {
   { "PICTURE_REMARK_UNSPECIFIED", "SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_UNSPECIFIED", 0 },
-  { "PICTURE_REMARK_UNKNOWN_KIND", "SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_UNKNOWN_KIND", 1 },
+  { "PICTURE_REMARK_NOTHING_ALIKE", "SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_NOTHING_ALIKE", 1 },
   { "PICTURE_REMARK_NEARLY_CONSTANT", "SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_NEARLY_CONSTANT", 2 },
+  { "PICTURE_REMARK_MAY_BE_MANIPULATED", "SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_MAY_BE_MANIPULATED", 3 },
+  { "PICTURE_REMARK_NO_ENCODER", "SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_NO_ENCODER", 4 },
+  { "PICTURE_REMARK_REGION_IGNORED", "SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_REGION_IGNORED", 5 },
 };
 static const ProtobufCIntRange sfmedir__v1__picture_remark__value_ranges[] = {
-{0, 0},{0, 3}
+{0, 0},{0, 6}
 };
-static const ProtobufCEnumValueIndex sfmedir__v1__picture_remark__enum_values_by_name[3] =
+static const ProtobufCEnumValueIndex sfmedir__v1__picture_remark__enum_values_by_name[6] =
 {
+  { "PICTURE_REMARK_MAY_BE_MANIPULATED", 3 },
   { "PICTURE_REMARK_NEARLY_CONSTANT", 2 },
-  { "PICTURE_REMARK_UNKNOWN_KIND", 1 },
+  { "PICTURE_REMARK_NOTHING_ALIKE", 1 },
+  { "PICTURE_REMARK_NO_ENCODER", 4 },
+  { "PICTURE_REMARK_REGION_IGNORED", 5 },
   { "PICTURE_REMARK_UNSPECIFIED", 0 },
 };
 const ProtobufCEnumDescriptor sfmedir__v1__picture_remark__descriptor =
@@ -1224,9 +1269,9 @@ const ProtobufCEnumDescriptor sfmedir__v1__picture_remark__descriptor =
   "PictureRemark",
   "Sfmedir__V1__PictureRemark",
   "sfmedir.v1",
-  3,
+  6,
   sfmedir__v1__picture_remark__enum_values_by_number,
-  3,
+  6,
   sfmedir__v1__picture_remark__enum_values_by_name,
   1,
   sfmedir__v1__picture_remark__value_ranges,

@@ -3127,14 +3127,14 @@ static const ProtobufCFieldDescriptor sfmedir__v1__described_regions__field_desc
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "code_space",
+    "encoder",
     3,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
+    PROTOBUF_C_TYPE_FIXED64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__DescribedRegions, code_space),
+    offsetof(Sfmedir__V1__DescribedRegions, encoder),
     NULL,
-    &protobuf_c_empty_string,
+    NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
@@ -3176,8 +3176,8 @@ static const ProtobufCFieldDescriptor sfmedir__v1__described_regions__field_desc
   },
 };
 static const unsigned sfmedir__v1__described_regions__field_indices_by_name[] = {
-  2,   /* field[2] = code_space */
   5,   /* field[5] = collection */
+  2,   /* field[2] = encoder */
   1,   /* field[1] = frame */
   0,   /* field[0] = image_id */
   4,   /* field[4] = owner */

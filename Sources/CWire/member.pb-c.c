@@ -1112,7 +1112,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__member_round__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__member_round__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__membership_status__field_descriptors[11] =
+static const ProtobufCFieldDescriptor sfmedir__v1__membership_status__field_descriptors[12] =
 {
   {
     "name",
@@ -1246,6 +1246,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__membership_status__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "spent_round",
+    12,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MembershipStatus, spent_round),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__membership_status__field_indices_by_name[] = {
   3,   /* field[3] = accepted_at_milliseconds */
@@ -1257,13 +1269,14 @@ static const unsigned sfmedir__v1__membership_status__field_indices_by_name[] = 
   5,   /* field[5] = pictures */
   10,   /* field[10] = problem */
   7,   /* field[7] = rounds */
+  11,   /* field[11] = spent_round */
   8,   /* field[8] = step */
   6,   /* field[6] = summary */
 };
 static const ProtobufCIntRange sfmedir__v1__membership_status__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 11 }
+  { 0, 12 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__membership_status__descriptor =
 {
@@ -1273,7 +1286,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__membership_status__descriptor =
   "Sfmedir__V1__MembershipStatus",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__MembershipStatus),
-  11,
+  12,
   sfmedir__v1__membership_status__field_descriptors,
   sfmedir__v1__membership_status__field_indices_by_name,
   1,  sfmedir__v1__membership_status__number_ranges,

@@ -907,6 +907,51 @@ void   sfmedir__v1__list_own_images_reply__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__list_own_images_reply__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   sfmedir__v1__head_status__init
+                     (Sfmedir__V1__HeadStatus         *message)
+{
+  static const Sfmedir__V1__HeadStatus init_value = SFMEDIR__V1__HEAD_STATUS__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__head_status__get_packed_size
+                     (const Sfmedir__V1__HeadStatus *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__head_status__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__head_status__pack
+                     (const Sfmedir__V1__HeadStatus *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__head_status__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__head_status__pack_to_buffer
+                     (const Sfmedir__V1__HeadStatus *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__head_status__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__HeadStatus *
+       sfmedir__v1__head_status__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__HeadStatus *)
+     protobuf_c_message_unpack (&sfmedir__v1__head_status__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__head_status__free_unpacked
+                     (Sfmedir__V1__HeadStatus *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__head_status__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   sfmedir__v1__node_status_reply__init
                      (Sfmedir__V1__NodeStatusReply         *message)
 {
@@ -1262,7 +1307,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__dicom_tags__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__dicom_tags__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors[13] =
+static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors[15] =
 {
   {
     "file_name",
@@ -1420,6 +1465,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "slice_position",
+    15,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ImageTags, slice_position),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "frame_spacing_micrometres",
+    16,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ImageTags, frame_spacing_micrometres),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__image_tags__field_indices_by_name[] = {
   11,   /* field[11] = burnt_in_text */
@@ -1428,11 +1497,13 @@ static const unsigned sfmedir__v1__image_tags__field_indices_by_name[] = {
   6,   /* field[6] = file_digest */
   0,   /* field[0] = file_name */
   1,   /* field[1] = format */
+  14,   /* field[14] = frame_spacing_micrometres */
   4,   /* field[4] = frames */
   3,   /* field[3] = height */
   7,   /* field[7] = labels */
   12,   /* field[12] = no_case */
   9,   /* field[9] = pseudonymised */
+  13,   /* field[13] = slice_position */
   10,   /* field[10] = stays_at_site */
   2,   /* field[2] = width */
 };
@@ -1440,7 +1511,7 @@ static const ProtobufCIntRange sfmedir__v1__image_tags__number_ranges[2 + 1] =
 {
   { 1, 0 },
   { 11, 9 },
-  { 0, 13 }
+  { 0, 15 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__image_tags__descriptor =
 {
@@ -1450,7 +1521,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__image_tags__descriptor =
   "Sfmedir__V1__ImageTags",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ImageTags),
-  13,
+  15,
   sfmedir__v1__image_tags__field_descriptors,
   sfmedir__v1__image_tags__field_indices_by_name,
   2,  sfmedir__v1__image_tags__number_ranges,
@@ -2636,7 +2707,123 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_own_images_reply__descriptor 
   (ProtobufCMessageInit) sfmedir__v1__list_own_images_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_descriptors[13] =
+static const ProtobufCFieldDescriptor sfmedir__v1__head_status__field_descriptors[7] =
+{
+  {
+    "key",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HeadStatus, key),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "classes",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HeadStatus, classes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "pictures",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HeadStatus, pictures),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "precision",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HeadStatus, precision),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "precision_without",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HeadStatus, precision_without),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "obstacle",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HeadStatus, obstacle),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "campaign",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HeadStatus, campaign),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__head_status__field_indices_by_name[] = {
+  6,   /* field[6] = campaign */
+  1,   /* field[1] = classes */
+  0,   /* field[0] = key */
+  5,   /* field[5] = obstacle */
+  2,   /* field[2] = pictures */
+  3,   /* field[3] = precision */
+  4,   /* field[4] = precision_without */
+};
+static const ProtobufCIntRange sfmedir__v1__head_status__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 7 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__head_status__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.HeadStatus",
+  "HeadStatus",
+  "Sfmedir__V1__HeadStatus",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__HeadStatus),
+  7,
+  sfmedir__v1__head_status__field_descriptors,
+  sfmedir__v1__head_status__field_indices_by_name,
+  1,  sfmedir__v1__head_status__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__head_status__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_descriptors[17] =
 {
   {
     "node",
@@ -2794,11 +2981,63 @@ static const ProtobufCFieldDescriptor sfmedir__v1__node_status_reply__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "encoder_name",
+    14,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NodeStatusReply, encoder_name),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "encoder_version",
+    15,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NodeStatusReply, encoder_version),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "images_to_embed",
+    16,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__NodeStatusReply, images_to_embed),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "heads",
+    17,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__NodeStatusReply, n_heads),
+    offsetof(Sfmedir__V1__NodeStatusReply, heads),
+    &sfmedir__v1__head_status__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__node_status_reply__field_indices_by_name[] = {
   5,   /* field[5] = certificate_expires_milliseconds */
   8,   /* field[8] = code_space */
+  13,   /* field[13] = encoder_name */
+  14,   /* field[14] = encoder_version */
+  16,   /* field[16] = heads */
   3,   /* field[3] = image_key_version */
+  15,   /* field[15] = images_to_embed */
   11,   /* field[11] = index_complete_milliseconds */
   4,   /* field[4] = index_key_version */
   12,   /* field[12] = index_problem */
@@ -2813,7 +3052,7 @@ static const unsigned sfmedir__v1__node_status_reply__field_indices_by_name[] = 
 static const ProtobufCIntRange sfmedir__v1__node_status_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 13 }
+  { 0, 17 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor =
 {
@@ -2823,7 +3062,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor =
   "Sfmedir__V1__NodeStatusReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__NodeStatusReply),
-  13,
+  17,
   sfmedir__v1__node_status_reply__field_descriptors,
   sfmedir__v1__node_status_reply__field_indices_by_name,
   1,  sfmedir__v1__node_status_reply__number_ranges,

@@ -142,6 +142,51 @@ void   sfmedir__v1__registered_model__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__registered_model__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   sfmedir__v1__search_model__init
+                     (Sfmedir__V1__SearchModel         *message)
+{
+  static const Sfmedir__V1__SearchModel init_value = SFMEDIR__V1__SEARCH_MODEL__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__search_model__get_packed_size
+                     (const Sfmedir__V1__SearchModel *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__search_model__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__search_model__pack
+                     (const Sfmedir__V1__SearchModel *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__search_model__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__search_model__pack_to_buffer
+                     (const Sfmedir__V1__SearchModel *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__search_model__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__SearchModel *
+       sfmedir__v1__search_model__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__SearchModel *)
+     protobuf_c_message_unpack (&sfmedir__v1__search_model__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__search_model__free_unpacked
+                     (Sfmedir__V1__SearchModel *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__search_model__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   sfmedir__v1__model_catalog__init
                      (Sfmedir__V1__ModelCatalog         *message)
 {
@@ -1035,7 +1080,110 @@ const ProtobufCMessageDescriptor sfmedir__v1__registered_model__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__registered_model__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__model_catalog__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__search_model__field_descriptors[6] =
+{
+  {
+    "version",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SearchModel, version),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "kind",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SearchModel, kind),
+    &sfmedir__v1__search_model_kind__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "name",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SearchModel, name),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "size_bytes",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SearchModel, size_bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "published_by",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SearchModel, published_by),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "published_at_milliseconds",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SearchModel, published_at_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__search_model__field_indices_by_name[] = {
+  1,   /* field[1] = kind */
+  2,   /* field[2] = name */
+  5,   /* field[5] = published_at_milliseconds */
+  4,   /* field[4] = published_by */
+  3,   /* field[3] = size_bytes */
+  0,   /* field[0] = version */
+};
+static const ProtobufCIntRange sfmedir__v1__search_model__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 6 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__search_model__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.SearchModel",
+  "SearchModel",
+  "Sfmedir__V1__SearchModel",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__SearchModel),
+  6,
+  sfmedir__v1__search_model__field_descriptors,
+  sfmedir__v1__search_model__field_indices_by_name,
+  1,  sfmedir__v1__search_model__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__search_model__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__model_catalog__field_descriptors[6] =
 {
   {
     "sequence",
@@ -1085,17 +1233,43 @@ static const ProtobufCFieldDescriptor sfmedir__v1__model_catalog__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "search_models",
+    5,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ModelCatalog, n_search_models),
+    offsetof(Sfmedir__V1__ModelCatalog, search_models),
+    &sfmedir__v1__search_model__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "activated_search_models",
+    6,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__ModelCatalog, n_activated_search_models),
+    offsetof(Sfmedir__V1__ModelCatalog, activated_search_models),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__model_catalog__field_indices_by_name[] = {
   2,   /* field[2] = activated */
+  5,   /* field[5] = activated_search_models */
   1,   /* field[1] = models */
   3,   /* field[3] = retired_spaces */
+  4,   /* field[4] = search_models */
   0,   /* field[0] = sequence */
 };
 static const ProtobufCIntRange sfmedir__v1__model_catalog__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__model_catalog__descriptor =
 {
@@ -1105,14 +1279,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__model_catalog__descriptor =
   "Sfmedir__V1__ModelCatalog",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ModelCatalog),
-  4,
+  6,
   sfmedir__v1__model_catalog__field_descriptors,
   sfmedir__v1__model_catalog__field_indices_by_name,
   1,  sfmedir__v1__model_catalog__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__model_catalog__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__model_report__field_descriptors[9] =
+static const ProtobufCFieldDescriptor sfmedir__v1__model_report__field_descriptors[11] =
 {
   {
     "sequence",
@@ -1222,14 +1396,40 @@ static const ProtobufCFieldDescriptor sfmedir__v1__model_report__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "search_models",
+    10,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__ModelReport, n_search_models),
+    offsetof(Sfmedir__V1__ModelReport, search_models),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "images_to_embed",
+    11,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ModelReport, images_to_embed),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__model_report__field_indices_by_name[] = {
   4,   /* field[4] = accepted */
   2,   /* field[2] = code_space */
+  10,   /* field[10] = images_to_embed */
   6,   /* field[6] = images_to_recode */
   7,   /* field[7] = images_without_code */
   5,   /* field[5] = is_counted */
   8,   /* field[8] = problem */
+  9,   /* field[9] = search_models */
   3,   /* field[3] = second_version */
   0,   /* field[0] = sequence */
   1,   /* field[1] = version */
@@ -1237,7 +1437,7 @@ static const unsigned sfmedir__v1__model_report__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__model_report__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 9 }
+  { 0, 11 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__model_report__descriptor =
 {
@@ -1247,7 +1447,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__model_report__descriptor =
   "Sfmedir__V1__ModelReport",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ModelReport),
-  9,
+  11,
   sfmedir__v1__model_report__field_descriptors,
   sfmedir__v1__model_report__field_indices_by_name,
   1,  sfmedir__v1__model_report__number_ranges,
@@ -1419,7 +1619,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__model_file_header__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__model_file_header__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__publish_model_header__field_descriptors[1] =
+static const ProtobufCFieldDescriptor sfmedir__v1__publish_model_header__field_descriptors[2] =
 {
   {
     "record",
@@ -1433,14 +1633,27 @@ static const ProtobufCFieldDescriptor sfmedir__v1__publish_model_header__field_d
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "search_model",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PublishModelHeader, search_model),
+    &sfmedir__v1__search_model__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__publish_model_header__field_indices_by_name[] = {
   0,   /* field[0] = record */
+  1,   /* field[1] = search_model */
 };
 static const ProtobufCIntRange sfmedir__v1__publish_model_header__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 1 }
+  { 0, 2 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__publish_model_header__descriptor =
 {
@@ -1450,7 +1663,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__publish_model_header__descriptor =
   "Sfmedir__V1__PublishModelHeader",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__PublishModelHeader),
-  1,
+  2,
   sfmedir__v1__publish_model_header__field_descriptors,
   sfmedir__v1__publish_model_header__field_indices_by_name,
   1,  sfmedir__v1__publish_model_header__number_ranges,
@@ -1725,7 +1938,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__site_model_state__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__site_model_state__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__model_offer__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__model_offer__field_descriptors[4] =
 {
   {
     "record",
@@ -1751,15 +1964,41 @@ static const ProtobufCFieldDescriptor sfmedir__v1__model_offer__field_descriptor
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "search_model",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ModelOffer, search_model),
+    &sfmedir__v1__search_model__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "description",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ModelOffer, description),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__model_offer__field_indices_by_name[] = {
+  3,   /* field[3] = description */
   0,   /* field[0] = record */
+  2,   /* field[2] = search_model */
   1,   /* field[1] = version_in_use */
 };
 static const ProtobufCIntRange sfmedir__v1__model_offer__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__model_offer__descriptor =
 {
@@ -1769,7 +2008,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__model_offer__descriptor =
   "Sfmedir__V1__ModelOffer",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ModelOffer),
-  2,
+  4,
   sfmedir__v1__model_offer__field_descriptors,
   sfmedir__v1__model_offer__field_indices_by_name,
   1,  sfmedir__v1__model_offer__number_ranges,
@@ -1890,6 +2129,36 @@ const ProtobufCMessageDescriptor sfmedir__v1__accept_model_request__descriptor =
   1,  sfmedir__v1__accept_model_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__accept_model_request__init,
   NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCEnumValue sfmedir__v1__search_model_kind__enum_values_by_number[3] =
+{
+  { "SEARCH_MODEL_KIND_UNSPECIFIED", "SFMEDIR__V1__SEARCH_MODEL_KIND__SEARCH_MODEL_KIND_UNSPECIFIED", 0 },
+  { "SEARCH_MODEL_KIND_ENCODER", "SFMEDIR__V1__SEARCH_MODEL_KIND__SEARCH_MODEL_KIND_ENCODER", 1 },
+  { "SEARCH_MODEL_KIND_HEAD", "SFMEDIR__V1__SEARCH_MODEL_KIND__SEARCH_MODEL_KIND_HEAD", 2 },
+};
+static const ProtobufCIntRange sfmedir__v1__search_model_kind__value_ranges[] = {
+{0, 0},{0, 3}
+};
+static const ProtobufCEnumValueIndex sfmedir__v1__search_model_kind__enum_values_by_name[3] =
+{
+  { "SEARCH_MODEL_KIND_ENCODER", 1 },
+  { "SEARCH_MODEL_KIND_HEAD", 2 },
+  { "SEARCH_MODEL_KIND_UNSPECIFIED", 0 },
+};
+const ProtobufCEnumDescriptor sfmedir__v1__search_model_kind__descriptor =
+{
+  PROTOBUF_C__ENUM_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.SearchModelKind",
+  "SearchModelKind",
+  "Sfmedir__V1__SearchModelKind",
+  "sfmedir.v1",
+  3,
+  sfmedir__v1__search_model_kind__enum_values_by_number,
+  3,
+  sfmedir__v1__search_model_kind__enum_values_by_name,
+  1,
+  sfmedir__v1__search_model_kind__value_ranges,
+  NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
 static const ProtobufCMethodDescriptor sfmedir__v1__model_registry__method_descriptors[8] =
 {

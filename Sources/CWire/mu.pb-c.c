@@ -1395,7 +1395,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__preview__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__preview__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__query_images_header__field_descriptors[13] =
+static const ProtobufCFieldDescriptor sfmedir__v1__query_images_header__field_descriptors[16] =
 {
   {
     "count",
@@ -1553,6 +1553,42 @@ static const ProtobufCFieldDescriptor sfmedir__v1__query_images_header__field_de
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "robust",
+    14,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QueryImagesHeader, robust),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "without_head",
+    15,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QueryImagesHeader, without_head),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "head",
+    16,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QueryImagesHeader, head),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__query_images_header__field_indices_by_name[] = {
   8,   /* field[8] = any_kind */
@@ -1562,17 +1598,20 @@ static const unsigned sfmedir__v1__query_images_header__field_indices_by_name[] 
   2,   /* field[2] = file_bytes */
   7,   /* field[7] = filter */
   11,   /* field[11] = frame_number */
+  15,   /* field[15] = head */
   9,   /* field[9] = image_id */
   3,   /* field[3] = maximum_age_milliseconds */
   5,   /* field[5] = region */
+  13,   /* field[13] = robust */
   10,   /* field[10] = series_uid */
   1,   /* field[1] = with_images */
   12,   /* field[12] = with_previews */
+  14,   /* field[14] = without_head */
 };
 static const ProtobufCIntRange sfmedir__v1__query_images_header__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 13 }
+  { 0, 16 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__query_images_header__descriptor =
 {
@@ -1582,14 +1621,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_images_header__descriptor =
   "Sfmedir__V1__QueryImagesHeader",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__QueryImagesHeader),
-  13,
+  16,
   sfmedir__v1__query_images_header__field_descriptors,
   sfmedir__v1__query_images_header__field_indices_by_name,
   1,  sfmedir__v1__query_images_header__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__query_images_header__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__query_summary__field_descriptors[11] =
+static const ProtobufCFieldDescriptor sfmedir__v1__query_summary__field_descriptors[12] =
 {
   {
     "by_code",
@@ -1616,24 +1655,24 @@ static const ProtobufCFieldDescriptor sfmedir__v1__query_summary__field_descript
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "kind",
+    "head",
     3,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
+    PROTOBUF_C_TYPE_MESSAGE,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__QuerySummary, kind),
+    offsetof(Sfmedir__V1__QuerySummary, head),
+    &sfmedir__v1__head_status__descriptor,
     NULL,
-    &protobuf_c_empty_string,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "diagnosis_by_chance",
+    "images_to_embed",
     4,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
+    PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__QuerySummary, diagnosis_by_chance),
+    offsetof(Sfmedir__V1__QuerySummary, images_to_embed),
     NULL,
     NULL,
     0,             /* flags */
@@ -1723,11 +1762,24 @@ static const ProtobufCFieldDescriptor sfmedir__v1__query_summary__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "encoder",
+    12,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QuerySummary, encoder),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__query_summary__field_indices_by_name[] = {
   0,   /* field[0] = by_code */
-  3,   /* field[3] = diagnosis_by_chance */
-  2,   /* field[2] = kind */
+  11,   /* field[11] = encoder */
+  2,   /* field[2] = head */
+  3,   /* field[3] = images_to_embed */
   8,   /* field[8] = own_kind */
   10,   /* field[10] = preview */
   7,   /* field[7] = problem */
@@ -1740,7 +1792,7 @@ static const unsigned sfmedir__v1__query_summary__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__query_summary__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 11 }
+  { 0, 12 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__query_summary__descriptor =
 {
@@ -1750,7 +1802,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_summary__descriptor =
   "Sfmedir__V1__QuerySummary",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__QuerySummary),
-  11,
+  12,
   sfmedir__v1__query_summary__field_descriptors,
   sfmedir__v1__query_summary__field_indices_by_name,
   1,  sfmedir__v1__query_summary__number_ranges,

@@ -187,7 +187,7 @@ void   sfmedir__v1__reader_reply__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__reader_reply__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
-static const ProtobufCFieldDescriptor sfmedir__v1__reader_request__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__reader_request__field_descriptors[6] =
 {
   {
     "choice",
@@ -237,17 +237,43 @@ static const ProtobufCFieldDescriptor sfmedir__v1__reader_request__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "with_encoder_inputs",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReaderRequest, with_encoder_inputs),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "encoder",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReaderRequest, encoder),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__reader_request__field_indices_by_name[] = {
   0,   /* field[0] = choice */
+  5,   /* field[5] = encoder */
   1,   /* field[1] = frames */
   2,   /* field[2] = models */
   3,   /* field[3] = preview_side */
+  4,   /* field[4] = with_encoder_inputs */
 };
 static const ProtobufCIntRange sfmedir__v1__reader_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__reader_request__descriptor =
 {
@@ -257,7 +283,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__reader_request__descriptor =
   "Sfmedir__V1__ReaderRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ReaderRequest),
-  4,
+  6,
   sfmedir__v1__reader_request__field_descriptors,
   sfmedir__v1__reader_request__field_indices_by_name,
   1,  sfmedir__v1__reader_request__number_ranges,
@@ -496,7 +522,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__reader_preview__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__reader_preview__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__reader_reply__field_descriptors[7] =
+static const ProtobufCFieldDescriptor sfmedir__v1__reader_reply__field_descriptors[8] =
 {
   {
     "failure",
@@ -582,11 +608,24 @@ static const ProtobufCFieldDescriptor sfmedir__v1__reader_reply__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "frame_spacing_micrometres",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReaderReply, frame_spacing_micrometres),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__reader_reply__field_indices_by_name[] = {
   3,   /* field[3] = exclusion */
   0,   /* field[0] = failure */
   2,   /* field[2] = frame_count */
+  7,   /* field[7] = frame_spacing_micrometres */
   5,   /* field[5] = frames */
   1,   /* field[1] = has_no_picture */
   4,   /* field[4] = pixel_digest */
@@ -595,7 +634,7 @@ static const unsigned sfmedir__v1__reader_reply__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__reader_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__reader_reply__descriptor =
 {
@@ -605,27 +644,29 @@ const ProtobufCMessageDescriptor sfmedir__v1__reader_reply__descriptor =
   "Sfmedir__V1__ReaderReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ReaderReply),
-  7,
+  8,
   sfmedir__v1__reader_reply__field_descriptors,
   sfmedir__v1__reader_reply__field_indices_by_name,
   1,  sfmedir__v1__reader_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__reader_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCEnumValue sfmedir__v1__frame_choice__enum_values_by_number[5] =
+static const ProtobufCEnumValue sfmedir__v1__frame_choice__enum_values_by_number[6] =
 {
   { "FRAME_CHOICE_UNSPECIFIED", "SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_UNSPECIFIED", 0 },
   { "FRAME_CHOICE_INDEXED", "SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_INDEXED", 1 },
   { "FRAME_CHOICE_MIDDLE", "SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_MIDDLE", 2 },
   { "FRAME_CHOICE_LISTED", "SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_LISTED", 3 },
   { "FRAME_CHOICE_CANVASES", "SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_CANVASES", 4 },
+  { "FRAME_CHOICE_ENCODER_INPUT", "SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_ENCODER_INPUT", 5 },
 };
 static const ProtobufCIntRange sfmedir__v1__frame_choice__value_ranges[] = {
-{0, 0},{0, 5}
+{0, 0},{0, 6}
 };
-static const ProtobufCEnumValueIndex sfmedir__v1__frame_choice__enum_values_by_name[5] =
+static const ProtobufCEnumValueIndex sfmedir__v1__frame_choice__enum_values_by_name[6] =
 {
   { "FRAME_CHOICE_CANVASES", 4 },
+  { "FRAME_CHOICE_ENCODER_INPUT", 5 },
   { "FRAME_CHOICE_INDEXED", 1 },
   { "FRAME_CHOICE_LISTED", 3 },
   { "FRAME_CHOICE_MIDDLE", 2 },
@@ -638,9 +679,9 @@ const ProtobufCEnumDescriptor sfmedir__v1__frame_choice__descriptor =
   "FrameChoice",
   "Sfmedir__V1__FrameChoice",
   "sfmedir.v1",
-  5,
+  6,
   sfmedir__v1__frame_choice__enum_values_by_number,
-  5,
+  6,
   sfmedir__v1__frame_choice__enum_values_by_name,
   1,
   sfmedir__v1__frame_choice__value_ranges,

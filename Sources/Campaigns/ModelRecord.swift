@@ -96,8 +96,10 @@ public struct ModelRecord: Codable, Equatable, Sendable {
   }
 
   /// Reads a model file; nil if it is missing or has another version. Blocks.
-  public static func file(at path: String, of version: String) -> [UInt8]? {
-    let file = try? RegularFile.contents(of: path, maximumBytes: maximumModelBytes)
+  public static func file(
+    at path: String, of version: String, maximumBytes: Int = maximumModelBytes
+  ) -> [UInt8]? {
+    let file = try? RegularFile.contents(of: path, maximumBytes: maximumBytes)
     return file.flatMap { sha256($0).hex == version ? $0 : nil }
   }
 

@@ -54,6 +54,18 @@ public struct Terms: Sendable, Equatable {
     public let recipeArguments: [String]
   }
 
+  /// A campaign of one round that pools the sums for a head, instead of training a network.
+  public struct Head: Sendable, Equatable {
+    /// The label key. The classes are its values.
+    public let label: String
+    /// The first digits of the encoder's version.
+    public let encoder: String
+    /// A site takes part only with this many patients, and leaves out classes with fewer than the
+    /// second number.
+    public let minimumPatients: Int
+    public let minimumClassPatients: Int
+  }
+
   /// The time limits for the steps of a session.
   public struct Limits: Sendable, Equatable {
     public let joinSeconds: Double
@@ -86,6 +98,8 @@ public struct Terms: Sendable, Equatable {
   public let classes: [Class]
   /// Nil if the model is its own code space. Not nil if the classes have numbers.
   public let codeSpace: String?
+  /// Nil if the campaign trains a hash network. Otherwise the sizes of that network are empty.
+  public let head: Head?
   public let depths: [Int]
   public let dims: [Int]
   public let inputSide: Int
@@ -116,25 +130,37 @@ public struct Terms: Sendable, Equatable {
     contact = try keys.required("contact").text(maximumBytes: 512)
     (ends, endsAtMilliseconds) = try keys.required("ends").day()
     classes = try Self.classes(keys.required("classes"))
-    let hasCodewords = classes[0].number != nil
-    codeSpace = try (hasCodewords ? keys.required("code_space") : keys.optional("code_space"))?
-      .name()
-    inputSide = try keys.required("input_side").integer(32...512)
-    let length = try keys.required("bits")
-    guard let bits = [8, 16, 32, 64].first(where: { length.value == JSONValue($0) }) else {
-      throw length.mustBe("8, 16, 32 or 64")
+    head = try keys.optional("head").map(Self.head)
+    if head == nil {
+      let hasCodewords = classes[0].number != nil
+      codeSpace = try (hasCodewords ? keys.required("code_space") : keys.optional("code_space"))?
+        .name()
+      inputSide = try keys.required("input_side").integer(32...512)
+      let length = try keys.required("bits")
+      guard let bits = [8, 16, 32, 64].first(where: { length.value == JSONValue($0) }) else {
+        throw length.mustBe("8, 16, 32 or 64")
+      }
+      self.bits = bits
+      (depths, dims) = try Self.network(keys.required("network"), bits: bits)
+      beginsWith = try Self.beginning(keys.required("begins_with"))
+      stages = try Self.stages(keys.required("stages"), hasCodewords: hasCodewords)
+      aggregation = try Self.aggregation(&keys)
+      normBound = Float(try keys.optional("norm_bound")?.number(0.001...1_000_000) ?? 16)
+      vetoLoss = try keys.optional("veto_loss")?.number(0...1) ?? 0.05
+    } else {
+      (codeSpace, inputSide, bits, depths, dims, beginsWith) = (nil, 0, 0, [], [], .seed(0))
+      stages = [
+        Stage(
+          name: "sums", rounds: 1, work: .steps(1), isAdversarial: false, serverMomentum: 0,
+          averageDecay: 0, recipeArguments: [])
+      ]
+      // Honest sums are never clipped: their norm is at most the root of 3.
+      (aggregation, normBound, vetoLoss) = (.secure, 2, 0)
     }
-    self.bits = bits
-    (depths, dims) = try Self.network(keys.required("network"), bits: bits)
-    beginsWith = try Self.beginning(keys.required("begins_with"))
-    stages = try Self.stages(keys.required("stages"), hasCodewords: hasCodewords)
-    aggregation = try Self.aggregation(&keys)
     let fewest = aggregation.fewestMembers
     minimumMembers = try keys.optional("minimum_members")?.integer(fewest...Self.maximumMembers)
     members = try Self.members(keys.optional("members"))
-    weightCap = try keys.required("weight_cap").integer(1...(1 << 26 - 1))
-    normBound = Float(try keys.optional("norm_bound")?.number(0.001...1_000_000) ?? 16)
-    vetoLoss = try keys.optional("veto_loss")?.number(0...1) ?? 0.05
+    weightCap = try keys.required("weight_cap").integer(1...(head == nil ? 1 << 26 - 1 : 10_000))
     let recipient = try keys.required("model_goes_to").word(of: ["consortium", "anybody"])
     modelGoesTo = recipient == "anybody" ? .anybody : .consortium
     hours = try keys.required("hours").number(0.0001...720)
@@ -162,6 +188,14 @@ extension Terms.Aggregation {
 }
 
 extension Terms {
+  /// The root mean square of the rounding error in a weighted sum, at most
+  /// (docs/design/federation.md, section 3.2).
+  public func roundingError(ofMembers counted: Int) -> Double {
+    let invited = Double(max(counted, members.count))
+    let step = Double(weightCap) * 2 * invited * Double(normBound) / 0x1p30
+    return step * (Double(counted) / 12).squareRoot()
+  }
+
   private static func classes(_ field: TermsField) throws(TermsError) -> [Class] {
     let classes = try field.list(2...maximumClasses).map { entry throws(TermsError) in
       guard case .object = entry.value else {
@@ -180,6 +214,20 @@ extension Terms {
     try field.checkDistinct(classes.map(\.name))
     try field.checkDistinct(numbers)
     return classes
+  }
+
+  private static func head(_ field: TermsField) throws(TermsError) -> Head {
+    var keys = try TermsReader(field)
+    let encoder = try keys.required("encoder")
+    guard case .model(let version)? = try? beginning(encoder), version.utf8.count >= 16 else {
+      throw encoder.mustBe("at least 16 digits of the version that 'sfmedir status' shows")
+    }
+    let head = Head(
+      label: try keys.required("label").text(maximumBytes: 64), encoder: version,
+      minimumPatients: try keys.optional("minimum_patients")?.integer(10...10_000) ?? 20,
+      minimumClassPatients: try keys.optional("minimum_class_patients")?.integer(3...10_000) ?? 5)
+    try keys.finish()
+    return head
   }
 
   private static func network(_ field: TermsField, bits: Int) throws(TermsError) -> ([Int], [Int]) {

@@ -21,6 +21,8 @@ package actor ImageIndex {
     package var withoutPictures = 0
     /// Pictures whose descriptors cannot be decrypted.
     package var unreadablePictures: UInt64 = 0
+    /// Images that wait for the index's encoder.
+    package var toEmbed = 0
     /// Whether images were left out, because too many of them cannot be decrypted.
     package var isFull = false
 
@@ -29,10 +31,14 @@ package actor ImageIndex {
 
   /// In the order of preference.
   package nonisolated let codeSpaces: [String]
+  /// The encoder whose embeddings it keeps, or 0.
+  package nonisolated let encoder: UInt64
   private let thread = SerialThread()
   private var tables: SpaceTables
   private var engine: (any Catalogue)?
   private var counts = Counts()
+  private var toEmbed: Set<ImageID> = []
+  private var ledger = LabelLedger()
   /// The images with a part that cannot be decrypted, and the number of such pictures.
   private var unreadable: [ImageID: UInt64] = [:]
   /// Invariant: every image of the catalogue is here or in `tables`.
@@ -46,8 +52,8 @@ package actor ImageIndex {
     thread.asUnownedSerialExecutor()
   }
 
-  package init(codeSpaces: [String]) {
-    self.codeSpaces = codeSpaces
+  package init(codeSpaces: [String], encoder: UInt64 = 0) {
+    (self.codeSpaces, self.encoder) = (codeSpaces, encoder)
     tables = SpaceTables(codeSpaces: codeSpaces)
   }
 
@@ -61,6 +67,9 @@ package actor ImageIndex {
     for change in changes {
       guard let id = ImageID(change.imageID) else { continue }
       try remove(id)
+      // A record that is only sealed anew stays in its heads.
+      var labels: [Label] = []
+      defer { ledger.set(labels, of: id) }
       guard let record = change.record, record.imageID == change.imageID else { continue }
       let image = opener.entry(for: record)
       if image.tags == nil, unreadable.count >= Self.maximumUnreadable {
@@ -68,7 +77,14 @@ package actor ImageIndex {
         continue
       }
       try insert(record, id, image, descriptors)
+      guard encoder != 0, tables.contains(id) else { continue }
+      if record.coding.encoder != encoder {
+        toEmbed.insert(id)
+      } else if !record.withheld, record.pictures.contains(where: { !$0.sealedEmbedding.isEmpty }) {
+        labels = image.tags?.labels ?? []
+      }
     }
+    counts.toEmbed = toEmbed.count
     (counts.searchable, counts.others) = (tables.imageCount, others.count)
     return counts
   }
@@ -79,6 +95,7 @@ package actor ImageIndex {
     if isWithoutPictures == true { counts.withoutPictures -= 1 }
     counts.unreadablePictures -= unreadable.removeValue(forKey: id) ?? 0
     tables.remove(id)
+    toEmbed.remove(id)
     try catalogue().remove(id)
   }
 
@@ -94,7 +111,8 @@ package actor ImageIndex {
     var failures: UInt64 = 0
     for picture in pictures {
       do throws(SealedRecordError) {
-        try tables.insert(picture, of: id, in: record.collectionName, at: place, opener: opener)
+        try tables.insert(
+          picture, of: id, in: record.collectionName, at: place, encoder: encoder, opener: opener)
       } catch { failures += 1 }
     }
     if failures > 0 || image.tags == nil { unreadable[id] = failures }
@@ -130,7 +148,32 @@ package actor ImageIndex {
   }
 
   /// A picture of the image, or nil if searches do not find it.
-  package func picture(of id: ImageID) -> DescriptorSet.Entry? { tables.entry(of: id) }
+  package func picture(of id: ImageID) -> DescriptorSet.Entry? { tables.entries(of: id).first }
+
+  package var labelStamps: [String: LabelLedger.Stamp] { ledger.stamps }
+
+  /// The key slices that have a label of this key, in the order of their ids, which are random. It
+  /// stops when there are enough for a head.
+  package func labelledPictures(of key: String, without owners: Set<String>) -> (
+    LabelLedger.Stamp, [LabelledPicture]
+  )? {
+    guard let stamp = ledger.stamps[key], let values = ledger.values[key] else { return nil }
+    var (pictures, numbers): ([LabelledPicture], [String: Int]) = ([], [:])
+    for (id, value) in values.sorted(by: { $0.key < $1.key })
+    where pictures.count < Head.maximumPictures {
+      if !owners.isEmpty, owners.contains((try? slice(id))?.file.owner ?? "") { continue }
+      let label = numbers[value] ?? numbers.count
+      numbers[value] = label
+      for entry in tables.entries(of: id) {
+        guard let embedding = entry.embedding else { continue }
+        pictures.append(
+          LabelledPicture(
+            embedding: embedding, descriptor: entry.descriptor, patient: entry.patient, label: label
+          ))
+      }
+    }
+    return (stamp, pictures)
+  }
 
   /// The latest studies come first, and series without a date last.
   /// - Parameter position: that of the last row of the previous page, or 0.
@@ -151,4 +194,15 @@ package actor ImageIndex {
   }
 
   package func slice(_ id: ImageID) throws -> CatalogueSlice? { try committed().slice(id) }
+}
+
+extension ImageIndex {
+  package init(for models: ModelSet) {
+    self.init(codeSpaces: models.searchedSpaces, encoder: models.encoder?.id ?? 0)
+  }
+
+  /// Whether it has the descriptors and embeddings of these models.
+  package nonisolated func suits(_ models: ModelSet) -> Bool {
+    codeSpaces == models.searchedSpaces && encoder == models.encoder?.id ?? 0
+  }
 }

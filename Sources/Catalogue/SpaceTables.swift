@@ -1,23 +1,18 @@
 import Base
 import Enrollment
 import ImageCipher
+import ImagePipeline
 import Messages
 import Similarity
 
 /// The pictures for one search.
 package struct SearchedPictures: Sendable {
   fileprivate let sets: [(codeSpace: String, pictures: DescriptorSet)]
-  fileprivate let scope: SearchScope
+  package var scope: SearchScope
 
-  /// Scans all pictures, so do not call it on an event loop.
   /// - Parameter query: returns the query for a code space.
-  package func nearest(
-    _ limit: Int, oneFor unit: ResultUnit, to query: (String) -> DescriptorQuery
-  ) -> [DescriptorSet.Match] {
-    let matches = sets.flatMap { codeSpace, pictures in
-      pictures.nearest(limit, oneFor: unit, to: query(codeSpace), in: scope)
-    }
-    return unit.first(limit, of: matches.sorted())
+  package func search(for query: (String) -> DescriptorQuery) -> Search {
+    Search(sets.map { ($0.pictures, query($0.codeSpace)) }, in: scope)
   }
 }
 
@@ -42,8 +37,8 @@ struct SpaceTables: Sendable {
 
   func contains(_ image: ImageID) -> Bool { tables.contains { $0.contains(image) } }
 
-  func entry(of image: ImageID) -> DescriptorSet.Entry? {
-    tables.compactMap { $0.entry(of: image) }.first
+  func entries(of image: ImageID) -> [DescriptorSet.Entry] {
+    tables.flatMap { $0.entries(of: image) }
   }
 
   mutating func remove(_ image: ImageID) {
@@ -54,7 +49,7 @@ struct SpaceTables: Sendable {
   /// content cannot be compared and is replaced by zeros.
   mutating func insert(
     _ picture: SearchablePicture, of image: ImageID, in collection: CollectionName,
-    at place: SeriesPlace, opener: DescriptorOpener
+    at place: SeriesPlace, encoder: UInt64, opener: DescriptorOpener
   ) throws(SealedRecordError) {
     let described = zip(
       picture.codes.map(\.codeSpace), [picture.sealedDescriptor, picture.secondDescriptor]
@@ -77,6 +72,7 @@ struct SpaceTables: Sendable {
       DescriptorTable.Entry(
         image: image, frame: picture.frame,
         descriptor: codeSpace == codeSpaces[table] ? descriptor : descriptor.withoutContent,
-        patient: patient ^ scope, place: place))
+        patient: patient ^ scope, place: place,
+        embedding: opener.embedding(of: picture, in: image, of: collection, encoder: encoder)))
   }
 }

@@ -15,6 +15,8 @@ package struct DevSettings: Sendable {
   package var sharing: DevSharing?
   package var repair = DevRepair()
   package var model: String?
+  /// An absolute path, or empty for none, which is the default.
+  package var encoder: String?
   /// Add a DICOM gateway if the cluster has none.
   package var wantsGateway = false
 
@@ -69,6 +71,7 @@ package struct DevCluster: Sendable {
     let processes = DevProcesses(
       folder: folder, executableDirectory: ChildProcess.programFolder)
     var plan = try plan(for: folder, settings, processes)
+    plan.encoderPath = settings.encoder ?? plan.encoderPath
     if settings.wantsGateway, plan.nodes(.gateway).isEmpty {
       // Stopped daemons leave their ports free.
       let port = try DevPorts.choose(plan.nodes.count + 1)

@@ -51,7 +51,10 @@ struct DevConfigurationText {
       guard let model = try? HashModel(path: plan.modelPath) else { return [] }
       return ["code_spaces = [\(quoted(model.codeSpace))]"]
     case .officers: return ["officers_needed = 1"]
-    case .model: return ["model = \(quoted(plan.modelPath))"]
+    case .model:
+      // Once the file is fetched, the new line restarts the daemon.
+      let encoder = Files.exists(plan.encoderPath) ? ["encoder = \(quoted(plan.encoderPath))"] : []
+      return ["model = \(quoted(plan.modelPath))"] + encoder
     case .diskReserve: return ["reserve_free_mib = \(Self.reserveMebibytes)"]
     case .sharing: return sharing
     case .voters: return voters

@@ -32,7 +32,7 @@ package struct DevFolder: Sendable, Equatable {
   }
 
   /// Nil if there is no cluster in the folder.
-  func loadPlan() throws -> DevPlan? {
+  package func loadPlan() throws -> DevPlan? {
     guard Files.exists(planFile) else { return nil }
     let bytes = try Files.contents(of: planFile, limitBytes: 1 << 20)
     guard let value = try? JSONValue(parsing: String(decoding: bytes, as: UTF8.self)),

@@ -56,6 +56,8 @@ package struct DevPlan: Sendable, Equatable {
   package var sharing = DevSharing()
   package var repair = DevRepair()
   var modelPath: String
+  /// Empty: none.
+  package var encoderPath = ""
   /// Whether the key control entity has created its keys.
   var isInitialised = false
 
@@ -93,7 +95,8 @@ package struct DevPlan: Sendable, Equatable {
   package var json: JSONObject {
     [
       "format": .integer(Self.format), "cluster": .string(Self.cluster),
-      "model": .string(modelPath), "threshold": JSONValue(sharing.threshold),
+      "model": .string(modelPath), "encoder": .string(encoderPath),
+      "threshold": JSONValue(sharing.threshold),
       "shadows": JSONValue(sharing.shadows), "initialised": .bool(isInitialised),
       "repair_after_seconds": repair.repairAfterSeconds.map { JSONValue($0) } ?? .null,
       "spare_slaves": repair.spareSlaves.map { JSONValue($0) } ?? .null,
@@ -130,6 +133,7 @@ package struct DevPlan: Sendable, Equatable {
       nodes.append(DevNode(name: name, role: role, port: port))
     }
     self.init(nodes: nodes, modelPath: model)
+    encoderPath = object.string("encoder") ?? ""
     sharing.threshold = Int(threshold)
     sharing.shadows = Int(shadows)
     isInitialised = initialised

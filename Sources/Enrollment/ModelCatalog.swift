@@ -19,6 +19,24 @@ extension ModelCatalog {
     return all.filter { $0 == all.first || $0 == all.last || used.contains($0.version) }
   }
 
+  public static let maximumFileBytes = 512 << 20
+
+  /// The encoder or head whose version starts with these digits, if there is exactly one.
+  public func searchModel(startingWith digits: String) -> SearchModel? {
+    let found = searchModels.filter { $0.version.hasPrefix(digits) }
+    return digits.utf8.count >= 8 && found.count == 1 ? found[0] : nil
+  }
+
+  /// The encoder and the head of each key that were activated last, among the admitted ones.
+  public func currentSearchModels(where admits: (SearchModel) -> Bool = { _ in true })
+    -> [SearchModel]
+  {
+    var seen: Set<String?> = []
+    return activatedSearchModels.reversed().compactMap(searchModel).filter {
+      admits($0) && seen.insert($0.kind == .encoder ? nil : $0.name).inserted
+    }
+  }
+
   /// The one model whose version starts with these digits.
   public func model(startingWith digits: String) throws(RPCError) -> RegisteredModel {
     let found = models.filter { $0.version.hasPrefix(digits) }

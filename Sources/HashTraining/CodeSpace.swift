@@ -32,13 +32,6 @@ public struct CodeSpace: Sendable, Equatable, Codable {
   /// Stored with every code. If existing entries change, the list needs a new name.
   public var name: String
   public var classes: [Class]
-  /// Kinds for which similar pictures do not predict the diagnosis; see the model card.
-  public var diagnosisByChance: [String] = []
-
-  enum CodingKeys: String, CodingKey {
-    case name, classes
-    case diagnosisByChance = "diagnosis_by_chance"
-  }
 
   private static let maximumFileBytes = 1 << 20
   /// Number of codewords with 16 bits.
@@ -69,10 +62,6 @@ public struct CodeSpace: Sendable, Equatable, Codable {
     }
     if let name = Self.repeated(classes.map(\.name)) {
       throw .malformed("the class '\(name)' is listed twice")
-    }
-    let kinds = Set(classes.map(\.kind))
-    if let kind = diagnosisByChance.first(where: { !kinds.contains($0) }) {
-      throw .malformed("no class is of the kind '\(kind)'")
     }
     if let name = Self.repeated(classes.flatMap(\.pictures)) {
       throw .malformed("the pictures '\(name)' belong to two classes")

@@ -280,7 +280,7 @@ public struct PictureFolder: Sendable {
     return (found, groupColumn.map { _ in ungrouped })
   }
 
-  private static func text(of path: String) throws(PictureFolderError) -> String {
+  static func text(of path: String) throws(PictureFolderError) -> String {
     let bytes: [UInt8]
     do throws(RegularFile.Failure) {
       bytes = try RegularFile.contents(of: path, maximumBytes: maximumManifestBytes)
@@ -398,7 +398,7 @@ public struct PictureFolder: Sendable {
       if isCancelled() { throw CancellationError() }
       // Decode in groups, so that not all pictures are in memory twice.
       if number % Self.decodedTogether == 0 {
-        decoded = SearchEvaluation.concurrently(
+        decoded = concurrently(
           min(Self.decodedTogether, pictures.count - number)
         ) { at in Result { ModelInput.pixels(try picture(number + at), side: side) } }
       }

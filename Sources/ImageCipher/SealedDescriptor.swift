@@ -8,17 +8,19 @@ public struct SealedDescriptor: Sendable {
   public enum Part: Sendable {
     /// The descriptor (64 bytes) and the tokens of patient and study (8 bytes each).
     case whole
-    /// Nine adjacent regions of the picture in 24 x 24 cells, 64 bytes each.
+    /// The patch tokens in 8 x 8 cells, 33 bytes each.
     case regions
+    case embedding
 
     public var textBytes: Int {
       switch self {
       case .whole: 64 + 8 + 8
-      case .regions: 9 * 64
+      case .regions: 64 * 33
+      case .embedding: 768
       }
     }
 
-    /// Version, key version, nonce, text, tag: 113 or 609 bytes.
+    /// Version, key version, nonce, text, tag: 113, 2145 or 801 bytes.
     public var sealedBytes: Int {
       textStart + textBytes + AES256GCM.tagBytes
     }
@@ -26,7 +28,8 @@ public struct SealedDescriptor: Sendable {
     fileprivate var label: String {
       switch self {
       case .whole: "SFMedIR/descriptor/1"
-      case .regions: "SFMedIR/regions/1"
+      case .regions: "SFMedIR/regions/2"
+      case .embedding: "SFMedIR/embedding/1"
       }
     }
 
@@ -42,6 +45,11 @@ public struct SealedDescriptor: Sendable {
 
     public init(imageID: ImageID, frame: UInt32, codeSpace: String) {
       (self.imageID, self.frame, self.codeSpace) = (imageID, frame, codeSpace)
+    }
+
+    /// For embeddings and regions, which belong to an encoder instead of a code space.
+    public init(imageID: ImageID, frame: UInt32, encoder: UInt64) {
+      self.init(imageID: imageID, frame: frame, codeSpace: String(encoder, radix: 16))
     }
 
     /// The additional data: key version, image id, frame, code space.

@@ -113,7 +113,15 @@ public final class ImageOwner: Sendable {
       try await listing.page(request, owner: identity.node, context)
     }
     router.unary(ImageOwnerMethods.ownerStatus) { [self] _, context in
-      await status.reply(context)
+      var reply = await status.reply(context)
+      // 'upload --wait' needs a count from after its uploads.
+      if !reply.master.isEmpty, models.set.encoder != nil {
+        let counts = try? await master.unary(
+          MasterCloudMethods.countCodes, Empty(), CallOptions(within: context, atMost: .seconds(2)))
+        if let counts { models.note(counts.counts) } else { reply.master = "" }
+      }
+      reply.imagesToEmbed = models.backlog?.imagesToEmbed ?? 0
+      return reply
     }
   }
 

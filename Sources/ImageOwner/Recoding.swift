@@ -6,7 +6,7 @@ import Messages
 import PictureReading
 import RPC
 
-/// Gives stored images the codes of the present models (docs/design/models.md).
+/// Gives stored images the codes and embeddings of the present models (docs/design/models.md).
 ///
 /// The masters know which images are left, so a restarted daemon continues without a state of its
 /// own.
@@ -26,26 +26,31 @@ extension ImageOwner {
   /// Runs until the task is cancelled. Backs off while only images that fail are left.
   func recodeWhenNeeded() async {
     if inputs?.isOn == false { _ = try? await purge(through: 0) }
-    var backoff = 1
+    var (backoff, leftBefore) = (1, UInt64.max)
     while !Task.isCancelled {
-      let set = models.set
+      let (set, lastUpload) = (models.set, uploads.lastEnd)
       var pause = Self.countingSeconds
       do {
         let (done, left) = try await recode(to: set)
-        backoff = done > 0 || left == 0 ? 1 : min(2 * backoff, Self.longestPauseSeconds)
-        if left > 0 { pause = backoff }
+        // A series with a file that fails is planned again in each pass, which is no progress.
+        let advances = done > 0 && left != leftBefore
+        leftBefore = left
+        backoff = advances || left == 0 ? 1 : min(2 * backoff, Self.longestPauseSeconds)
+        if left > 0 { pause = advances ? 0 : backoff }
         if done > 0 {
-          logger.notice("images re-coded", metadata: ["count": "\(done)", "left": "\(left)"])
+          logger.notice(
+            "images re-coded or embedded", metadata: ["count": "\(done)", "left": "\(left)"])
         }
       } catch {
         // Without known work, a master that is away is no news from here.
-        let hasWork = !Task.isCancelled && models.backlog?.imagesToRecode ?? 0 > 0
+        let hasWork = !Task.isCancelled && models.backlog?.images ?? 0 > 0
         logger.log(
           level: hasWork ? .warning : .debug, "re-coding failed; it will be retried",
           metadata: ["reason": "\(error)"])
       }
       for _ in 0..<2 * pause where models.set.codes(like: set) {
         try? await Task.sleep(for: .milliseconds(500))
+        if set.encoder != nil, uploads.lastEnd != lastUpload { break }
       }
     }
   }
@@ -56,19 +61,32 @@ extension ImageOwner {
     for coding in try await countCodes() where set.target(for: coding) != coding {
       var request = ListRecordsRequest(selection: .coding(coding), limit: Self.recordsInPage)
       while models.set.codes(like: set) {
+        try await yieldToUploads()
         let page = try await ask(MasterCloudMethods.listRecords, request, .background())
-        done += try await recode(page.records, to: set)
-        _ = try await countCodes()
+        if set.target(for: coding).origins != coding.origins {
+          done += try await recode(page.records, to: set)
+        } else if let encoder = set.encoder {
+          done += try await EmbeddingPass(owner: self, encoder: encoder).run(page.records)
+        }
+        try await countCodes()
         guard page.more, let last = page.records.last,
           request.after.lexicographicallyPrecedes(last.imageID)
         else { break }
         request.after = last.imageID
       }
     }
-    return (done, models.backlog?.imagesToRecode ?? 0)
+    return (done, models.backlog?.images ?? 0)
   }
 
-  private func countCodes() async throws -> [Coding] {
+  /// Waits for a pause between uploads. A stream without pauses slows the work, but does not end
+  /// it.
+  func yieldToUploads() async throws {
+    try await uploads.waitUntilQuiet(for: .milliseconds(200), atMost: .seconds(5))
+    try Task.checkCancellation()
+  }
+
+  @discardableResult
+  func countCodes() async throws -> [Coding] {
     let counts = try await ask(MasterCloudMethods.countCodes, Empty(), .background()).counts
     models.note(counts)
     return counts.compactMap(\.coding)
@@ -76,17 +94,13 @@ extension ImageOwner {
 
   /// Returns how many the masters have taken. An image that fails does not stop the others.
   private func recode(_ records: [ImageRecord], to set: ModelSet) async throws -> Int {
-    var (batches, bytes): ([SetCodesRequest], Int) = ([], Self.batchBytes)
+    var images: [RecodedImage] = []
     var failure: Logger.Metadata?
     for record in records where !unreadable.withLock({ $0.contains(record.imageID) }) {
-      try await uploads.waitUntilQuiet(for: .milliseconds(200))
-      try Task.checkCancellation()
+      try await yieldToUploads()
       guard models.set.codes(like: set) else { return 0 }
       do {
-        let image = try await recoded(record, to: set)
-        if bytes >= Self.batchBytes { (batches, bytes) = (batches + [SetCodesRequest()], 0) }
-        batches[batches.count - 1].images.append(image)
-        bytes += image.encoded().count
+        images.append(try await recoded(record, to: set))
       } catch {
         if RPCError(answering: error).reason == "NoSuchImage" { continue }
         if error is Unreadable { unreadable.withLock { _ = $0.insert(record.imageID) } }
@@ -94,6 +108,17 @@ extension ImageOwner {
       }
     }
     if let failure { logger.warning("an image cannot be re-coded", metadata: failure) }
+    return try await setCodes(images)
+  }
+
+  /// Returns how many the masters have taken.
+  func setCodes(_ images: [RecodedImage]) async throws -> Int {
+    var (batches, bytes): ([SetCodesRequest], Int) = ([], Self.batchBytes)
+    for image in images {
+      if bytes >= Self.batchBytes { (batches, bytes) = (batches + [SetCodesRequest()], 0) }
+      batches[batches.count - 1].images.append(image)
+      bytes += image.encoded().count
+    }
     var done = 0
     for batch in batches {
       let reply = try await ask(MasterCloudMethods.setCodes, batch, .background())
@@ -110,20 +135,22 @@ extension ImageOwner {
     try await Task.sleep(for: .seconds(1) / limits.recodePerSecond)
     inputs?.expect(id)
     defer { inputs?.stopExpecting(id) }
-    let sealed = try await fetch(record)
+    let sealed = try await fetch(record).image
     let result = try await recoder.recoded(fromImage: sealed, by: readers)
     await inputs?.write(result.inputs, of: id)
     return result.image
   }
 
-  private func fetch(_ record: ImageRecord) async throws -> [UInt8] {
+  /// Returns the encrypted image, and the record with its remainder.
+  func fetch(_ record: ImageRecord) async throws -> (record: ImageRecord, image: [UInt8]) {
     let context = CallContext.background()
     let maximum = ImageOpener.maximumSealedBytes(maximumImageBytes: limits.maximumImageBytes)
     return try await Retry.briefly.run(within: context) { [master] in
       let call = try await master.open(MasterCloudMethods.fetchImage, CallOptions(within: context))
       try await call.sendLast(FetchImageRequest(imageID: record.imageID))
-      _ = try await call.receiveMessage()
-      return try await call.receiveBulk(count: record.sealedBytes, maximum: maximum)
+      var whole = record
+      whole.sealedRemainder = try await call.receiveMessage()?.record?.sealedRemainder ?? []
+      return (whole, try await call.receiveBulk(count: record.sealedBytes, maximum: maximum))
     }
   }
 }
@@ -141,5 +168,6 @@ extension CallContext {
 extension ModelSet {
   fileprivate func codes(like other: ModelSet) -> Bool {
     stored.map(\.origin) == other.stored.map(\.origin) && retiredSpaces == other.retiredSpaces
+      && encoder?.id == other.encoder?.id
   }
 }

@@ -21,7 +21,13 @@ final class UploadActivity: Sendable {
     return clock.monotonicNanoseconds() >= lastEnd + duration.wholeNanoseconds
   }
 
-  func waitUntilQuiet(for duration: Duration) async throws {
-    while !isQuiet(for: duration) { try await Task.sleep(for: .milliseconds(100)) }
+  /// Changes whenever an upload ends.
+  var lastEnd: UInt64? { state.withLock { $0.lastEnd } }
+
+  func waitUntilQuiet(for duration: Duration, atMost limit: Duration = .seconds(60)) async throws {
+    let end = clock.monotonicNanoseconds() + limit.wholeNanoseconds
+    while !isQuiet(for: duration), clock.monotonicNanoseconds() < end {
+      try await Task.sleep(for: .milliseconds(100))
+    }
   }
 }

@@ -101,8 +101,7 @@ public struct ImageSealer: Sendable {
     for found in reading.pictures {
       guard let description = found.descriptions.first else { continue }
       let picture = PlainPicture(
-        frame: found.frame, coded: try coded(found.descriptions, tokens),
-        regions: PictureRegions(canvas: description.canvas).bytes)
+        frame: found.frame, coded: try coded(found.descriptions, tokens))
       record.pictures.append(
         picture.sealed(in: imageID, owner: owner, under: current, entropy: entropy))
       if keepsInputs { inputs.add(description.canvas, frame: picture.frame) }
@@ -142,7 +141,6 @@ public struct ImageSealer: Sendable {
 extension PictureDescription {
   /// Warnings about the picture, for a person.
   public var remarks: [PictureRemark] {
-    if isNearlyConstant { return [.nearlyConstant] }
-    return kind == nil ? [.unknownKind] : []
+    isNearlyConstant ? [.nearlyConstant] : []
   }
 }

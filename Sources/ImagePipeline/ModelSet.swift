@@ -1,5 +1,6 @@
 import Base
 import Enrollment
+import ImageEncoder
 import Messages
 import Similarity
 
@@ -18,7 +19,14 @@ public struct ModelSet: Sendable {
   /// Owners delete the codes of these spaces.
   public var retiredSpaces: Set<String> = []
 
-  public init(_ current: HashModel) { self.current = current }
+  /// Nil: searches compare only descriptors, and owners leave stored embeddings as they are.
+  public var encoder: EncoderModel?
+  /// The heads of campaigns, all for this encoder, at most one for each key.
+  public var pooledHeads: [PooledHead] = []
+
+  public init(_ current: HashModel, encoder: EncoderModel? = nil) {
+    (self.current, self.encoder) = (current, encoder)
+  }
 
   /// The models whose codes an owner stores, one for each space. The first is the current one.
   public var stored: [HashModel] {
@@ -38,7 +46,9 @@ public struct ModelSet: Sendable {
   public func target(for coding: Coding) -> Coding {
     let ended = retiredSpaces.union(stored.map(\.codeSpace))
     let kept = coding.origins.filter { !ended.contains($0.codeSpace) }
-    return Coding(sorting: Array((stored.map(\.origin) + kept).prefix(2)))
+    return Coding(
+      sorting: Array((stored.map(\.origin) + kept).prefix(2)),
+      encoder: encoder?.id ?? coding.encoder)
   }
 }
 
@@ -46,16 +56,23 @@ public struct ModelSet: Sendable {
 public final class ModelSource: Sendable {
   /// An owner's images that wait for re-coding.
   public struct Backlog: Equatable, Sendable {
-    /// Images whose codes differ from ``ModelSet/target(for:)``.
+    /// Images whose codes differ from those of ``ModelSet/target(for:)``.
     public var imagesToRecode: UInt64 = 0
     /// Those of them without a code in the space of the current model.
     public var imagesWithoutCode: UInt64 = 0
+    /// Images whose key slices the present encoder has not seen.
+    public var imagesToEmbed: UInt64 = 0
+
+    /// An image that needs both counts twice.
+    public var images: UInt64 { imagesToRecode + imagesToEmbed }
   }
 
   private let models: Locked<ModelSet>
   private let counts = Locked<[CodingCount]?>(nil)
 
-  public init(_ model: HashModel) { models = Locked(ModelSet(model)) }
+  public init(_ model: HashModel, encoder: EncoderModel? = nil) {
+    models = Locked(ModelSet(model, encoder: encoder))
+  }
 
   public var set: ModelSet { models.withLock { $0 } }
 
@@ -66,9 +83,11 @@ public final class ModelSource: Sendable {
     let models = self.set
     return counts.withLock { $0 }?.reduce(into: Backlog()) { backlog, count in
       let coding = count.coding ?? Coding()
-      guard models.target(for: coding) != coding else { return }
+      let target = models.target(for: coding)
       // The limit keeps a master's numbers from overflowing the sums.
       let images = min(count.images, 1 << 40)
+      if target.encoder != coding.encoder { backlog.imagesToEmbed += images }
+      guard target.origins != coding.origins else { return }
       backlog.imagesToRecode += images
       if !coding.origins.contains(where: { $0.codeSpace == models.current.codeSpace }) {
         backlog.imagesWithoutCode += images
@@ -83,5 +102,26 @@ extension HashModel {
   /// How a code names this model.
   public var origin: CodeOrigin {
     CodeOrigin(codeSpace: codeSpace, model: UInt64(version.prefix(16), radix: 16) ?? 0)
+  }
+}
+
+extension ModelSource {
+  /// Reads the files that a daemon's configuration names. Blocks.
+  ///
+  /// A missing encoder is no error, because it may not have been fetched. A damaged one is.
+  public convenience init(modelPath: String, encoderPath: String?) throws {
+    let model = try HashModel(path: modelPath)
+    guard let encoderPath, try PrivateFile.isThere(encoderPath) else {
+      self.init(model)
+      return
+    }
+    self.init(model, encoder: try EncoderModel(path: encoderPath))
+  }
+
+  /// For the daemon's start.
+  public var summary: String {
+    let (model, encoder) = (set.current, set.encoder?.configuration.name)
+    return "model \(model.version), codes of \(model.codeBits) bits, "
+      + (encoder.map { "encoder \($0)" } ?? "no encoder")
   }
 }

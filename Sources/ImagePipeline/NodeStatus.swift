@@ -34,6 +34,7 @@ public struct NodeStatus: Sendable {
     return [
       "masters": "\(master.addresses)", "model": "\(model.version.prefix(12))",
       "code_bits": "\(model.codeBits)", "code_space": "\(model.codeSpace)",
+      "encoder": "\(models.set.encoder?.configuration.name ?? "none")",
       "image_key": "\(ring.highestVersion(.image))",
       "index_key": "\(ring.current(.index)?.version ?? 0)",
     ]
@@ -48,6 +49,9 @@ public struct NodeStatus: Sendable {
       indexKeyVersion: ring.current(.index)?.version ?? 0,
       certificateExpiresMilliseconds: certificateExpiresAtMilliseconds(),
       codeSpace: model.codeSpace)
+    if let encoder = models.set.encoder {
+      (reply.encoderName, reply.encoderVersion) = (encoder.configuration.name, encoder.version)
+    }
     do throws(RPCError) {
       let status = try await master.unary(
         MasterCloudMethods.clusterStatus, Empty(),

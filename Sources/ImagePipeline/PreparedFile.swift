@@ -29,7 +29,8 @@ struct PreparedFile {
     contents = RecordContents(
       shared: ImageTags(
         fileName: file.fileName, format: format.rawValue, frames: reading.frameCount,
-        fileBytes: UInt64(bytes.count), fileDigest: file.digest))
+        fileBytes: UInt64(bytes.count), fileDigest: file.digest,
+        frameSpacingMicrometres: reading.frameCount > 1 ? reading.frameSpacingMicrometres : 0))
     let id = naming.imageID(fileDigest: file.digest)
     if format == .dicom {
       try describeDicom(pixels: reading.pixelDigest, naming)
@@ -65,6 +66,7 @@ struct PreparedFile {
     guard !object.dataSet.isAnswer else { throw .ownAnswer }
     let summary = object.summary
     contents.shared.dicom = DicomTags(summary)
+    contents.shared.position = summary.position
     contents.shared.burntInText = object.mayShowText
     contents.identity = ImageIdentity(
       tags: contents.shared,

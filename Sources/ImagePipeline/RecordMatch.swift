@@ -17,7 +17,7 @@ public enum RecordMatch: Comparable, Sendable {
   case unconfirmedCode
   /// The model that a code names gives the picture another one.
   case otherCode
-  /// The appearance belongs to another picture. It does not depend on the network.
+  /// The appearance or the embedding belongs to another picture.
   case otherPicture
 
   public var isFalse: Bool { self >= .otherCode }

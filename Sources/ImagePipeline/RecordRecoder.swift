@@ -23,13 +23,8 @@ public struct RecordRecoder: Sendable {
     _ record: ImageRecord, models: ModelSet, keys: KeyRing, entropy: any Entropy = SystemEntropy()
   ) throws(PipelineError) {
     opened = try ImageOpener(keys: keys).open(record)
-    // Use the authenticated version. A master could name one that a former grantee has.
-    guard let id = ImageID(record.imageID),
-      let version = try? DataKeyWrap.keyVersion(of: record.wrappedDataKey),
-      let secret = keys.key(.image(record.collectionName), version: version)
-    else { throw .keyMissing(.image(record.collectionName), version: record.imageKeyVersion) }
-    (self.record, self.id, self.keys, self.entropy) = (record, id, keys, entropy)
-    key = (version, secret)
+    (id, key) = try record.sealingKey(in: keys)
+    (self.record, self.keys, self.entropy) = (record, keys, entropy)
     target = models.target(for: record.coding)
     self.models = models.stored.filter { !record.coding.origins.contains($0.origin) }
   }
@@ -83,12 +78,27 @@ public struct RecordRecoder: Sendable {
         inputs.add(description.canvas, frame: picture.frame)
       }
       // The masters would refuse such a picture, and with it all other images of the call.
-      guard Coding(sorting: plain.coded.map(\.code.origin)) == target else {
+      guard Coding(sorting: plain.coded.map(\.code.origin)).origins == target.origins else {
         throw PipelineError.malformedRecord("its pictures have codes of different models")
       }
       result.pictures.append(
         plain.sealed(in: id, owner: record.owner, under: key, entropy: entropy))
     }
+    result.pictures.alignEncoders()
     return (result, inputs)
+  }
+}
+
+extension ImageRecord {
+  /// The id, and the key under which new parts of its pictures must be sealed. Open the record
+  /// first.
+  func sealingKey(in keys: KeyRing) throws(PipelineError) -> (
+    ImageID, (version: UInt32, key: SecretBytes)
+  ) {
+    // Use the authenticated version. A master could name one that a former grantee has.
+    guard let id = ImageID(imageID), let version = try? DataKeyWrap.keyVersion(of: wrappedDataKey),
+      let secret = keys.key(.image(collectionName), version: version)
+    else { throw .keyMissing(.image(collectionName), version: imageKeyVersion) }
+    return (id, (version, secret))
   }
 }

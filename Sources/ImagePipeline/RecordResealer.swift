@@ -80,6 +80,7 @@ public struct RecordResealer: Sendable {
       new.pictures[number] = plain.sealed(
         in: id, owner: record.owner, under: (version, key), entropy: entropy)
     }
+    new.pictures.alignEncoders()
     return new
   }
 }

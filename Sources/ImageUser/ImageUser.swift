@@ -27,6 +27,7 @@ public final class ImageUser: Sendable {
   let imagesInMemory: AdmissionGate
   let index: PictureIndex
   let checks: RecordChecks
+  private let headKeeper = HeadKeeper()
   let headSlices = Locked(HeadSlices())
   /// The server must use them.
   public let interceptors: [any ServerInterceptor]
@@ -62,7 +63,8 @@ public final class ImageUser: Sendable {
       name: "images in memory", places: limits.queueLimit, bytes: limits.memoryBytes,
       queueLimit: limits.queueLimit)
     checks = RecordChecks(
-      models: models, readers: readers, path: indexPath.map { $0.parentFolder + "/suspects" },
+      site: identity.site, models: models, readers: readers,
+      path: indexPath.map { $0.parentFolder + "/suspects" },
       audit: audit, logger: logger)
     interceptors = [SiteGate(identity)]
     status = NodeStatus(
@@ -76,7 +78,11 @@ public final class ImageUser: Sendable {
 
   /// Reads the index from disk and keeps it up to date until ``stop()``.
   public func start() {
-    let task = Task { [index] in await index.run(every: Self.followingInterval) }
+    let task = Task {
+      await index.run(every: Self.followingInterval) {
+        _ = await self.heads(of: $0, self.models.set)
+      }
+    }
     following.withLock { $0 = task }
   }
 
@@ -85,7 +91,17 @@ public final class ImageUser: Sendable {
   /// Writes the index file anew, without the records of erased images and retired keys.
   public func purge(through logIndex: UInt64) async throws -> [String] {
     try await index.listAgain()
+    _ = await heads(of: index.snapshot, models.set)
     return []
+  }
+
+  /// See ``HeadKeeper``. During the initial fill there are no heads.
+  func heads(of snapshot: PictureIndex.Snapshot, _ models: ModelSet, waits: Bool = false) async
+    -> (heads: [Head], statuses: [HeadStatus])
+  {
+    guard snapshot.isComplete else { return ([], []) }
+    return await headKeeper.current(
+      of: snapshot.index, models, suspects: checks.suspects, waits: waits)
   }
 
   /// Age limit for reads from any master while there is no leader.
@@ -143,6 +159,12 @@ public final class ImageUser: Sendable {
     }
     router.unary(ImageUserMethods.userStatus) { [self] _, context in
       var reply = await status.reply(context)
+      // The backlog and the heads should not lag behind an upload that has just ended.
+      let set = models.set
+      if set.encoder != nil, !reply.master.isEmpty {
+        reply.heads = await heads(of: index.current(timeout: .seconds(1)), set, waits: true)
+          .statuses
+      }
       await index.describe(in: &reply)
       return reply
     }

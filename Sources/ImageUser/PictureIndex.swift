@@ -17,6 +17,7 @@ actor PictureIndex {
     /// Number of stored images according to the masters, except those without a picture.
     var storedImages: UInt64
     var unreadablePictures: UInt64
+    var imagesToEmbed: Int
     /// Why the last update failed. Empty if it succeeded.
     var problem = ""
   }
@@ -69,7 +70,7 @@ actor PictureIndex {
     models: ModelSource, keys: KeySource, path: String?, sources: [Source], logger: Logger
   ) {
     (self.models, self.keys, self.sources, self.logger) = (models, keys, sources, logger)
-    latest = Filling(index: ImageIndex(codeSpaces: models.set.searchedSpaces))
+    latest = Filling(index: ImageIndex(for: models.set))
     do {
       file = try path.map { try ChangeFile(path: $0) }
     } catch {
@@ -113,6 +114,8 @@ actor PictureIndex {
       index: searched.index, images: searched.counts.searchable,
       isComplete: isComplete || previous != nil, storedImages: searchableImages,
       unreadablePictures: latest.counts.unreadablePictures,
+      imagesToEmbed: searched.index.encoder == models.set.encoder?.id ?? 0
+        ? searched.counts.toEmbed : searched.counts.searchable,
       problem: problem.isEmpty && previous != nil ? Self.catchingUp : problem)
   }
 
@@ -120,6 +123,7 @@ actor PictureIndex {
   func describe(in reply: inout NodeStatusReply) {
     reply.indexedImages = UInt64(latest.counts.searchable)
     reply.storedImages = searchableImages
+    reply.imagesToEmbed = UInt64(snapshot.imagesToEmbed)
     reply.indexCompleteMilliseconds = completedAtMilliseconds
     reply.indexProblem = problem
   }
@@ -127,9 +131,11 @@ actor PictureIndex {
   // MARK: - Updating
 
   /// Updates the index at an interval until the task is cancelled.
-  func run(every interval: Duration) async {
+  func run(every interval: Duration, then visit: @Sendable (Snapshot) async -> Void = { _ in })
+    async
+  {
     while !Task.isCancelled {
-      _ = await current(timeout: .seconds(3600))
+      await visit(current(timeout: .seconds(3600)))
       try? await Task.sleep(for: interval)
     }
   }
@@ -194,7 +200,7 @@ actor PictureIndex {
     if missingKeys.contains(where: { keys.ring.key($0.name, version: $0.version) != nil }) {
       mustListAgain = true
     }
-    if latest.index.codeSpaces != models.set.searchedSpaces { mustListAgain = true }
+    if !latest.index.suits(models.set) { mustListAgain = true }
     // If the leader was unreachable, first read from the other masters. They have most of the
     // changes.
     let wasAway = !problem.isEmpty && problem != Self.catchingUp
@@ -302,7 +308,7 @@ actor PictureIndex {
   private func take(_ message: ImageChanges) async throws {
     if message.startsAgain {
       if isComplete { previous = latest }
-      latest = Filling(index: ImageIndex(codeSpaces: models.set.searchedSpaces))
+      latest = Filling(index: ImageIndex(for: models.set))
       (missingKeys, isComplete, completedAtMilliseconds) = ([], false, 0)
     }
     let (index, next) = (latest.index, message.position ?? ChangePosition())
@@ -337,9 +343,4 @@ actor PictureIndex {
     }
     return keys.ring
   }
-}
-
-/// Limits of a record (docs/formats/replicated-log.md).
-enum RecordLimits {
-  static let pictures = 64
 }

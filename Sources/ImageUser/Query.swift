@@ -73,8 +73,7 @@ extension Query {
     for caller: Identity?
   ) async throws {
     analysed = try await user.analyse(
-      file, frame: header.frameNumber == 0 ? nil : Int(header.frameNumber) - 1,
-      region: header.region, byCode: header.byCode, previewSide: previewSide, for: caller)
+      file, header, previewSide: previewSide, for: caller)
     let summary = try await offload {
       ImageFormat.sniffed(from: file) == .dicom ? try? DicomObject(prefix: file).summary : nil
     }

@@ -16,9 +16,13 @@ extension ImageUser {
     /// By the model of each searched space, in the order of preference.
     var descriptors: [(codeSpace: String, descriptor: Descriptor)] = []
     var views: DescriptorQuery
+    /// Those that have analysed it.
+    var models: ModelSet
+    /// Nil without an encoder, and for a search that omits it.
+    var embedding: Embedding?
+    /// Nil without an embedding.
     var region: RegionQuery?
     var remarks: [PictureRemark]
-    var kind: KnownKind?
     var preview: ShownImage?
     /// Of the picture as it is displayed.
     var size: (width: Int, height: Int)
@@ -73,25 +77,37 @@ extension ImageUser {
   }
 
   /// - Parameters:
-  ///   - frame: nil is the middle one.
-  ///   - byCode: Omit the changed views, which only a comparison of descriptors needs.
+  ///   - header: its frame, its region and its way of ranking count.
   ///   - previewSide: 0 asks for no preview.
   func analyse(
-    _ file: [UInt8], frame: Int? = nil, region: PictureRegion?, byCode: Bool = false,
-    previewSide: Int = 0, for caller: Identity?
-  ) async throws -> AnalysedQuery {
+    _ file: [UInt8], _ header: QueryImagesHeader, previewSide: Int, for caller: Identity?
+  )
+    async throws -> AnalysedQuery
+  {
     let set = models.set
+    let encoder = header.byCode || header.robust ? nil : set.encoder
     let job = ReadJob(
-      frame == nil ? .middle : .listed, frames: frame.map { [UInt32(clamping: $0)] } ?? [],
-      models: set.searched, previewSide: previewSide)
+      header.frameNumber == 0 ? .middle : .listed,
+      frames: header.frameNumber == 0 ? [] : [header.frameNumber - 1],
+      models: set.searched, previewSide: previewSide, withEncoderInputs: encoder != nil)
     let reading = try await readers.read(file, job, for: caller)
     let picture = try reading.picture
+    let area = try header.region.map { try RegionQuery.Area($0, of: picture.size) }
+    var encoded: EncodedPicture?
+    if let encoder {
+      encoded = try await readers.encode(picture.encoderInput, with: encoder, for: caller)
+    }
     let first = picture.descriptions[0]
-    var query = try await offload {
+    var query = try await offload { [encoded] in
       AnalysedQuery(
-        views: byCode ? DescriptorQuery(first.descriptor) : DescriptorQuery(first),
-        region: try region.map { try RegionQuery($0, of: picture.size, canvas: first.canvas) },
-        remarks: first.remarks, kind: first.kind, preview: reading.preview, size: picture.size)
+        // Only a comparison of descriptors needs the changed views.
+        views: header.byCode ? DescriptorQuery(first.descriptor) : DescriptorQuery(first),
+        models: set,
+        embedding: encoded?.embedding,
+        region: encoded.flatMap { encoded in
+          area.map { RegionQuery($0, of: picture.size, in: encoded) }
+        },
+        remarks: first.remarks, preview: reading.preview, size: picture.size)
     }
     for (model, description) in zip(set.searched, picture.descriptions) {
       let space = model.codeSpace
@@ -107,17 +123,16 @@ extension ImageUser {
   }
 }
 
-extension RegionQuery {
-  init(_ region: PictureRegion, of picture: (width: Int, height: Int), canvas: GrayImage) throws {
-    let area = RegionQuery.Area(
+extension RegionQuery.Area {
+  fileprivate init(_ region: PictureRegion, of picture: (width: Int, height: Int)) throws {
+    self.init(
       x: Int(region.x), y: Int(region.y), width: Int(region.width), height: Int(region.height))
-    guard let query = RegionQuery(area, of: picture, canvas: canvas) else {
+    guard fits(picture) else {
       throw RPCError(
         .invalidArgument,
         "the region \(region.x),\(region.y),\(region.width),\(region.height) is not inside the "
           + "picture of \(picture.width) x \(picture.height) pixels",
         reason: "NoSuchRegion")
     }
-    self = query
   }
 }

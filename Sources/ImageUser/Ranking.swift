@@ -1,7 +1,6 @@
 import Base
 import Catalogue
 import Enrollment
-import ImageCipher
 import ImagePipeline
 import Messages
 import RPC
@@ -12,8 +11,12 @@ struct Ranking: Sendable {
   struct Candidate: Sendable {
     var image: ImageID
     var frame: UInt32 = 0
-    /// Hamming distance of codes, or distance of descriptors.
-    var distance: Int
+    /// The Hamming distance, for a search by codes.
+    var distance = 0
+    /// These are for the other searches.
+    var likeness = Messages.Likeness.unspecified
+    var percent = 0
+    var isCopy = false
   }
 
   var summary = QuerySummary()
@@ -30,8 +33,7 @@ extension ImageUser {
   private static let catchUpTimeout = Duration.seconds(5)
   /// Number of candidates beyond the requested results.
   private static let spares = 32
-  /// Number of records that the masters rank by code during the initial fill, and number of
-  /// pictures whose regions are compared.
+  /// Number of records that the masters rank by code during the initial fill.
   private static let preselected = 1000
   private static let maximumResultBytes = 32 << 20
 
@@ -41,8 +43,6 @@ extension ImageUser {
     let analysed = query.analysed
     var ranking = Ranking()
     ranking.summary.remarks = analysed.remarks
-    ranking.summary.kind = analysed.kind?.name ?? ""
-    ranking.summary.diagnosisByChance = analysed.kind?.isDiagnosisByChance ?? false
     if header.byCode {
       let spares = checks.hasSuspects ? Self.spares : 0
       let records = try await nearestByCode(
@@ -72,7 +72,7 @@ extension ImageUser {
     if !snapshot.isComplete {
       // The records that are nearest by code replace the index during the initial fill.
       let records = try await nearestByCode(analysed, Self.preselected, header, context)
-      index = ImageIndex(codeSpaces: analysed.descriptors.map(\.codeSpace))
+      index = ImageIndex(for: analysed.models)
       let changes = records.compactMap(\.record).map {
         ImageChange(imageID: $0.imageID, record: $0)
       }
@@ -80,31 +80,91 @@ extension ImageUser {
         try await index.apply(changes, keys: keys.ring).searchable)
     }
     (ranking.index, ranking.isCurrent) = (index, snapshot.problem.isEmpty)
-    ranking.candidates = try await matches(for: query, condition, in: index, header, context).map {
-      Ranking.Candidate(image: $0.image, frame: $0.frame, distance: $0.distance)
-    }
+    try await rank(into: &ranking, query, condition, snapshot, header, context)
     return ranking
   }
 
-  private func matches(
-    for query: Query, _ condition: Condition, in index: ImageIndex, _ header: QueryImagesHeader,
-    _ context: CallContext
-  ) async throws -> [DescriptorSet.Match] {
-    let pictures = try await index.pictures(meeting: condition)
+  private func rank(
+    into ranking: inout Ranking, _ query: Query, _ condition: Condition,
+    _ snapshot: PictureIndex.Snapshot,
+    _ header: QueryImagesHeader, _ context: CallContext
+  ) async throws {
+    let (analysed, index) = (query.analysed, ranking.index ?? snapshot.index)
+    var pictures = try await index.pictures(meeting: condition)
     let unit: ResultUnit = header.everySeries ? .series : .patient
-    let count = Int(header.count) + Self.spares
-    var matches = try await offload {
-      query.analysed.region == nil
-        ? pictures.nearest(count, oneFor: unit, to: query.analysed.descriptor)
-        : pictures.nearest(Self.preselected, oneFor: .picture, to: query.analysed.descriptor)
-    }
     if let stored = query.stored, let own = await index.picture(of: stored.image) {
-      matches.removeAll {
-        unit == .series ? $0.series == own.place.series : $0.patient == own.patient
+      if unit == .series {
+        pictures.scope.omittedSeries = own.place.series
+      } else {
+        pictures.scope.omittedPatient = own.patient
       }
     }
-    guard let region = query.analysed.region else { return matches }
-    return unit.first(count, of: try await sorted(matches, by: region, header, context))
+    // After a change of the encoder, the index has the former one's embeddings for a while.
+    let encoder = analysed.models.encoder.flatMap { $0.id == index.encoder ? $0 : nil }
+    let head = try await head(for: analysed, header, snapshot)
+    let encoded = analysed.embedding.flatMap { embedding in
+      encoder.map {
+        Search.Encoded(embedding, spread: $0.configuration.spread, head: head?.weights)
+      }
+    }
+    let (count, search) = (
+      Int(header.count) + Self.spares, pictures.search(for: analysed.descriptor)
+    )
+    let result = try await offload { search.nearest(count, oneFor: unit, encoded: encoded) }
+    var matches = result.matches
+    if let region = analysed.region, result.usesEmbeddings {
+      let candidates = try await offload {
+        search.nearest(RegionQuery.candidates, oneFor: .picture, encoded: encoded, isGuarded: false)
+      }
+      let sorted = try await RegionRanking(user: self, region: region, encoder: index.encoder)
+        .sorted(candidates.matches, header, context)
+      matches = unit.first(count, of: sorted + matches)
+    } else if header.region != nil {
+      ranking.summary.remarks.append(.regionIgnored)
+    }
+    ranking.candidates = matches.map {
+      Ranking.Candidate(
+        image: $0.image, frame: $0.frame, likeness: .init($0.likeness), percent: $0.percent,
+        isCopy: $0.isCopy)
+    }
+    if result.usesEmbeddings {
+      (ranking.summary.encoder, ranking.summary.head) = (
+        encoder?.configuration.name ?? "", head.map(HeadStatus.init)
+      )
+    }
+    if !header.robust { ranking.summary.imagesToEmbed = UInt64(snapshot.imagesToEmbed) }
+    let remarks: [(Bool, PictureRemark)] = [
+      (result.mayBeManipulated, .mayBeManipulated), (result.hasNothingAlike, .nothingAlike),
+      (analysed.embedding == nil && !header.robust, .noEncoder),
+    ]
+    ranking.summary.remarks += remarks.filter(\.0).map(\.1)
+  }
+
+  /// The head that the request names, or else the one that suits the query.
+  private func head(
+    for query: AnalysedQuery, _ header: QueryImagesHeader, _ snapshot: PictureIndex.Snapshot
+  )
+    async throws -> Head?
+  {
+    guard !header.withoutHead, !header.robust, query.embedding != nil || !header.head.isEmpty else {
+      return nil
+    }
+    let (heads, statuses) = await heads(of: snapshot, query.models)
+    if header.head.isEmpty, let embedding = query.embedding {
+      return try await offload {
+        Head.choose(among: heads, for: embedding, preferring: Label.diagnosis)
+      }
+    }
+    if let named = heads.first(where: { $0.key == header.head && $0.validation.wins }) {
+      return named
+    }
+    let obstacle =
+      statuses.first { $0.key == header.head }?.obstacle
+      ?? "no embedded picture has this label, or 16 other keys came first"
+    throw RPCError(
+      .failedPrecondition,
+      "there is no head for '\(header.head.shortened(toBytes: 64))': \(obstacle)",
+      reason: "NoSuchHead")
   }
 
   /// The search of the paper: the masters compare masked codes.
@@ -134,48 +194,4 @@ extension ImageUser {
     }
   }
 
-  /// Sorts pictures by the marked region. Pictures without regions are omitted.
-  private func sorted(
-    _ pictures: [DescriptorSet.Match], by region: RegionQuery, _ header: QueryImagesHeader,
-    _ context: CallContext
-  ) async throws -> [DescriptorSet.Match] {
-    var request = FetchRegionsRequest(maximumAgeMilliseconds: header.maximumAgeMilliseconds)
-    let known = Dictionary(pictures.map { ($0.image, $0) }) { first, _ in first }
-    request.imageIDs = known.keys.map(\.bytes)
-    let regions = try await reads.ask(
-      maximumAgeMilliseconds: request.maximumAgeMilliseconds, within: context
-    ) { [request] master in
-      let call = try await master.open(
-        MasterCloudMethods.fetchRegions, CallOptions(within: context))
-      try await call.sendLast(request)
-      var regions: [DescribedRegions] = []
-      while let message = try await call.receiveMessage() {
-        regions += message.regions.filter {
-          $0.sealedRegions.count == SealedDescriptor.Part.regions.sealedBytes
-        }
-        guard regions.count <= Self.preselected * RecordLimits.pictures else {
-          throw RPCError(.internalError, "the master sent too many regions")
-        }
-      }
-      return regions
-    }
-    let opener = DescriptorOpener(keys.ring)
-    var found: [(match: DescriptorSet.Match, regions: PictureRegions)] = []
-    for described in regions {
-      guard let id = ImageID(described.imageID), var match = known[id],
-        let text = try? opener.open(
-          described.sealedRegions, .regions,
-          of: .init(imageID: id, frame: described.frame, codeSpace: described.codeSpace),
-          owner: described.owner, collection: described.collection),
-        let regions = PictureRegions(bytes: text)
-      else { continue }
-      match.frame = described.frame
-      found.append((match, regions))
-    }
-    let compared = found.map(\.regions)
-    let distances = try await offload { region.distances(to: compared) }
-    let ranked = found.indices.sorted { (distances[$0], $0) < (distances[$1], $1) }
-    // The results keep the distance of the whole picture.
-    return ranked.map { found[$0].match }
-  }
 }

@@ -1,5 +1,7 @@
 import Base
 import Enrollment
+import ImageCipher
+import ImageEncoder
 import ImagePipeline
 import Logging
 import Messages
@@ -17,10 +19,13 @@ final class RecordChecks: Sendable {
     var suspects: Set<String> = []
     /// Owners with an unconfirmed code. Searches by code check their results of unknown models.
     var doubted: Set<String> = []
+    /// The number of records with embeddings that were checked, by owner.
+    var embedded: [String: Int] = [:]
   }
 
   private static let maximumResults = 200_000
 
+  private let site: String
   private let models: ModelSource
   private let readers: ReaderPool
   private let audit: (any AuditTrail)?
@@ -30,11 +35,11 @@ final class RecordChecks: Sendable {
 
   /// - Parameter path: the file that keeps the suspects over restarts, one in each line.
   init(
-    models: ModelSource, readers: ReaderPool, path: String?, audit: (any AuditTrail)?,
+    site: String, models: ModelSource, readers: ReaderPool, path: String?, audit: (any AuditTrail)?,
     logger: Logger
   ) {
     (self.models, self.readers, self.audit, self.logger) = (models, readers, audit, logger)
-    self.path = path
+    (self.site, self.path) = (site, path)
     let bytes =
       path.flatMap { try? PrivateFile.read($0, maximumBytes: 1 << 20, secret: false) } ?? []
     results.withLock {
@@ -50,6 +55,8 @@ final class RecordChecks: Sendable {
   }
 
   var hasSuspects: Bool { results.withLock { !$0.suspects.isEmpty || !$0.doubted.isEmpty } }
+
+  var suspects: Set<String> { results.withLock { $0.suspects } }
 
   func isSuspect(owner: String) -> Bool { results.withLock { $0.suspects.contains(owner) } }
 
@@ -78,6 +85,11 @@ final class RecordChecks: Sendable {
       let reading = try await readers.read(file, job, for: nil)
       match = try RecordMatch(record, reading, models: set, keys: ring)
     }
+    if match != .otherPicture, match != .unreadable, let encoder = set.encoder,
+      try await hasFalseEmbedding(record, file, encoder, ring)
+    {
+      match = .otherPicture
+    }
     if match > .unreadable { try await report(record, match) }
     let digest = Self.digest(of: record, set)
     results.withLock { results in
@@ -89,7 +101,8 @@ final class RecordChecks: Sendable {
       } else {
         results.mismatching[digest] = match
       }
-      if match.isFalse { results.suspects.insert(record.owner) }
+      // Earlier checks may have skipped the embeddings of a new suspect.
+      if match.isFalse, results.suspects.insert(record.owner).inserted { results.matching = [] }
       if match == .unconfirmedCode { results.doubted.insert(record.owner) }
     }
     if match.isFalse, let path {
@@ -100,6 +113,37 @@ final class RecordChecks: Sendable {
     return match
   }
 
+  /// Embeds one key slice again. That takes as long as a query, so of this site's own owners, which
+  /// hold its keys anyway, it checks only the first records and then a sample.
+  private func hasFalseEmbedding(
+    _ record: ImageRecord, _ file: [UInt8], _ encoder: EncoderModel, _ keys: KeyRing
+  )
+    async throws -> Bool
+  {
+    let keySlices = record.pictures.filter {
+      $0.encoder == encoder.id && !$0.sealedEmbedding.isEmpty
+    }
+    guard let picture = keySlices.randomElement(), let id = ImageID(record.imageID) else {
+      return false
+    }
+    let isSampled = results.withLock {
+      $0.embedded[record.owner, default: 0] += 1
+      return $0.embedded[record.owner, default: 0] <= 2 || Int.random(in: 0..<32) == 0
+    }
+    guard isSampled || Identity.site(of: record.owner) != site || isSuspect(owner: record.owner)
+    else { return false }
+    let job = ReadJob(.listed, frames: [picture.frame], withEncoderInputs: true)
+    guard let input = try await readers.read(file, job, for: nil).pictures.first?.encoderInput,
+      let actual = try await readers.encode(input, with: encoder, for: nil)?.embedding
+    else { return false }
+    guard
+      let claimed = DescriptorOpener(keys).embedding(
+        of: picture, in: id, of: record.collectionName, encoder: encoder.id)
+    else { return true }
+    return claimed.distance(to: actual) >= Similarity.Likeness.sameEmbeddingBelow
+      * Float(encoder.configuration.spread)
+  }
+
   private func report(_ record: ImageRecord, _ match: RecordMatch) async throws {
     guard match.isFalse else {
       try await audit?.record(
@@ -108,7 +152,7 @@ final class RecordChecks: Sendable {
           detail: "\(record.owner) stored a code of a model that this daemon does not have"))
       return
     }
-    let part = match == .otherCode ? "code" : "descriptor"
+    let part = match == .otherCode ? "code" : "descriptor or embedding"
     logger.error(
       "a record does not match its image",
       metadata: ["owner": "\(record.owner)", "image": "\(record.imageID.hex)", "part": "\(part)"])

@@ -121,13 +121,10 @@ struct ResultRelay: Sendable {
     let candidate = ranking.candidates[number]
     var fetched = Fetched(
       result: QueryResult(imageID: candidate.image.bytes, frame: candidate.frame))
-    if header.byCode {
-      fetched.result.distance = UInt32(candidate.distance)
-    } else {
-      fetched.result.likeness = .init(Similarity.Likeness(distance: candidate.distance))
-      fetched.result.similarity = UInt32(
-        Similarity.Likeness.percent(distance: candidate.distance))
-    }
+    (fetched.result.distance, fetched.result.similarity) = (
+      UInt32(candidate.distance), UInt32(candidate.percent)
+    )
+    fetched.result.likeness = candidate.likeness
     if let index = ranking.index {
       guard let known = try await index.slice(candidate.image) else { return nil }
       (fetched.result.series, fetched.result.slice) = (

@@ -8,6 +8,7 @@ struct DicomFile: FrameSource {
   private let rendering: DicomRendering
 
   var frameCount: Int { samples.stored.frames }
+  var frameSpacing: Double? { rendering.frameSpacing }
 
   /// Parses the file, and checks the size of the picture and the length of the pixel data.
   init(_ bytes: [UInt8], limits: ImageLimits = .default) throws(ImageError) {

@@ -29,6 +29,13 @@ struct DicomRendering: Sendable {
     }
   }
 
+  /// Spacing Between Slices, or else Slice Thickness.
+  var frameSpacing: Double? {
+    let attributes = FrameAttributes(set, frame: 0)
+    return [DicomTag(0x0018, 0x0088, .ds), DicomTag(0x0018, 0x0050, .ds)]
+      .compactMap { attributes.holder(of: $0).numbers($0).first.map(abs) }.first { $0 > 0 }
+  }
+
   func frame(_ index: Int, _ decoded: DicomSamples.Decoded) throws(ImageError) -> Frame {
     let attributes = FrameAttributes(set, frame: index)
     let type = attributes.holder(of: .frameType).string(.frameType)

@@ -10,22 +10,29 @@ public struct Frame: Sendable {
   /// Nil if the frame is a case. Includes the reason of the whole file.
   public let exclusion: Exclusion?
   private let render: @Sendable () -> ShownImage?
+  private let windows: @Sendable () -> [GrayImage]?
 
   /// The picture for people, with the file's window and colours. It has the size of ``measured``.
   /// Each access computes it.
   public var shown: ShownImage { render() ?? ShownImage(measured) }
+
+  /// The picture for the encoder. CT has three fixed windows as its channels. Other pictures are
+  /// those for people. Each access computes it.
+  public var encoderImage: ShownImage { windows().map(ShownImage.init(planes:)) ?? shown }
 
   /// - Parameters:
   ///   - measured: as stored, before the geometry applies.
   ///   - shown: the one or three channels as stored, or nil if people see `measured`.
   init(
     measured: GrayImage, _ geometry: Geometry, exclusion: Exclusion?,
-    shown: @escaping @Sendable () -> [GrayImage]? = { nil }
+    shown: @escaping @Sendable () -> [GrayImage]? = { nil },
+    windows: @escaping @Sendable () -> [GrayImage]? = { nil }
   ) {
     self.measured = geometry.apply(to: measured)
     (storedWidth, storedHeight) =
       geometry.isTurned ? (measured.height, measured.width) : (measured.width, measured.height)
     self.exclusion = exclusion ?? (measured.isBlank ? .blank : nil)
+    self.windows = { windows()?.map(geometry.apply) }
     render = { shown().map { ShownImage(planes: $0.map(geometry.apply)) } }
   }
 }

@@ -29,6 +29,8 @@ struct GrayPixels: Sendable {
       display(for: GrayRange(black: -1000, white: 3000)).map { display in
         [hounsfield { isInverted ? 1 - display($0) : display($0) }]
       }
+    } windows: {
+      Hounsfield.windows.compactMap(\.display).map { hounsfield(through: $0) }
     }
   }
 
@@ -95,6 +97,11 @@ struct GrayPixels: Sendable {
 enum Hounsfield {
   /// Pixels up to this grey are air.
   static let airLevel = GrayRange.level(fraction: fraction(-850))
+
+  /// Lung, soft tissue and bone.
+  static let windows = [(-600, 1500), (40, 400), (400, 1800)].map {
+    Window(center: $0.0, width: $0.1)
+  }
 
   /// The fixed curve. It gives most greys to soft tissue, and keeps lung and bone visible.
   static func fraction(_ units: Double) -> Double {

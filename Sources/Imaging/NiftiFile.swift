@@ -29,6 +29,7 @@ struct NiftiFile: FrameSource {
   private var isHounsfield = false
 
   var frameCount: Int { through.count }
+  var frameSpacing: Double? { through.spacing }
   private(set) var exclusion: Exclusion?
 
   /// Accepts only single files. A pair of `.hdr` and `.img` has another magic word.

@@ -21,6 +21,9 @@ public struct PictureFile: Sendable {
   /// The frames of DICOM, the pages of TIFF, or the slices of the first NIfTI volume. At least 1.
   public var frameCount: Int { source.frameCount }
 
+  /// The distance of neighbouring frames in millimetres. Nil unless the header states it.
+  public var frameSpacing: Double? { source.frameSpacing }
+
   /// The reason that the header gives. If it is nil, single frames may still have one.
   public var exclusion: Exclusion? { source.exclusion }
 
@@ -47,10 +50,12 @@ public struct PictureFile: Sendable {
 protocol FrameSource: Sendable {
   var frameCount: Int { get }
   var exclusion: Exclusion? { get }
+  var frameSpacing: Double? { get }
   /// The caller has checked the index.
   func frame(_ index: Int) throws(ImageError) -> Frame
 }
 
 extension FrameSource {
   var exclusion: Exclusion? { nil }
+  var frameSpacing: Double? { nil }
 }

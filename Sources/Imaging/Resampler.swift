@@ -8,7 +8,7 @@ import Glibc
 /// grey levels on average and by dozens at edges. Weights have 22 fractional bits, rows are scaled
 /// before columns, and each pass rounds to whole grey levels. So the result is the same on every
 /// machine, and for 8 bits the same as with Pillow.
-enum Resampler {
+package enum Resampler {
   private static let fractionBits = 22
 
   /// The source positions and weights for each output position of a line.
@@ -29,7 +29,20 @@ enum Resampler {
     }
   }
 
-  static func scaled(_ image: GrayImage, width: Int, height: Int) -> GrayImage {
+  /// The filter that fits a line of a picture into a side, with its padding: [side][count].
+  package static func matrix(from count: Int, to fitted: Int, centredIn side: Int) -> [Float] {
+    let filter = filter(from: count, to: fitted)
+    var matrix = [Float](repeating: 0, count: side * count)
+    for (row, place) in filter.places.enumerated() {
+      for (tap, weight) in filter.weights[place.weights].enumerated() {
+        matrix[(row + (side - fitted) / 2) * count + place.first + tap] =
+          Float(weight) / Float(1 << fractionBits)
+      }
+    }
+    return matrix
+  }
+
+  package static func scaled(_ image: GrayImage, width: Int, height: Int) -> GrayImage {
     precondition(width > 0 && height > 0, "cannot scale to \(width) x \(height)")
     var samples = image.samples
     let white = UInt16(image.maximumValue)
@@ -62,7 +75,7 @@ enum Resampler {
   }
 
   /// The size of a picture fitted into a box with its aspect ratio. Each side is at least 1.
-  static func fittedSize(
+  package static func fittedSize(
     width: Int, height: Int, into side: Int
   ) -> (width: Int, height: Int) {
     let factor = Double(side) / Double(max(width, height))

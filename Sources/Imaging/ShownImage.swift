@@ -25,7 +25,7 @@ public struct ShownImage: Sendable, Equatable {
   public init(_ gray: GrayImage) { self.init(planes: [gray]) }
 
   /// Joins one or three pictures of the same size and depth.
-  init(planes: [GrayImage]) {
+  package init(planes: [GrayImage]) {
     let first = planes[0]
     var samples = first.samples
     if planes.count > 1 {
@@ -40,7 +40,7 @@ public struct ShownImage: Sendable, Equatable {
   }
 
   /// One grey picture for each channel.
-  var planes: [GrayImage] {
+  package var planes: [GrayImage] {
     if channels == 1 { return [gray] }
     return (0..<3).map { channel in plane((0..<width * height).map { samples[3 * $0 + channel] }) }
   }
@@ -51,6 +51,12 @@ public struct ShownImage: Sendable, Equatable {
   /// The picture scaled down to fit into a square. A smaller picture stays as it is.
   public func limited(to side: Int) -> ShownImage {
     max(width, height) <= side ? self : ShownImage(planes: planes.map { $0.limited(to: side) })
+  }
+
+  /// [3][side][side]: each channel as in ``FittedPicture``. A grey picture gives three equal ones.
+  public func fitted(side: Int) -> [UInt8] {
+    let bytes = planes.flatMap { FittedPicture($0, side: side).canvas.samples.map { UInt8($0) } }
+    return channels == 3 ? bytes : bytes + bytes + bytes
   }
 
   /// The weights sum to 65,536, so grey pixels keep their value.

@@ -10,10 +10,6 @@ package struct CampaignModel: Sendable {
   package let plan: CampaignPlan
   private let layerScale: Float
 
-  /// The key in the metadata for the numbers of the classes. Statistics of known pictures also have
-  /// numbers, but a campaign's model has those of its parent, or none.
-  static let codewordsField = "codewords"
-
   /// Checks the network and the recipes of the terms.
   package init(_ terms: Terms) throws {
     do {
@@ -51,15 +47,11 @@ package struct CampaignModel: Sendable {
     ]
     metadata[ModelField.codeSpace] = terms.codeSpace
     let codewords = terms.classes.compactMap(\.number).map { "\($0)" }
-    if !codewords.isEmpty { metadata[Self.codewordsField] = codewords.joined(separator: ",") }
+    if !codewords.isEmpty { metadata[ModelField.codewords] = codewords.joined(separator: ",") }
     if case .model = terms.beginsWith {
       let model = try read(parent)
       metadata[ModelField.ancestors] = try ModelFile.text(
         of: model.descent(digest: sha256(parent ?? []).hex))
-      // The statistics name kinds of pictures by codewords, which differ in another code space.
-      if model.metadata[ModelField.codeSpace] == terms.codeSpace, terms.classes[0].number != nil {
-        metadata[ModelField.knownPictures] = model.metadata[ModelField.knownPictures]
-      }
     }
     return try ModelFile(
       configuration: plan.configuration, parameters: parameters, metadata: metadata

@@ -3,6 +3,7 @@ import Base
 import DeepHash
 import Glibc
 import HashTraining
+import ImageEncoder
 import Terminal
 
 /// The subcommands of `sfmedir model` that need no cluster.
@@ -88,7 +89,7 @@ extension CommandFailure {
       self.init(
         .badInput, "\(error)",
         advice: "continue from its checkpoint with --resume, or use another folder with --out")
-    case is RunFolderError, is TrainingError, is ModelFileError, is NetworkError:
+    case is RunFolderError, is TrainingError, is ModelFileError, is NetworkError, is EncoderError:
       self.init(.badInput, "\(error)")
     default: self.init(error)
     }

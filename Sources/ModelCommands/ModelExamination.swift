@@ -40,8 +40,8 @@ package struct CandidateModel: Sendable {
     } catch { throw CommandFailure(.badInput, printable("\(error)")) }
     (record.model, record.bytes, record.bits) = (model.version, bytes.count, model.codeBits)
     (record.inputSide, record.codeSpace, record.probe) = (file.side, model.codeSpace, model.probe)
-    let codewords = file.metadata[CampaignModel.codewordsField].flatMap { NumberList.numbers($0) }
-    (record.classes, record.codewords) = (file.classes, codewords ?? model.codewords)
+    let codewords = file.metadata[ModelFile.Field.codewords].flatMap { NumberList.numbers($0) }
+    (record.classes, record.codewords) = (file.classes, codewords ?? [])
     record.program = "sfmedir \(Build.version)"
   }
 }

@@ -325,7 +325,9 @@ struct ModelTrainCommand: ToolCommand {
     ]
     metadata[ModelFile.Field.ancestors] = try initial?.descent
     metadata[ModelFile.Field.codeSpace] = folder.codeSpace?.name
-    metadata[ModelFile.Field.knownPictures] = try KnownPictures(folder: folder, set: set)?.encoded
+    if folder.codeSpace != nil {
+      metadata[ModelFile.Field.codewords] = folder.codewords.map { "\($0)" }.joined(separator: ",")
+    }
     let whole = ModelFile(
       configuration: plan.configuration, parameters: parameters, metadata: metadata,
       heads: stage.recipe.heads)

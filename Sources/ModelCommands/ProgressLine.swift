@@ -3,7 +3,7 @@ import Terminal
 
 /// The progress of a computation: on a terminal as an updating line, elsewhere as a message at an
 /// interval.
-final class ProgressLine: Sendable {
+package final class ProgressLine: Sendable {
   private struct State {
     var title = ""
     var lastDraw: UInt64 = 0
@@ -16,20 +16,20 @@ final class ProgressLine: Sendable {
   private let state = Locked(State())
 
   /// - Parameter messageSeconds: time between messages if there is no terminal. Nil for none.
-  init(_ output: Output, messageSeconds: UInt64?) {
+  package init(_ output: Output, messageSeconds: UInt64?) {
     self.output = output
     interval =
       output.errorIsTerminal ? 200_000_000 : messageSeconds.map { $0 * 1_000_000_000 } ?? .max
   }
 
   /// Prints a title, which also precedes each text.
-  func begin(_ title: String) {
+  package func begin(_ title: String) {
     end()
     output.remark(title)
     state.withLock { $0 = State(title: title + ", ", lastDraw: clock.monotonicNanoseconds()) }
   }
 
-  func show(_ text: @autoclosure () -> String) {
+  package func show(_ text: @autoclosure () -> String) {
     if output.json { return }
     // Write outside the lock: a blocked terminal would stop all lanes.
     let title = state.withLock { state -> String? in
@@ -47,7 +47,7 @@ final class ProgressLine: Sendable {
   }
 
   /// Erases the line.
-  func end() {
+  package func end() {
     let wasDrawn = state.withLock { state in
       defer { state.isDrawn = false }
       return state.isDrawn

@@ -69,6 +69,26 @@ struct ModelFolder: Sendable {
       return checked
     }
   }
+
+  /// The same for an encoder or a head.
+  func obtain(_ entry: SearchModel) async throws -> CheckedSearchModel {
+    let (version, path) = (entry.version, filePath(entry.version))
+    let stored = try await offload {
+      ModelRecord.file(at: path, of: version, maximumBytes: ModelCatalog.maximumFileBytes)
+    }
+    let file = if let stored { stored } else { try await registry.modelFile(version) }
+    return try await offload {
+      let checked: CheckedSearchModel?
+      do { checked = try CheckedSearchModel(file: file) } catch {
+        throw RPCError.invalidModel(version, "\(error)")
+      }
+      guard let checked, checked.entry.kind == entry.kind, checked.entry.name == entry.name else {
+        throw RPCError.invalidModel(version, "its entry describes another model")
+      }
+      if stored == nil { try PrivateFile.write(file, to: path) }
+      return checked
+    }
+  }
 }
 
 /// A model that agrees with its record.

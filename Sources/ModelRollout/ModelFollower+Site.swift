@@ -12,9 +12,15 @@ extension ModelFollower {
   public func register(in router: inout Router, measure: @escaping Measure = { _ in nil }) {
     let gate = AdmissionGate(name: "checks of models", places: 2, bytes: 1, queueLimit: 8)
     router.unary(SiteModelsMethods.offerModel) { [self] request, context in
-      let record = try await gate.run(for: context.caller) { try await offer(request.version) }
-      context.audit(detail: record.model)
-      return ModelOffer(record: try record.encoded(), versionInUse: models.set.current.version)
+      try await gate.run(for: context.caller) {
+        if let checked = try await searchModel(request.version) {
+          context.audit(detail: checked.entry.version)
+          return ModelOffer(searchModel: checked.entry, description: checked.summary)
+        }
+        let record = try await offer(request.version)
+        context.audit(detail: record.model)
+        return ModelOffer(record: try record.encoded(), versionInUse: models.set.current.version)
+      }
     }
     router.streaming(SiteModelsMethods.copyModel) { [self] call in
       let version = try await call.receiveMessage().version
@@ -50,11 +56,18 @@ extension ModelFollower {
     guard ModelRecord.isVersion(version) else {
       throw RPCError(.invalidArgument, "a model is accepted by all 64 digits of its version")
     }
-    try await change(accepting: offer(version).model)
+    if try await searchModel(version) == nil { _ = try await offer(version) }
+    try await change(accepting: version)
+  }
+
+  /// Nil unless the digits name an encoder or a head.
+  private func searchModel(_ digits: String) async throws -> CheckedSearchModel? {
+    if catalog[digits] == nil { await exchange() }
+    guard let entry = catalog.searchModel(startingWith: digits) else { return nil }
+    return try await folder.obtain(entry)
   }
 
   private func offer(_ digits: String) async throws -> ModelRecord {
-    if catalog[digits] == nil { await exchange() }
     let entry = try catalog.model(startingWith: digits)
     guard catalog.live.contains(entry) else {
       throw RPCError(

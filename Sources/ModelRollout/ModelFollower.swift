@@ -2,6 +2,7 @@ import Base
 import Campaigns
 import DaemonSupport
 import Enrollment
+import ImageEncoder
 import ImagePipeline
 import Logging
 import Messages
@@ -17,6 +18,8 @@ public final class ModelFollower: Sendable {
     /// The newest catalog. It differs from the applied one while a model cannot be fetched.
     var catalog = ModelCatalog()
     var loaded: [String: CheckedModel] = [:]
+    /// Those in use.
+    var searchModels: [CheckedSearchModel] = []
     var problem = ""
     /// After a failure, the same catalog is not tried before this time.
     var retryAt = ContinuousClock.now
@@ -26,6 +29,7 @@ public final class ModelFollower: Sendable {
   let folder: ModelFolder
   let models: ModelSource
   private let configured: HashModel
+  private let configuredEncoder: EncoderModel?
   /// Whether to load the models of other sites too, with which a user checks their records.
   private let checksRecords: Bool
   private let audit: any AuditTrail
@@ -54,6 +58,7 @@ public final class ModelFollower: Sendable {
   ) async throws {
     (self.folder, self.models, self.checksRecords) = (folder, models, checksRecords)
     (self.audit, self.logger, configured) = (audit, logger, models.set.current)
+    configuredEncoder = models.set.encoder
     let stored = try await offload { try folder.open() }
     state.withLock { $0 = State(applied: stored, catalog: stored.catalog ?? ModelCatalog()) }
     try await apply()
@@ -82,9 +87,13 @@ public final class ModelFollower: Sendable {
     return ModelReport(
       sequence: applied.catalog?.sequence ?? 0, version: set.current.version,
       codeSpace: set.current.codeSpace, secondVersion: set.second?.version ?? "",
-      accepted: applied.accepted.filter { applied.catalog?[$0] != nil }, isCounted: backlog != nil,
+      accepted: applied.accepted.filter {
+        applied.catalog?[$0] != nil || applied.catalog?.searchModel(startingWith: $0) != nil
+      }, isCounted: backlog != nil,
       imagesToRecode: backlog?.imagesToRecode ?? 0,
-      imagesWithoutCode: backlog?.imagesWithoutCode ?? 0, problem: problem)
+      imagesWithoutCode: backlog?.imagesWithoutCode ?? 0, problem: problem,
+      searchModels: set.searchVersions.map(\.shortVersion),
+      imagesToEmbed: backlog?.imagesToEmbed ?? 0)
   }
 
   /// Reports to the registry once and applies its catalog. After a failure the models stay.
@@ -116,9 +125,11 @@ public final class ModelFollower: Sendable {
     guard let new = reply?.catalog else { return nil }
     // Versions become file names. A sequence in the far future would block all later catalogs.
     guard
-      max(new.models.count, new.activated.count, new.retiredSpaces.count)
-        <= ModelCatalog.maximumModels,
-      new.models.allSatisfy({ ModelRecord.isVersion($0.version) }),
+      max(
+        new.models.count, new.activated.count, new.retiredSpaces.count, new.searchModels.count,
+        new.activatedSearchModels.count) <= ModelCatalog.maximumModels,
+      (new.models.map(\.version) + new.searchModels.map(\.version)).allSatisfy(
+        ModelRecord.isVersion),
       Set(new.models.map(\.version)).count == new.models.count,
       new.sequence <= SystemClock().wallMilliseconds() + 86_400_000
     else { return "the catalog is not valid" }
@@ -133,9 +144,9 @@ public final class ModelFollower: Sendable {
   func change(accepting version: String? = nil) async throws {
     let pass = try await changes.enter()
     defer { pass.leave() }
-    let before = models.set.stored.map(\.version)
+    let before = models.set.stored.map(\.version) + models.set.searchVersions
     guard try await apply(accepting: version) else { return }
-    let now = models.set.stored.map(\.version)
+    let now = models.set.stored.map(\.version) + models.set.searchVersions
     if now != before {
       let versions = now.joined(separator: " and ")
       logger.notice("model changed", metadata: ["model": "\(versions)"])
@@ -149,7 +160,7 @@ public final class ModelFollower: Sendable {
   @discardableResult
   private func apply(accepting version: String? = nil) async throws -> Bool {
     let (old, catalog) = state.withLock { ($0.applied, $0.catalog) }
-    guard !catalog.models.isEmpty else { return false }
+    guard !catalog.models.isEmpty || !catalog.searchModels.isEmpty else { return false }
     // A rollback to the configured model stays possible after a package has replaced its file.
     let added = [version, catalog[configured.version]?.version].compactMap { $0 }
     let new = SiteModelState(catalog: catalog, accepted: Set(old.accepted + added).sorted())
@@ -160,8 +171,14 @@ public final class ModelFollower: Sendable {
     for entry in choice.models {
       chosen.append(entry.version == configured.version ? configured : try await load(entry).model)
     }
+    let searchModels = try await searchModels(of: catalog, accepted: new.accepted)
     if new != old { try await offload { [folder] in try folder.store(new) } }
-    var set = ModelSet(chosen[0])
+    var set = ModelSet(chosen[0], encoder: configuredEncoder)
+    for case .encoder(let encoder) in searchModels { set.encoder = encoder }
+    for case .head(let head, _) in searchModels
+    where set.encoder?.version.hasPrefix(head.encoder) == true {
+      set.pooledHeads.append(head)
+    }
     (set.second, set.searchesSecond) = (chosen.dropFirst().first, choice.searchesSecond)
     set.retiredSpaces = Set(catalog.retiredSpaces)
     let kept = (choice.models + extras).map(\.version)
@@ -172,9 +189,30 @@ public final class ModelFollower: Sendable {
         set.translations[model.codeSpace] = state.loaded[model.version]?.record.translation
       }
       models.replace(with: set)
-      state.applied = new
+      (state.applied, state.searchModels) = (new, searchModels)
     }
     return new != old
+  }
+
+  /// The encoder and the heads to use. The site has accepted its configured encoder by naming it.
+  private func searchModels(of catalog: ModelCatalog, accepted: [String]) async throws
+    -> [CheckedSearchModel]
+  {
+    let entries = catalog.currentSearchModels {
+      (accepted.contains($0.version) || $0.version == configuredEncoder?.version)
+        && ($0.kind == .encoder || checksRecords)
+    }
+    let known =
+      state.withLock { $0.searchModels } + (configuredEncoder.map { [.encoder($0)] } ?? [])
+    var chosen: [CheckedSearchModel] = []
+    for entry in entries {
+      if let model = known.first(where: { $0.entry.version == entry.version }) {
+        chosen.append(model)
+      } else {
+        chosen.append(try await folder.obtain(entry))
+      }
+    }
+    return chosen
   }
 
   /// The models that the daemon should have, but for which no switch waits.
@@ -202,5 +240,11 @@ public final class ModelFollower: Sendable {
     let model = try await folder.obtain(entry)
     state.withLock { $0.loaded[entry.version] = model }
     return model
+  }
+}
+
+extension ModelSet {
+  fileprivate var searchVersions: [String] {
+    (encoder.map { [$0.version] } ?? []) + pooledHeads.map(\.version)
   }
 }

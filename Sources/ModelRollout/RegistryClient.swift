@@ -1,5 +1,4 @@
 import Base
-import Campaigns
 import Enrollment
 import Messages
 import RPC
@@ -21,8 +20,18 @@ public struct RegistryClient: Sendable {
 
   @discardableResult
   public func publish(_ file: [UInt8], record: [UInt8]) async throws -> RegisteredModel {
+    try await publish(file, PublishModelHeader(record: record))
+  }
+
+  public func publish(_ file: [UInt8], as model: SearchModel) async throws {
+    _ = try await publish(file, PublishModelHeader(searchModel: model))
+  }
+
+  private func publish(_ file: [UInt8], _ header: PublishModelHeader) async throws
+    -> RegisteredModel
+  {
     let call = try await channel.open(ModelRegistryMethods.publishModel, Self.transfer)
-    try await call.send(PublishModelHeader(record: record))
+    try await call.send(header)
     try await call.send(bulk: file)
     try await call.finishSending()
     return try await call.receiveOnly()
@@ -38,7 +47,7 @@ extension Channel {
     let call = try await open(method, RegistryClient.transfer)
     try await call.sendLast(ModelVersionRequest(version: version))
     let size = try await call.receiveMessage()?.sizeBytes ?? 0
-    let file = try await call.receiveBulk(count: size, maximum: ModelRecord.maximumModelBytes)
+    let file = try await call.receiveBulk(count: size, maximum: ModelCatalog.maximumFileBytes)
     guard try await call.receive() == nil, try await offload({ sha256(file).hex }) == version else {
       throw RPCError.invalidModel(version, "its file has another digest")
     }

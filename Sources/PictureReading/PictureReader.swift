@@ -1,3 +1,4 @@
+import ImageEncoder
 import Imaging
 import Messages
 import Similarity
@@ -6,6 +7,7 @@ import Similarity
 package struct PictureReader {
   /// By version.
   private var models: [String: HashModel] = [:]
+  private var encoder: VisionTransformer?
 
   static let maximumIndexed = 64
   static let canvasBytes = ModelInput.canvasSide * ModelInput.canvasSide
@@ -19,8 +21,8 @@ package struct PictureReader {
     var reader = PictureReader()
     while failure == nil {
       let (request, bulk): (ReaderRequest, [UInt8]) = try socket.receive(maximumBulkBytes: .max)
-      let (reply, preview) = reader.answer(request, bulk: bulk)
-      try socket.send(reply, bulk: preview)
+      let (reply, result) = reader.answer(request, bulk: bulk)
+      try socket.send(reply, bulk: result)
     }
   }
 
@@ -29,17 +31,24 @@ package struct PictureReader {
     guard ImageFormat.sniffed(from: file) != nil else { return Reading(ofUnknown: file) }
     var reader = PictureReader()
     for model in job.models { reader.models[model.version] = model }
-    let (reply, preview) = reader.answer(job.request, bulk: file)
-    return try Reading(reply, preview: preview, of: job)
+    let (reply, bulk) = reader.answer(job.request, bulk: file)
+    return try Reading(reply, bulk: bulk, of: job)
   }
 
   private mutating func answer(_ request: ReaderRequest, bulk: [UInt8])
-    -> (ReaderReply, preview: [UInt8])
+    -> (ReaderReply, bulk: [UInt8])
   {
     var answer = Answer(request: request, models: request.models.compactMap { models[$0] })
     switch request.choice {
     case .indexed, .middle, .listed: answer.read(bulk)
     case .canvases: answer.read(canvases: bulk)
+    case .encoderInput:
+      return (answer.reply, encoder?.tokens(of: bulk).withUnsafeBytes { Array($0) } ?? [])
+    case _ where !request.encoder.isEmpty:
+      encoder = nil
+      do { encoder = VisionTransformer(try EncoderModel(file: bulk)) } catch {
+        answer.reply.failure = "\(error)"
+      }
     default:
       models = models.filter { request.models.contains($0.key) }
       do {
@@ -47,7 +56,7 @@ package struct PictureReader {
         models[model.version] = model
       } catch { answer.reply.failure = "\(error)" }
     }
-    return (answer.reply, answer.preview)
+    return (answer.reply, answer.encoderInputs + answer.preview)
   }
 }
 
@@ -56,6 +65,7 @@ private struct Answer {
   let request: ReaderRequest
   let models: [HashModel]
   var reply = ReaderReply()
+  var encoderInputs: [UInt8] = []
   var preview: [UInt8] = []
 
   mutating func read(_ bytes: [UInt8]) {
@@ -63,6 +73,8 @@ private struct Answer {
     do { file = try PictureFile(bytes) } catch { return note(error) }
     let count = file.frameCount
     (reply.frameCount, reply.exclusion) = (UInt32(clamping: count), file.exclusion?.rawValue ?? "")
+    reply.frameSpacingMicrometres =
+      UInt32(exactly: (1000 * (file.frameSpacing ?? 0)).rounded()) ?? 0
     var wanted = request.choice == .listed ? request.frames.map { Int($0) } : [count / 2]
     if request.choice == .indexed {
       let chosen = file.exclusion == nil ? min(count, PictureReader.maximumIndexed) : 1
@@ -101,6 +113,9 @@ private struct Answer {
       isDeep: image.bitsPerSample > 8, exclusion: decoded.exclusion?.rawValue ?? reply.exclusion)
     if !models.isEmpty, request.choice != .indexed || frame.exclusion.isEmpty {
       describe(image, in: &frame)
+    }
+    if request.withEncoderInputs {
+      encoderInputs += decoded.encoderImage.fitted(side: EncoderConfiguration.side)
     }
     if request.previewSide > 0, reply.frames.isEmpty {
       let shown = decoded.shown.limited(to: Int(request.previewSide))

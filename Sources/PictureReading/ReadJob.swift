@@ -1,3 +1,4 @@
+import ImageEncoder
 import Messages
 import Similarity
 
@@ -5,23 +6,41 @@ import Similarity
 public struct ReadJob: Sendable {
   let request: ReaderRequest
   let models: [HashModel]
+  let encoder: EncoderModel?
 
   /// - Parameters:
   ///   - frames: for the choices that list frames.
   ///   - previewSide: 0 asks for no preview.
   public init(
-    _ choice: FrameChoice, frames: [UInt32] = [], models: [HashModel] = [], previewSide: Int = 0
+    _ choice: FrameChoice, frames: [UInt32] = [], models: [HashModel] = [], previewSide: Int = 0,
+    withEncoderInputs: Bool = false
   ) {
-    self.models = models
+    (self.models, encoder) = (models, nil)
     request = ReaderRequest(
       choice: choice, frames: Set(frames).sorted(), models: models.map(\.version),
-      previewSide: UInt32(clamping: previewSide))
+      previewSide: UInt32(clamping: previewSide), withEncoderInputs: withEncoderInputs)
+  }
+
+  init(_ encoder: EncoderModel) {
+    (models, self.encoder) = ([], encoder)
+    request = ReaderRequest(choice: .encoderInput, encoder: encoder.version)
+  }
+
+  /// The processor time of its networks for one frame, at most about.
+  var networkSeconds: Double {
+    models.reduce(Double(encoder?.configuration.multiplyAdds ?? 0) / 1e9) { $0 + $1.passSeconds }
   }
 
   var maximumFrames: Int {
     request.choice == .indexed ? PictureReader.maximumIndexed : max(1, request.frames.count)
   }
 
-  /// Three channels of 16 bits.
-  var maximumPreviewBytes: Int { 6 * Int(request.previewSide) * Int(request.previewSide) }
+  var encoderInputBytes: Int { request.withEncoderInputs ? EncoderConfiguration.inputBytes : 0 }
+
+  var maximumBulkBytes: Int {
+    if let sizes = encoder?.configuration { return 4 * sizes.tokenCount * sizes.width }
+    // A preview has three channels of 16 bits.
+    return maximumFrames * encoderInputBytes + 6 * Int(request.previewSide)
+      * Int(request.previewSide)
+  }
 }

@@ -1,5 +1,6 @@
 import Base
 import Glibc
+import ImageEncoder
 import Imaging
 import Logging
 import Messages
@@ -26,14 +27,20 @@ public final class ReaderPool: Sendable {
     public init() {}
   }
 
+  /// Readers for the encoder are large, so they are few and decode no files. Those in the
+  /// background do both.
+  private enum Duty {
+    case files, encoder, background
+  }
+
   /// A process, and the thread that waits for it.
   private final class Reader: @unchecked Sendable {
     let thread = SerialThread()
-    let isBackground: Bool
+    let duty: Duty
     /// Only the task that has taken the reader uses it.
     var process: ReaderProcess?
 
-    init(isBackground: Bool) { self.isBackground = isBackground }
+    init(_ duty: Duty) { self.duty = duty }
 
     deinit {
       process?.stop()
@@ -63,6 +70,7 @@ public final class ReaderPool: Sendable {
   private let quickPlaces: Int
   private let quickLane: AdmissionGate
   private let slowLane: AdmissionGate
+  private let encoderLane: AdmissionGate
   private let logger: Logger
   private let idle = Locked<[Reader]>([])
   /// By the size of the file, which saves hashing other files, and by the digest of file and job.
@@ -81,6 +89,8 @@ public final class ReaderPool: Sendable {
     slowLane = AdmissionGate(
       name: "large files being decoded", places: min(workers, 4) + 1, bytes: 1,
       queueLimit: max(16, 8 * workers))
+    encoderLane = AdmissionGate(
+      name: "pictures being embedded", places: workers + 1, bytes: 1, queueLimit: 256 + 4 * workers)
   }
 
   /// Throws unless the installed reader starts and confines itself. Blocks.
@@ -91,10 +101,13 @@ public final class ReaderPool: Sendable {
   }
 
   /// Starts readers, so that the first files do not wait. A failure is reported with those files.
-  public func prepare(_ count: Int, with models: [HashModel]) async {
-    for _ in 0..<count {
-      let reader = Reader(isBackground: false)
-      guard (try? await run(on: reader) { try $0.load(models) }) != nil else { return }
+  public func prepare(_ count: Int, with models: [HashModel], encoder: EncoderModel? = nil) async {
+    for duty in repeatElement(Duty.files, count: count) + (encoder == nil ? [] : [.encoder]) {
+      let reader = Reader(duty)
+      let loaded: Void? = try? await run(on: reader) {
+        try duty == .files ? $0.load(models) : $0.load(encoder)
+      }
+      guard loaded != nil else { return }
       idle.withLock { $0.append(reader) }
     }
   }
@@ -105,7 +118,10 @@ public final class ReaderPool: Sendable {
   public func read(
     _ file: [UInt8], _ job: ReadJob, for caller: Identity?, inBackground: Bool = false
   ) async throws -> Reading {
-    guard job.request.choice == .canvases || ImageFormat.sniffed(from: file) != nil else {
+    guard
+      [.canvases, .encoderInput].contains(job.request.choice)
+        || ImageFormat.sniffed(from: file) != nil
+    else {
       return Reading(ofUnknown: file)
     }
     @Sendable func digest() -> [UInt8] { sha256(sha256(file) + job.request.encoded()) }
@@ -144,6 +160,15 @@ public final class ReaderPool: Sendable {
     return Reading(verdict)
   }
 
+  /// Runs the encoder on a picture's ``Reading/Picture/encoderInput``. Nil if its outputs are not
+  /// usable.
+  public func encode(
+    _ input: [UInt8], with encoder: EncoderModel, for caller: Identity?, inBackground: Bool = false
+  ) async throws -> EncodedPicture? {
+    let reading = try await read(input, ReadJob(encoder), for: caller, inBackground: inBackground)
+    return EncodedPicture(tokens: reading.tokens, encoder.configuration)
+  }
+
   public func collect(into page: inout MetricsPage) {
     for event in Event.allCases {
       page.counter(
@@ -159,25 +184,29 @@ public final class ReaderPool: Sendable {
   private func attempt(
     _ file: [UInt8], _ job: ReadJob, _ caller: Identity?, _ inBackground: Bool, isFresh: Bool
   ) async throws -> Reading {
-    let place = inBackground ? nil : try await quickLane.enter(for: caller)
+    let duty: Duty = inBackground ? .background : job.encoder == nil ? .files : .encoder
+    let place = try await [.files: quickLane, .encoder: encoderLane][duty]?.enter(for: caller)
     defer { place?.leave() }
     let waiting = idle.withLock { idle in
-      idle.lastIndex { !isFresh && $0.isBackground == inBackground }.map { idle.remove(at: $0) }
+      idle.lastIndex { !isFresh && $0.duty == duty }.map { idle.remove(at: $0) }
     }
-    let reader = waiting ?? Reader(isBackground: inBackground)
+    let reader = waiting ?? Reader(duty)
     let reading = try await run(on: reader) { [self] process in
       try process.load(job.models)
+      try process.load(job.encoder)
       try process.send(job, file: file, allowing: allowedSeconds(file, job))
       var slowPlace: AdmissionPass?
       defer { slowPlace?.leave() }
-      if let place, try !process.waitForReply(seconds: limits.quick) {
+      if let place, duty == .files, try !process.waitForReply(seconds: limits.quick) {
         place.leave()
         slowPlace = try await process.paused { try await slowLane.enter(for: caller) }
       }
       return try process.receive(job)
     }
     if reader.process?.files ?? .max < Self.filesPerReader {
-      idle.withLock { if $0.count < quickPlaces { $0.append(reader) } }
+      idle.withLock { idle in
+        if idle.count(where: { $0.duty == duty }) < quickPlaces { idle.append(reader) }
+      }
     }
     return reading
   }
@@ -191,7 +220,7 @@ public final class ReaderPool: Sendable {
       do {
         let process =
           try reader.process ?? ReaderProcess(program: program, stallSeconds: limits.stalled)
-        if reader.process == nil, reader.isBackground { process.lowerPriority(toNice: 15) }
+        if reader.process == nil, reader.duty == .background { process.lowerPriority(toNice: 15) }
         reader.process = process
         return try await body(process)
       } catch {
@@ -214,7 +243,7 @@ public final class ReaderPool: Sendable {
   /// Less than half of the time that clients wait for a file of this size. The networks' time is
   /// added, because a file does not choose them.
   private func allowedSeconds(_ file: [UInt8], _ job: ReadJob) -> Double {
-    let networks = job.models.reduce(0) { $0 + $1.passSeconds } * Double(job.maximumFrames)
+    let networks = job.networkSeconds * Double(job.maximumFrames)
     return limits.small + Double(file.count >> 18) + 2 * networks
   }
 

@@ -1,5 +1,6 @@
 import Base
 import Glibc
+import ImageEncoder
 import Messages
 import Processes
 import RPC
@@ -21,6 +22,7 @@ final class ReaderProcess: @unchecked Sendable {
   private var processorClock = clockid_t()
   /// The versions of its models, the newest last.
   private var models: [String] = []
+  private var encoder: String?
   private var end: ChildProcess.End?
   /// The clocks at the start of the present request, in seconds.
   private var start = (wall: 0.0, processor: 0.0)
@@ -86,6 +88,14 @@ final class ReaderProcess: @unchecked Sendable {
     }
   }
 
+  func load(_ wanted: EncoderModel?) throws {
+    guard let wanted, wanted.version != encoder else { return }
+    begin(allowing: Self.setUpSeconds)
+    try socket.send(ReaderRequest(encoder: wanted.version), bulk: wanted.file)
+    try expectSuccess()
+    encoder = wanted.version
+  }
+
   func send(_ job: ReadJob, file: [UInt8], allowing seconds: Double) throws {
     files += 1
     begin(allowing: seconds)
@@ -104,8 +114,8 @@ final class ReaderProcess: @unchecked Sendable {
 
   func receive(_ job: ReadJob) throws -> Reading {
     let (reply, bulk): (ReaderReply, [UInt8]) = try socket.receive(
-      maximumBulkBytes: job.maximumPreviewBytes)
-    return try Reading(reply, preview: bulk, of: job)
+      maximumBulkBytes: job.maximumBulkBytes)
+    return try Reading(reply, bulk: bulk, of: job)
   }
 
   /// Stops the process while `body` runs. That time does not count.

@@ -15,6 +15,8 @@ public struct Reading: Sendable {
     public let exclusion: Exclusion?
     /// One for each model of the job. Empty for an excluded frame of the choice `indexed`.
     public let descriptions: [PictureDescription]
+    /// Empty unless the job has asked for it.
+    public fileprivate(set) var encoderInput: [UInt8] = []
   }
 
   /// The frames that could be decoded, in ascending order.
@@ -28,6 +30,10 @@ public struct Reading: Sendable {
   /// Nil unless all frames of a DICOM object were decoded.
   public private(set) var pixelDigest: [UInt8]?
   public private(set) var preview: ShownImage?
+  /// 0 if it is not known.
+  public private(set) var frameSpacingMicrometres: UInt32 = 0
+  /// The only result of a job for the encoder.
+  private(set) var tokens: [Float] = []
 
   init(_ failure: Unreadable) { self.failure = failure }
 
@@ -45,7 +51,12 @@ public struct Reading: Sendable {
     }
   }
 
-  init(_ reply: ReaderReply, preview samples: [UInt8], of job: ReadJob) throws {
+  init(_ reply: ReaderReply, bulk: [UInt8], of job: ReadJob) throws {
+    if job.encoder != nil {
+      try require(bulk.count == job.maximumBulkBytes)
+      tokens = bulk.withUnsafeBytes { Array($0.bindMemory(to: Float.self)) }
+      return
+    }
     let (request, indices) = (job.request, reply.frames.map(\.index))
     try require(indices.count <= job.maximumFrames && Set(indices).sorted() == indices)
     try require(
@@ -54,7 +65,13 @@ public struct Reading: Sendable {
       })
     try require([0, 32].contains(reply.pixelDigest.count))
     pictures = try reply.frames.map { try Picture($0, of: job) }
-    frameCount = reply.frameCount
+    var rest = bulk[...]
+    try require(rest.count >= pictures.count * job.encoderInputBytes)
+    for at in pictures.indices {
+      pictures[at].encoderInput = Array(rest.prefix(job.encoderInputBytes))
+      rest.removeFirst(job.encoderInputBytes)
+    }
+    (frameCount, frameSpacingMicrometres) = (reply.frameCount, reply.frameSpacingMicrometres)
     exclusion = Exclusion(rawValue: reply.exclusion)
     pixelDigest = reply.pixelDigest.isEmpty ? nil : reply.pixelDigest
     if !reply.failure.isEmpty {
@@ -62,7 +79,8 @@ public struct Reading: Sendable {
     }
     try require(failure != nil || !pictures.isEmpty)
     guard request.previewSide > 0, !pictures.isEmpty else { return }
-    preview = try ShownImage(reply.preview ?? ReaderPreview(), samples, side: request.previewSide)
+    preview = try ShownImage(
+      reply.preview ?? ReaderPreview(), Array(rest), side: request.previewSide)
   }
 }
 

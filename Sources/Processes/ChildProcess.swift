@@ -106,6 +106,12 @@ package struct ChildProcess: Sendable {
     self.pid = pid
   }
 
+  /// Whether ``wait()`` would return at once.
+  package var hasEnded: Bool {
+    var info = siginfo_t()
+    return waitid(P_PID, id_t(pid), &info, WEXITED | WNOHANG | WNOWAIT) != 0 || info.si_signo != 0
+  }
+
   /// Blocks until the process has ended. Afterwards another process may get its id.
   package func wait() -> End {
     // If the wait fails, the status reads as the exit code 255.

@@ -26,8 +26,9 @@ public struct DescriptorQuery: Sendable {
     self.content = content
     var views: [Int8] = []
     var length = 0.0
+    let coarse = Thumbnail.reduced(canvas, to: Thumbnail.viewSide).map { Float($0) }
     for view in QueryView.all {
-      let seen = views.isEmpty ? canvas : Thumbnail.changed(canvas, by: view)
+      let seen = views.isEmpty ? canvas : Thumbnail.changed(coarse, by: view)
       var projection = map.projected(Thumbnail.values(of: seen))
       let own = projection.reduce(0) { $0 + Double($1) * Double($1) }.squareRoot()
       // Resampling blurs a picture, and a blurred picture is close to many others. Scale all views

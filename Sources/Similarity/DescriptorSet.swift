@@ -1,7 +1,7 @@
 import Base
 import CKernels
 
-/// Descriptors in memory, arranged for a fast linear search.
+/// Descriptors and embeddings in memory, arranged for a fast linear ``Search``.
 ///
 /// This is a value. A search uses a copy while ``DescriptorTable`` changes the original; the change
 /// copies only one chunk.
@@ -15,29 +15,15 @@ public struct DescriptorSet: Sendable {
     /// Equal for all pictures of a patient.
     public var patient: UInt64
     public var place: SeriesPlace
+    /// Nil unless it is a key slice that the encoder has seen.
+    public var embedding: Embedding?
 
     public init(
       image: ImageID, frame: UInt32, descriptor: Descriptor, patient: UInt64,
-      place: SeriesPlace = SeriesPlace()
+      place: SeriesPlace = SeriesPlace(), embedding: Embedding? = nil
     ) {
       (self.image, self.frame, self.descriptor) = (image, frame, descriptor)
-      (self.patient, self.place) = (patient, place)
-    }
-  }
-
-  /// A result of a search.
-  public struct Match: Sendable, Comparable {
-    public var image: ImageID
-    public var frame: UInt32
-    public var patient: UInt64
-    public var series: UInt32
-    public var distance: Int
-    /// The scope has put it behind all others.
-    var isPostponed = false
-
-    public static func < (left: Match, right: Match) -> Bool {
-      guard left.isPostponed == right.isPostponed else { return right.isPostponed }
-      return (left.distance, left.image, left.frame) < (right.distance, right.image, right.frame)
+      (self.patient, self.place, self.embedding) = (patient, place, embedding)
     }
   }
 
@@ -48,6 +34,7 @@ public struct DescriptorSet: Sendable {
     var frames: [UInt32] = []
     var patients: [UInt64] = []
     var places: [SeriesPlace] = []
+    var embeddings = EmbeddingRows()
 
     static let entryCount = 4096
     private static let block = SFMEDIR_DESCRIPTOR_BLOCK
@@ -64,7 +51,7 @@ public struct DescriptorSet: Sendable {
           descriptor: Descriptor(
             appearance: values[..<Descriptor.appearanceBytes],
             content: Array(values[Descriptor.appearanceBytes...])),
-          patient: patients[entry], place: places[entry])
+          patient: patients[entry], place: places[entry], embedding: embeddings[entry])
       }
       set {
         let first = Self.position(entry, 0)
@@ -78,6 +65,7 @@ public struct DescriptorSet: Sendable {
         }
         (images[entry], frames[entry]) = (newValue.image, newValue.frame)
         (patients[entry], places[entry]) = (newValue.patient, newValue.place)
+        embeddings[entry] = newValue.embedding
       }
     }
 
@@ -90,6 +78,7 @@ public struct DescriptorSet: Sendable {
     }
 
     mutating func removeLast() {
+      embeddings[images.count - 1] = nil
       images.removeLast()
       frames.removeLast()
       patients.removeLast()
@@ -108,7 +97,13 @@ public struct DescriptorSet: Sendable {
   /// Number of pictures.
   public internal(set) var count = 0
 
+  var embeddedCount: Int { chunks.reduce(0) { $0 + $1.embeddings.count } }
+
   public init() {}
+
+  func chunk(of position: Int) -> (chunk: Chunk, entry: Int) {
+    (chunks[position / Chunk.entryCount], position % Chunk.entryCount)
+  }
 
   subscript(position: Int) -> Entry {
     get { chunks[position / Chunk.entryCount][position % Chunk.entryCount] }
@@ -127,72 +122,4 @@ public struct DescriptorSet: Sendable {
     if count % Chunk.entryCount == 0 { chunks.removeLast() }
   }
 
-  // MARK: - Searching
-
-  /// The best picture of each of the nearest units, sorted by distance, image and frame.
-  public func nearest(
-    _ limit: Int, oneFor unit: ResultUnit, to query: DescriptorQuery,
-    in scope: SearchScope = SearchScope()
-  ) -> [Match] {
-    guard limit > 0, count > 0 else { return [] }
-    let distances = self.distances(to: query, in: scope)
-    // A patient may have thousands of pictures that are closer than those of any other patient.
-    var wanted = unit == .picture ? limit : 16 * limit
-    while true {
-      let pictures = nearest(wanted, by: distances)
-      let matches = unit.first(limit, of: pictures)
-      if matches.count == limit || pictures.count < wanted { return matches }
-      wanted *= 8
-    }
-  }
-
-  /// Marks in the bits above a distance, which is at most 64 * 254^2.
-  private static let (postponed, excluded): (UInt32, UInt32) = (1 << 22, 1 << 23)
-
-  private func distances(to query: DescriptorQuery, in scope: SearchScope) -> [UInt32] {
-    let room = chunks.count * Chunk.entryCount
-    return [UInt32](unsafeUninitializedCapacity: room) { distances, written in
-      for (number, chunk) in chunks.enumerated() {
-        let start = distances.baseAddress! + number * Chunk.entryCount
-        chunk.distances(to: query, into: start)
-        if scope.treatsAllAlike { continue }
-        for (entry, place) in chunk.places.enumerated() {
-          if !scope.admits(place) {
-            start[entry] = Self.excluded
-          } else if scope.postpones(place, at: start[entry]) {
-            start[entry] |= Self.postponed
-          }
-        }
-      }
-      written = count
-    }
-  }
-
-  /// At least `wanted` of the nearest pictures, or all in the scope, sorted.
-  private func nearest(_ wanted: Int, by distances: [UInt32]) -> [Match] {
-    let radius = min(Self.radius(holding: wanted, distances), Self.excluded)
-    var matches: [Match] = []
-    for (position, distance) in distances.enumerated() where distance < radius {
-      let (chunk, entry) = (chunks[position / Chunk.entryCount], position % Chunk.entryCount)
-      matches.append(
-        Match(
-          image: chunk.images[entry], frame: chunk.frames[entry], patient: chunk.patients[entry],
-          series: chunk.places[entry].series, distance: Int(distance & ~Self.postponed),
-          isPostponed: distance >= Self.postponed))
-    }
-    return matches.sorted()
-  }
-
-  /// A radius that contains at least `wanted` pictures and few more.
-  private static func radius(holding wanted: Int, _ distances: [UInt32]) -> UInt32 {
-    let shift: UInt32 = 8
-    var counts = [Int](repeating: 0, count: Int(excluded >> shift) + 1)
-    for distance in distances { counts[Int(distance >> shift)] += 1 }
-    var sum = 0
-    for (bucket, count) in counts.enumerated() {
-      sum += count
-      if sum >= wanted { return UInt32(bucket + 1) << shift }
-    }
-    return .max
-  }
 }

@@ -19,8 +19,13 @@ public struct DescriptorTable: Sendable {
 
   public func contains(_ image: ImageID) -> Bool { firsts[image] != nil }
 
-  /// One of the image's pictures.
-  public func entry(of image: ImageID) -> Entry? { firsts[image].map { pictures[Int($0)] } }
+  /// The pictures of an image, in no order.
+  public func entries(of image: ImageID) -> [Entry] {
+    guard let first = firsts[image] else { return [] }
+    return sequence(first: first) { nexts[Int($0)] == Self.none ? nil : nexts[Int($0)] }.map {
+      pictures[Int($0)]
+    }
+  }
 
   /// Adds a picture. If the pictures of an image change, remove the image first.
   public mutating func insert(_ entry: Entry) {

@@ -28,8 +28,6 @@ public struct PictureDescription: Sendable {
   public let isNearlyConstant: Bool
   /// The canvas from which the other values were computed.
   public let canvas: GrayImage
-  /// The kind of picture according to the model. Nil if the picture differs from its training data.
-  public let kind: KnownKind?
 }
 
 /// The network that computes the hash code and the content part of the descriptor.
@@ -46,8 +44,6 @@ public struct HashModel: Sendable {
   private let network: HashNetwork
   /// Side of the network's input in pixels.
   private let side: Int
-  /// Nil if the model file has no statistics. The kind of every picture is unknown then.
-  private let known: KnownPictures?
 
   static let maximumFileBytes = 1 << 30
 
@@ -56,9 +52,6 @@ public struct HashModel: Sendable {
 
   /// Whether a picture's canvas gets the same code and descriptor as the picture itself.
   public var readsCanvas: Bool { ModelInput.canvasSide % side == 0 }
-
-  /// The numbers of its classes in the code space. Empty if the file does not have them.
-  public var codewords: [Int] { known?.codewords ?? [] }
 
   /// The network's answer to a fixed synthetic picture. A program that gets another answer than the
   /// model's publisher would make codes that others cannot find. Runs the network.
@@ -104,11 +97,6 @@ public struct HashModel: Sendable {
       throw unsuitable("its pictures have '\(said ?? "")' pixels a side, not 32 to 512")
     }
     self.side = side
-    do throws(KnownPictures.Malformed) {
-      known = try KnownPictures(metadata: metadata)
-    } catch {
-      throw unsuitable("its statistics of the training pictures cannot be read")
-    }
     let test = (0..<side * side).map { Float($0 % 7) / 6 }
     let start = Self.threadSeconds
     guard let outputs = try? network.forward(batch: test, count: 1, height: side, width: side),
@@ -132,15 +120,13 @@ public struct HashModel: Sendable {
     -> PictureDescription
   {
     let code = HashCode(outputs: outputs)
-    let statistics = Texture.statistics(of: ModelInput.pixels(canvas))
     let appearance = ThumbnailMap.format.quantized(
       ThumbnailMap.format.projected(Thumbnail.values(of: canvas.fractions)))
     return PictureDescription(
       code: code,
       descriptor: Descriptor(
         appearance: appearance[...], content: Descriptor.content(ofOutputs: outputs)),
-      isNearlyConstant: isNearlyConstant, canvas: canvas,
-      kind: known?.kind(of: statistics, code: code))
+      isNearlyConstant: isNearlyConstant, canvas: canvas)
   }
 
   /// Computes the same, and the query for a search.

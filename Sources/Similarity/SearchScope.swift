@@ -35,6 +35,11 @@ public struct SearchScope: Sendable {
   private let planes: UInt64
 
   private let doubted: UInt8
+  /// Left out, because they are those of a stored query.
+  public var omittedPatient: UInt64?
+  public var omittedSeries: UInt32?
+  /// Without an embedding, a doubted picture must be this near to count.
+  private static let doubtedFrom: UInt32 = 30_000
 
   /// Nil admits all series, or all planes.
   /// - Parameter doubted: pictures with one of these traits come last if they are hardly alike.
@@ -44,14 +49,20 @@ public struct SearchScope: Sendable {
     self.doubted = doubted
   }
 
-  var treatsAllAlike: Bool { series == nil && planes == .max && doubted == 0 }
+  var admitsAll: Bool {
+    series == nil && planes == .max && omittedPatient == nil && omittedSeries == nil
+  }
+  var hasDoubts: Bool { doubted != 0 }
 
-  func postpones(_ place: SeriesPlace, at distance: UInt32) -> Bool {
-    place.traits & doubted != 0 && Likeness(distance: Int(distance)) == .hardlyAlike
+  func postpones(_ place: SeriesPlace, _ distance: UInt32, embeddings: Float?) -> Bool {
+    guard place.traits & doubted != 0 else { return false }
+    guard let embeddings else { return distance >= Self.doubtedFrom }
+    return Likeness(distance: Int(distance), embeddings: embeddings) == .hardlyAlike
   }
 
-  func admits(_ place: SeriesPlace) -> Bool {
+  func admits(_ place: SeriesPlace, patient: UInt64) -> Bool {
     planes >> UInt64(place.plane) & 1 == 1 && series?.contains(place.series) != false
+      && patient != omittedPatient && place.series != omittedSeries
   }
 }
 
@@ -60,9 +71,9 @@ public enum ResultUnit: Sendable {
   case picture, series, patient
 
   /// The first picture of each unit, in the same order.
-  public func first(_ limit: Int, of pictures: [DescriptorSet.Match]) -> [DescriptorSet.Match] {
+  public func first(_ limit: Int, of pictures: [Match]) -> [Match] {
     var seen: Set<UInt64> = []
-    var first: [DescriptorSet.Match] = []
+    var first: [Match] = []
     for picture in pictures where first.count < limit {
       let name = self == .patient ? picture.patient : UInt64(picture.series)
       if self == .picture || seen.insert(name).inserted { first.append(picture) }

@@ -14,32 +14,48 @@ extension GrayImage {
 public enum Thumbnail {
   /// Side of the canvas in pixels.
   public static let canvasSide = 128
-  static let side = 16
+  package static let side = 16
   public static let count = side * side
 
-  /// - Parameter canvas: 128 x 128 values from 0 to 1, row by row.
-  /// - Returns: the means of blocks of 8 x 8 values minus their mean, divided by their length +
-  ///   1e-6.
+  /// The side at which the views of a query are resampled. A larger one finds no more copies.
+  static let viewSide = 32
+
+  /// - Parameter canvas: 128 x 128 or 32 x 32 values from 0 to 1, row by row.
+  /// - Returns: the means of 16 x 16 blocks minus their mean, divided by their length + 1e-6.
   public static func values(of canvas: [Float]) -> [Float] {
-    precondition(
-      canvas.count == canvasSide * canvasSide, "a canvas of \(canvas.count) values")
-    let block = canvasSide / side
-    var means = [Double](repeating: 0, count: count)
-    for y in 0..<canvasSide {
-      for x in 0..<canvasSide {
-        means[y / block * side + x / block] += Double(canvas[y * canvasSide + x])
-      }
-    }
-    let scale = 1 / Double(block * block)
-    let mean = means.reduce(0, +) * scale / Double(count)
-    for at in means.indices { means[at] = means[at] * scale - mean }
+    var means = reduced(canvas, to: side)
+    let mean = means.reduce(0, +) / Double(count)
+    for at in means.indices { means[at] -= mean }
     let length = means.reduce(0) { $0 + $1 * $1 }.squareRoot() + 1e-6
     return means.map { Float($0 / length) }
   }
 
-  /// The canvas rotated, scaled and shifted about its centre. Pixels from outside are black.
-  package static func changed(_ canvas: [Float], by view: QueryView) -> [Float] {
-    let (map, side) = (view.map, canvasSide)
+  /// The means of the blocks of a square.
+  package static func reduced(_ square: [Float], to side: Int) -> [Double] {
+    let whole = Int(Double(square.count).squareRoot())
+    precondition(
+      whole * whole == square.count && whole % side == 0,
+      "\(square.count) values for a side of \(side)")
+    let block = whole / side
+    var sums = [Double](repeating: 0, count: side * side)
+    for y in 0..<whole {
+      for x in 0..<whole { sums[y / block * side + x / block] += Double(square[y * whole + x]) }
+    }
+    return sums.map { $0 / Double(block * block) }
+  }
+
+  /// A square rotated, scaled and shifted about its centre. Pixels from outside are black.
+  static func changed(_ canvas: [Float], by view: QueryView) -> [Float] {
+    let side = Int(Double(canvas.count).squareRoot())
+    var view = view
+    if view.repeatsEdges {
+      view.repeatsEdges = false
+      let padded = changed(resized(canvas, from: side, margin: side / 4), by: view)
+      return resized(padded, from: side + 2 * (side / 4), margin: -(side / 4))
+    }
+    view.right *= Double(side) / Double(canvasSide)
+    view.down *= Double(side) / Double(canvasSide)
+    let map = view.map
     return [Float](unsafeUninitializedCapacity: canvas.count) { out, written in
       canvas.withUnsafeBufferPointer { canvas in
         // Gain 1 and offset 0.
@@ -48,6 +64,12 @@ public enum Thumbnail {
       }
       written = canvas.count
     }
+  }
+
+  /// Adds a margin that repeats the edges, or removes one.
+  private static func resized(_ canvas: [Float], from side: Int, margin: Int) -> [Float] {
+    let sources = (-margin..<side + margin).map { min(max($0, 0), side - 1) }
+    return sources.flatMap { row in sources.map { canvas[row * side + $0] } }
   }
 }
 
@@ -59,13 +81,15 @@ package struct QueryView: Sendable {
   /// In pixels of the canvas.
   package var right = 0.0
   package var down = 0.0
+  /// Otherwise the surroundings of a shrunk picture are black.
+  var repeatsEdges = false
 
   package init(degrees: Double = 0, scale: Double = 1, right: Double = 0, down: Double = 0) {
     (self.degrees, self.scale, self.right, self.down) = (degrees, scale, right, down)
   }
 
   /// The matrix for `sfmedir_affine_view`, from new to old coordinates.
-  var map: [Float] {
+  package var map: [Float] {
     let angle = degrees * .pi / 180
     let (cosine, sine) = (cos(angle) / scale, sin(angle) / scale)
     return [
@@ -87,4 +111,12 @@ package struct QueryView: Sendable {
     }
     + [(8, 0), (-8, 0), (0, 8), (0, -8)].map { QueryView(right: $0.0, down: $0.1) }
     + [0.92, 1.09].map { QueryView(scale: $0, down: 4) } + [QueryView(scale: 1.09, down: -4)]
+    + forCroppedCopies
+
+  private static let forCroppedCopies: [QueryView] =
+    [(0.8, false), (0.8, true), (0.92, true)].map { scale, repeatsEdges in
+      var view = QueryView(scale: scale)
+      view.repeatsEdges = repeatsEdges
+      return view
+    }
 }

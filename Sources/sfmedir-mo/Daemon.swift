@@ -8,7 +8,6 @@ import ModelRollout
 import Monitoring
 import PictureReading
 import RPC
-import Similarity
 
 @main
 struct ImageOwnerCommand: AsyncParsableCommand {
@@ -44,6 +43,7 @@ struct ImageOwnerCommand: AsyncParsableCommand {
       let settings = try CommonConfiguration(file)
       let masters = try file.masters(isRequired: true)
       let modelPath = try file.absolutePath("model")
+      let encoderPath = try file.optionalAbsolutePath("encoder")
       let limits = try ImageOwnerLimits(file)
       let rules = try file.tables("rules").map { try CollectionRule($0) }
       let pseudonymises = try file.boolean("pseudonymise", default: true)
@@ -55,13 +55,12 @@ struct ImageOwnerCommand: AsyncParsableCommand {
       return NodeDaemon(
         .imageOwner, settings,
         loading: {
-          let model = try HashModel(path: modelPath)
+          let models = try ModelSource(modelPath: modelPath, encoderPath: encoderPath)
           try ReaderPool.check()
-          return (model, "model \(model.version), codes of \(model.codeBits) bits")
+          return (models, models.summary)
         }
-      ) { node, router, model in
+      ) { node, router, models in
         let (leader, anyMaster) = node.clients(of: masters)
-        let models = ModelSource(model)
         let follower = try await ModelFollower(node, models: models, configuredPath: modelPath)
         let readers = ReaderPool(workers: limits.workers, logger: node.logger)
         // The command line and the gateway send four files at a time.
@@ -75,13 +74,11 @@ struct ImageOwnerCommand: AsyncParsableCommand {
           inputs: inputs,
           audit: node.audit, logger: node.logger)
         owner.register(in: &router)
-        let training = try trainingSettings.map {
-          try SiteTraining(
-            $0, owner: owner, identity: node.certificates.identity,
-            coordinator: node.keyControlChannel())
-        }
-        SiteTraining.register(training, in: &router)
-        follower.register(in: &router) { try await training?.evaluate(modelPath: $0) }
+        let training = try SiteTraining(
+          trainingSettings, owner: owner, identity: node.certificates.identity,
+          coordinator: node.keyControlChannel())
+        training.register(in: &router)
+        follower.register(in: &router) { try await training.evaluate(modelPath: $0) }
         return OwnerServices(owner: owner, training: training, follower: follower, readers: readers)
       }
     }
@@ -91,7 +88,7 @@ struct ImageOwnerCommand: AsyncParsableCommand {
 
 private struct OwnerServices: NodeService {
   let owner: ImageOwner
-  let training: SiteTraining?
+  let training: SiteTraining
   let follower: ModelFollower
   let readers: ReaderPool
 
@@ -101,18 +98,18 @@ private struct OwnerServices: NodeService {
   func start() async {
     owner.start()
     follower.start()
-    await training?.start()
+    await training.start()
   }
 
   func stop() async {
-    await training?.stop()
+    await training.stop()
     await follower.stop()
     owner.stop()
   }
 
   func collect(into page: inout MetricsPage) async {
     readers.collect(into: &page)
-    await training?.collect(into: &page)
+    await training.collect(into: &page)
   }
 
   func purge(through logIndex: UInt64) async throws -> [String] {

@@ -6,7 +6,6 @@ import ImageUser
 import ModelRollout
 import PictureReading
 import RPC
-import Similarity
 
 @main
 struct ImageUserCommand: AsyncParsableCommand {
@@ -42,6 +41,7 @@ struct ImageUserCommand: AsyncParsableCommand {
       let settings = try CommonConfiguration(file)
       let masters = try file.masters(isRequired: true)
       let modelPath = try file.absolutePath("model")
+      let encoderPath = try file.optionalAbsolutePath("encoder")
       let limits = try ImageUserLimits(file)
       let summaryLabels = Set(try file.has("summary_labels") ? file.strings("summary_labels") : [])
       let web = try WebSettings.read(file)
@@ -49,16 +49,15 @@ struct ImageUserCommand: AsyncParsableCommand {
       return NodeDaemon(
         .imageUser, settings,
         loading: {
-          let model = try HashModel(path: modelPath)
+          let models = try ModelSource(modelPath: modelPath, encoderPath: encoderPath)
           try ReaderPool.check()
-          return (model, "model \(model.version), codes of \(model.codeBits) bits")
+          return (models, models.summary)
         }
-      ) { node, router, model in
+      ) { node, router, models in
         let (leader, anyMaster) = node.clients(of: masters)
-        let models = ModelSource(model)
         let follower = try await ModelFollower(node, models: models, configuredPath: modelPath)
         let readers = ReaderPool(workers: limits.workers, logger: node.logger)
-        await readers.prepare(1, with: models.set.searched)
+        await readers.prepare(1, with: models.set.searched, encoder: models.set.encoder)
         let user = ImageUser(
           identity: node.identity,
           certificateExpiresAtMilliseconds: {

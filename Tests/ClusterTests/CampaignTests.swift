@@ -76,11 +76,7 @@ extension TestCluster {
     try directory.write(
       file, text: directory.text(file) + "[training]\npictures = \"\(directory.path(owner))\"\n")
     try await restart(owner)
-    let settings = try directory.text("dev/cli.toml")
-      .replacing(address("mo-1"), with: address(owner)).replacing("mo-1", with: owner)
-    let person = Person(
-      cluster: self, config: try directory.write("\(owner).toml", text: settings),
-      stateDirectory: admin.stateDirectory)
+    let person = try administrator(of: owner)
     let offer = try await person.lines("federation", "show", "t")[0]
     try await person.lines("federation", "accept", "t", "--code", offer["code"]?.text ?? "")
     return person

@@ -42,6 +42,15 @@ extension TestCluster {
       cluster: self, config: directory.path("dev/cli.toml"), stateDirectory: state("operator-1"))
   }
 
+  /// The same person, who calls another owner.
+  func administrator(of owner: String) throws -> Person {
+    let settings = try directory.text("dev/cli.toml")
+      .replacing(address("mo-1"), with: address(owner)).replacing("mo-1", with: owner)
+    return Person(
+      cluster: self, config: try directory.write("\(owner).toml", text: settings),
+      stateDirectory: admin.stateDirectory)
+  }
+
   /// Adds a person as the guide for officers does.
   func person(_ name: String, at site: String = "main", _ roles: String, settings: String = "")
     async throws -> Person

@@ -7,7 +7,7 @@ import Similarity
 /// The plaintext that an owner computes for pictures, before masking and sealing.
 struct PlainCodes {
   let codes: [UInt64]
-  /// The decrypted descriptors, and the middle region of each picture.
+  /// The decrypted descriptors.
   let descriptors: [[UInt8]]
   let bits: Int
   private let codeSpace: String
@@ -22,7 +22,6 @@ struct PlainCodes {
       let description = model.description(of: image)
       codes.append(description.code.bits)
       descriptors.append(description.descriptor.bytes)
-      descriptors.append(Array(PictureRegions(of: image).bytes[256..<320]))
     }
     (self.codes, self.descriptors) = (codes, descriptors)
   }

@@ -82,6 +82,7 @@ final class TestCluster: Sendable {
   ) async throws -> Outcome {
     var variables = environment
     variables["SFMEDIR_CONFIG"] = directory.path("dev/cli.toml")
+    variables["SFMEDIR_ENCODER"] = "none"
     return Outcome(
       try await runProgram(sfmedir, arguments + ["--json"], environment: variables))
   }
@@ -120,6 +121,7 @@ final class TestCluster: Sendable {
       "/bin/sh", ["-c", script],
       environment: [
         "PATH": "\(programs):/usr/bin:/bin", "SFMEDIR_CONFIG": directory.path("dev/cli.toml"),
+        "SFMEDIR_ENCODER": "none",
       ])
     return (ended.status, String(decoding: ended.output + ended.errors, as: UTF8.self))
   }

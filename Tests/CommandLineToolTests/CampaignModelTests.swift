@@ -48,15 +48,13 @@ import Testing
 
   @Test func aSuccessorInheritsFromTheModelThatTheTermsName() throws {
     let parameters = try model().firstParameters(parent: nil)
-    var first = try ModelFile(
+    let first = try ModelFile(
       safetensors: model().file(parameters: parameters, stage: 0, parent: nil))
-    first.metadata[ModelField.knownPictures] = "statistics"
     let parent = try first.encoded(precision: .single)
     let next = try model(beginsWith: "\"\(sha256(parent).hex)\"")
     #expect(try next.firstParameters(parent: parent) == parameters)
     let file = try ModelFile(
       safetensors: next.file(parameters: parameters, stage: 0, parent: parent))
-    #expect(file.metadata[ModelField.knownPictures] == "statistics")
     #expect(file.metadata[ModelField.codeSpace] == "space" && file.classes == ["a", "b"])
     #expect(file.ancestors.map(\.digest) == [sha256(parent).hex])
     #expect(throws: CommandFailure.self) {

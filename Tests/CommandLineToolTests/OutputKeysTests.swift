@@ -105,8 +105,8 @@ import Testing
     #expect(
       ClusterReport.line(of: daemon).keys == [
         "type", "role", "address", "state", "node", "version", "master", "model_version",
-        "code_space",
-        "image_key_version", "index_key_version", "certificate_expires_milliseconds", "problem",
+        "code_space", "encoder", "encoder_version", "images_to_embed", "image_key_version",
+        "index_key_version", "certificate_expires_milliseconds", "problem",
       ])
     var user = ClusterReport.Daemon(role: .imageUser, address: "h:1")
     user.status = NodeStatusReply()

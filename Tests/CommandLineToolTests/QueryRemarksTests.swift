@@ -20,33 +20,25 @@ import Testing
 
   @Test func eachProblemCausesAWarning() {
     let summary = Self.summary {
-      $0.remarks = [.unknownKind, .nearlyConstant, PictureRemark(rawValue: 99)]
+      $0.remarks = [.nothingAlike, .nearlyConstant, PictureRemark(rawValue: 99)]
       ($0.rankedImages, $0.unreadablePictures, $0.problem) = (7, 2, "no leader\u{1b}[2J")
     }
     let lines = QueryRemarks.warnings(summary, of: "a.png")
-    #expect(
-      lines[0]
-        == "a.png: the model does not know this kind of picture; search results may be less "
-        + "reliable"
-    )
+    #expect(lines[0].hasPrefix("a.png: nothing like it is stored"))
     #expect(lines[1].hasPrefix("a.png: almost a single shade of grey"))
     #expect(lines[2] == "the index is incomplete: only 7 of 10 images were compared")
     #expect(lines[3].hasPrefix("2 stored pictures could not be compared"))
     #expect(lines[4].hasPrefix("recently stored images may be missing: no leader"))
     #expect(lines.count == 5 && !lines.joined().contains("\u{1b}"))
     #expect(
-      summary.remarks.map(QueryRemarks.key) == ["unknown_kind", "nearly_constant", "remark_99"])
+      summary.remarks.map(QueryRemarks.key) == ["nothing_alike", "nearly_constant", "remark_99"])
   }
 
-  @Test func kindsWithDiagnosesByChanceAreNamed() {
+  @Test func theHeadIsNamed() {
     let note = "Similar in appearance; the disease may differ."
     #expect(QueryRemarks.note(Self.summary { _ in }) == note)
-    #expect(QueryRemarks.note(Self.summary { $0.kind = "tumour MRI" }) == note)
-    let text = QueryRemarks.note(
-      Self.summary { ($0.kind, $0.diagnosisByChance) = ("abdomen CT", true) })
-    #expect(
-      text == note
-        + " For abdomen CT, similar pictures do not share a diagnosis more often than others.")
+    let text = QueryRemarks.note(Self.summary { $0.head = HeadStatus(key: "grade\u{1b}") })
+    #expect(text.hasPrefix(note) && text.contains("label grade") && !text.contains("\u{1b}"))
   }
 
   @Test func uploadsReportPicturesThatAreHardToFind() {

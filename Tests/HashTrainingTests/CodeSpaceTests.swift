@@ -6,7 +6,7 @@ import Testing
 
 @Suite struct CodeSpaceTests {
   private static let list = """
-    {"name": "s-1", "diagnosis_by_chance": ["CT"], "classes": [
+    {"name": "s-1",  "classes": [
       {"name": "head: ill", "kind": "MRI", "pictures": ["a/ill", "b/ill"]},
       {"name": "head: well", "kind": "MRI", "pictures": ["a/well"]},
       {"name": "belly", "kind": "CT", "pictures": ["b/belly"]}
@@ -29,7 +29,7 @@ import Testing
 
   @Test func readsAListOfClasses() throws {
     let space = try Self.read(Self.list)
-    #expect(space.name == "s-1" && space.diagnosisByChance == ["CT"])
+    #expect(space.name == "s-1")
     #expect(space.classes.map(\.name) == ["head: ill", "head: well", "belly"])
     #expect(space.classes.map(\.kind) == ["MRI", "MRI", "CT"])
   }
@@ -47,9 +47,8 @@ import Testing
     #expect(try Self.reason("s-1", "S 1")?.contains("its name is 'S 1'") == true)
     #expect(try Self.reason("head: well", "belly") == "the class 'belly' is listed twice")
     #expect(try Self.reason("a/well", "b/ill") == "the pictures 'b/ill' belong to two classes")
-    #expect(try Self.reason("[\"CT\"]", "[\"PET\"]") == "no class is of the kind 'PET'")
     #expect(try Self.reason("classes", "groups")?.contains("not a list of classes") == true)
-    let single = #"{"name": "s", "diagnosis_by_chance": [], "classes": [{"name": "a", "#
+    let single = #"{"name": "s",  "classes": [{"name": "a", "#
     #expect(
       try Self.reason(Self.list, single + #""kind": "k", "pictures": []}]}"#)
         == "it has 1 classes, not 2 to 256")

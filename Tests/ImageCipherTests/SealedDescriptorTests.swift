@@ -14,7 +14,7 @@ struct SealedDescriptorTests {
     + "e31758428b01b3d8a8ea4982f56600f69cbf7468f6aded3a5c141b97adde70aa7a"
   /// The SHA-256 of the sealed regions.
   private static let goldenRegions =
-    "db4b0d5acfbb0ceb0f271e0e55536379ca01113d9cea36abb17a689e7cf536c6"
+    "e566481fd6f7f69ee77b940907207bd9f2bb6644561523272d9bb790e73bd13e"
 
   private static func place(
     _ last: UInt8 = 0xFF, frame: UInt32 = 2, codeSpace: String = "radiology-1"
@@ -43,7 +43,7 @@ struct SealedDescriptorTests {
     let (whole, regions) = (try Self.sealed(.whole), try Self.sealed(.regions))
     #expect(whole.hex == Self.goldenDescriptor)
     #expect(sha256(regions).hex == Self.goldenRegions)
-    #expect((whole.count, regions.count) == (113, 609))
+    #expect((whole.count, regions.count) == (113, 2145))
     let opener = DescriptorOpener { $2 == 7 ? Vector.key : nil }
     for (part, sealed) in [(Part.whole, whole), (.regions, regions)] {
       #expect(sealed.count == part.sealedBytes)
@@ -53,7 +53,8 @@ struct SealedDescriptorTests {
     }
   }
 
-  @Test(arguments: [Part.whole, .regions]) func itOpensInItsPlaceOnly(part: Part) throws {
+  @Test(arguments: [Part.whole, .regions, .embedding]) func itOpensInItsPlaceOnly(part: Part) throws
+  {
     let sealed = try Self.sealed(part)
     let place = try Self.place()
     #expect(Self.failure(sealed, part, of: place) == nil)
@@ -74,14 +75,16 @@ struct SealedDescriptorTests {
     let whole = try Self.sealed(.whole)
     let place = try Self.place()
     #expect(Self.failure(whole, .regions, of: place) == .wrongLength(bytes: 113))
-    #expect(Self.failure(try Self.sealed(.regions), .whole, of: place) == .wrongLength(bytes: 609))
+    #expect(Self.failure(try Self.sealed(.regions), .whole, of: place) == .wrongLength(bytes: 2145))
     let tags = SealedTags.seal(
       Vector.parabola(80), dataKey: Vector.key, entropy: SealedRecordTests.entropy)
     // Without the tags at the end, which cover different data.
     #expect(whole[17..<97] != tags[13..<93])
   }
 
-  @Test(arguments: [Part.whole, .regions]) func everyFlippedByteIsDetected(part: Part) throws {
+  @Test(arguments: [Part.whole, .regions, .embedding]) func everyFlippedByteIsDetected(part: Part)
+    throws
+  {
     let sealed = try Self.sealed(part)
     let place = try Self.place()
     for position in sealed.indices {

@@ -191,7 +191,7 @@ final class MemberFixture {
     let file = try ConfigurationFile(
       path: "c", text: "[training]\npictures = '/p'\nseed = '7'\nhours = '\(hours)'")
     let site = try TrainingSite(
-      settings: TrainingSettings(file, stateDirectory: folder.path)!, owner: owner.owner,
+      settings: TrainingSettings(file, stateDirectory: folder.path), owner: owner.owner,
       uploads: uploads,
       coordinator: owner.network.channel(
         to: servers[0].address, of: .keyControl, as: .imageOwner, "mo-1"),
@@ -200,7 +200,7 @@ final class MemberFixture {
     training = SiteTraining(site)
     await training.start()
     let served = try owner.network.serve(.imageOwner, "start-\(servers.count)") {
-      SiteTraining.register(training, in: &$0)
+      training.register(in: &$0)
     }
     servers.append(served.server)
     client = served.channel

@@ -36,7 +36,6 @@ import Testing
     for (id, file) in zip(ids, files) {
       let record = try await owner.record(id, .background())
       #expect(record.coding == Coding(sorting: models.map(\.origin)))
-      #expect(!record.pictures[0].sealedRegions.isEmpty)
       #expect(try RecordMatch(record, file: file, models: set, keys: owner.keys.ring) == .matches)
     }
     return done

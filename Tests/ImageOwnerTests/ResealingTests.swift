@@ -111,8 +111,11 @@ import Testing
     await fixture.stop()
   }
 
-  @Test func rewrappedImagesRegionsAndCodesNeedOnlyTheNewKeys() async throws {
+  @Test func rewrappedImagesEmbeddingsAndCodesNeedOnlyTheNewKeys() async throws {
     var ids = try await [store(0), store(1, into: "research")]
+    let encoder = try TestEncoder.model()
+    fixture.owner.models.replace(with: ModelSet(try TestImages.model(), encoder: encoder))
+    #expect(try await fixture.owner.recode(to: fixture.owner.models.set) == (2, 0))
     try await remove(ids[1])
     try await fixture.network.publish(
       TestImages.keys(imageVersions: 2, indexVersions: 2, older: .closed))
@@ -132,12 +135,17 @@ import Testing
       #expect(
         try found.pictures[0].codes[0].code
           == masker.current(model.description(of: image).code).code)
+      if index == 2 { continue }
       let place = SealedDescriptor.Place(
-        imageID: try #require(ImageID(id)), frame: 0, codeSpace: model.codeSpace)
-      let regions = try DescriptorOpener(keys).open(
-        found.pictures[0].sealedRegions, .regions, of: place, owner: "mo-1",
-        collection: found.collection)
-      #expect(regions == PictureRegions(of: image).bytes)
+        imageID: try #require(ImageID(id)), frame: 0, encoder: encoder.id)
+      let picture = found.pictures[0]
+      for (sealed, part) in [
+        (picture.sealedRegions, SealedDescriptor.Part.regions),
+        (picture.sealedEmbedding, .embedding),
+      ] {
+        _ = try DescriptorOpener(keys).open(
+          sealed, part, of: place, owner: "mo-1", collection: found.collection)
+      }
     }
     await fixture.stop()
   }

@@ -50,9 +50,6 @@ import Testing
     let text = try opener.open(
       picture.sealedDescriptor, .whole, of: place, owner: "mo-1", collection: "default")
     #expect(Array(text[..<64]) == model.description(of: image).descriptor.bytes)
-    let regions = try opener.open(
-      picture.sealedRegions, .regions, of: place, owner: "mo-1", collection: "default")
-    #expect(regions == PictureRegions(of: image).bytes)
   }
 
   @Test func tagsDescribeThePicture() throws {
@@ -97,7 +94,6 @@ import Testing
     let picture = try ImageDecoder.decode(file).image
     let description = model.description(of: picture)
     #expect(outside.firstRange(of: description.descriptor.bytes) == nil)
-    #expect(outside.firstRange(of: PictureRegions(of: picture).bytes[..<64]) == nil)
     let (plain, codes) = (description.code, sealed.record.pictures.flatMap(\.codes))
     #expect(codes.count == 1)
     #expect(codes[0].code != plain.bits)

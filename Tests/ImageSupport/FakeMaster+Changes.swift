@@ -114,7 +114,7 @@ extension FakeMaster {
       for picture in stored.record.pictures where !picture.sealedRegions.isEmpty {
         let regions = DescribedRegions(
           imageID: stored.record.imageID, frame: picture.frame,
-          codeSpace: picture.codes.first?.codeSpace ?? "", sealedRegions: picture.sealedRegions,
+          encoder: picture.encoder, sealedRegions: picture.sealedRegions,
           owner: stored.record.owner, collection: stored.record.collection)
         message.regions.append(regions)
       }

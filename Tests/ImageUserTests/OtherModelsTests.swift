@@ -73,14 +73,15 @@ import Testing
     let byCode = try await fixture.search(query) { $0.byCode = true }.results
     #expect(byCode.count == 3 && byCode.first?.imageID == onlyOld.bytes)
     let images = try (0..<4).map { try ImageDecoder.decode(TestImages.png($0)).image }
-    let analysed = try await fixture.user.analyse(query, region: nil, for: nil)
+    let analysed = try await fixture.user.analyse(query, .init(), previewSide: 0, for: nil)
     let matches = try await fixture.user.index.current(timeout: .seconds(300)).index
-      .pictures(meeting: Condition(SeriesFilter())).nearest(
-        9, oneFor: .picture, to: analysed.descriptor)
+      .pictures(meeting: Condition(SeriesFilter())).search(for: analysed.descriptor).nearest(
+        9, oneFor: .picture
+      ).matches
     for (index, id, model) in [(1, onlyOld, old), (2, both, new), (3, onlyNew, new)] {
       let stored = model.description(of: images[index]).descriptor
       let expected = model.query(for: images[0]).1.distance(to: stored)
-      #expect(matches.filter { $0.image == id }.map(\.distance) == [expected])
+      #expect(matches.filter { $0.image == id }.map(\.descriptorDistance) == [expected])
     }
     #expect(try await fixture.query(query).count == 3)
     #expect(fixture.network.audit.alarms.isEmpty)

@@ -1,9 +1,11 @@
 import Base
 import Enrollment
+import ImageEncoder
 import ImagePipeline
 import ImageTestSupport
 import Messages
 import RPC
+import TestSupport
 import Testing
 
 @testable import ImageUser
@@ -65,20 +67,35 @@ final class UserFixture: Sendable {
     return (fixture, ids)
   }
 
+  /// Uses an encoder from now on.
+  func use(_ encoder: EncoderModel?) async throws {
+    user.models.replace(with: ModelSet(try TestImages.model(), encoder: encoder))
+    await TestSupport.eventually {
+      let snapshot = await self.user.index.current(timeout: .seconds(300))
+      return snapshot.isComplete && snapshot.index.encoder == encoder?.id ?? 0
+    }
+  }
+
   /// Stores an image as an owner would.
   @discardableResult
   func store(
     _ bytes: [UInt8], name: String = "a.png", patient: String? = nil,
     labels: KeyValuePairs<String, String> = [:],
     keys: KeyRing = TestImages.keys(), owner: String = "mo-1", into collection: String = "default",
-    models: ModelSet? = nil, forge: (inout ImageRecord) throws -> Void = { _ in }
+    models: ModelSet? = nil, encoder: EncoderModel? = nil,
+    forge: (inout ImageRecord) async throws -> Void = { _ in }
   ) async throws -> ImageID {
     let sealer = ImageSealer(
       owner: owner, models: try models ?? ModelSet(TestImages.model()), keys: keys)
     let labels = [Label](labels) + [Label(key: "patient", value: patient ?? "")]
     var sealed = try sealer.seal(
       PlainImage(bytes: bytes, path: name, labels: labels), into: collection)
-    try forge(&sealed.record)
+    if let encoder {
+      sealed.record.pictures = try await RecordEmbedder(encoder: encoder, keys: keys).embedded(
+        sealed.record, frames: [0], from: sealed.bytes, by: user.readers
+      ).pictures
+    }
+    try await forge(&sealed.record)
     let channel = try network.masterChannel(as: .imageOwner, owner)
     defer { channel.close() }
     let call = try await channel.open(MasterCloudMethods.putImage, options)

@@ -96,7 +96,9 @@ struct ChangingState {
       LogCommand(command: .beginUpload(begin)), LogCommand(command: .commitUpload(commit)),
     ])
     images[record.imageID] = record.pictures.map {
-      SearchablePicture(frame: $0.frame, codes: $0.codes, sealedDescriptor: $0.sealedDescriptor)
+      SearchablePicture(
+        frame: $0.frame, codes: $0.codes, sealedDescriptor: $0.sealedDescriptor,
+        sealedEmbedding: $0.sealedEmbedding, encoder: $0.encoder)
     }
   }
 

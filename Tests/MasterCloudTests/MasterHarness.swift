@@ -345,7 +345,13 @@ extension SearchablePicture {
     (self.frame, self.codes) = (frame, codes)
     // The versions of the format and of the key.
     sealedDescriptor = [1, 0, 0, 0, 1] + entropy.bytes(108)
-    if hasRegions { sealedRegions = [1, 0, 0, 0, 1] + entropy.bytes(604) }
+    if hasRegions { embed(entropy) }
+  }
+
+  mutating func embed(_ entropy: SeededEntropy) {
+    encoder = 7
+    sealedEmbedding = [1, 0, 0, 0, 1] + entropy.bytes(796)
+    sealedRegions = [1, 0, 0, 0, 1] + entropy.bytes(2140)
   }
 }
 

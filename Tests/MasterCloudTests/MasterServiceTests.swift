@@ -276,7 +276,8 @@ import Testing
       { $0.record.pictures[0].sealedDescriptor[0] = 2 },
       { $0.record.pictures[0].sealedDescriptor.append(0) },
       { $0.record.pictures[0].sealedDescriptor = [1] },
-      { $0.record.pictures[0].sealedRegions = [UInt8](repeating: 1, count: 608) },
+      { $0.record.pictures[0].sealedRegions = [UInt8](repeating: 1, count: 2145) },
+      { $0.record.pictures[0].sealedEmbedding = [UInt8](repeating: 1, count: 801) },
       { $0.record.pictures += $0.record.pictures },
       { image in
         image.record.pictures = (0...64).map { frame in

@@ -36,7 +36,7 @@ import Testing
 
   @Test func regionsAreSentOnlyOnRequest() async throws {
     let harness = try await MasterHarness(slaves: 3)
-    var images = (1...25).map { Self.image($0, codes: Array(repeating: 0, count: 64)) }
+    var images = (1...25).map { Self.image($0, codes: Array(repeating: 0, count: 32)) }
     images.append(Self.image(26, codes: [1, 2], hasRegions: false))
     for image in images { _ = try await image.put(on: harness.owner) }
     var expected = images[3].record
@@ -56,7 +56,7 @@ import Testing
     #expect(found.map(\.imageID) == wanted.map(\.0))
     #expect(found.map(\.frame) == wanted.map(\.1.frame))
     #expect(found.map(\.sealedRegions) == wanted.map(\.1.sealedRegions))
-    #expect(found.allSatisfy { $0.codeSpace == "radiology-1" })
+    #expect(found.allSatisfy { $0.encoder == 7 })
     let delete = DeleteImageRequest(imageID: images[0].record.imageID)
     _ = try await harness.owner.delete(delete)
     #expect(try await Self.regions([delete.imageID], on: harness.user).isEmpty)

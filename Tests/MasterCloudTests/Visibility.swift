@@ -17,7 +17,7 @@ extension TestImage {
   init(_ seed: UInt64, in collection: String = "default") {
     self.init(seed: seed, bytes: 100)
     record.collection = collection
-    record.pictures[0].sealedRegions = [1, 0, 0, 0, 1] + SeededEntropy(seed: seed).bytes(604)
+    record.pictures[0].embed(SeededEntropy(seed: seed))
   }
 
   var id: [UInt8] { record.imageID }

@@ -102,7 +102,7 @@ import Testing
       outputs: Array(repeating: Float.nan.bitPattern, count: 16))
     let valid = ReaderReply(
       frameCount: 2, frames: [frame], preview: ReaderPreview(width: 1, height: 1))
-    #expect(try Reading(valid, preview: [255, 255], of: job).preview?.samples == [255])
+    #expect(try Reading(valid, bulk: [255, 255], of: job).preview?.samples == [255])
     let lies: [(inout ReaderReply) -> Void] = [
       { $0.frames = [] }, { $0.frames.append(frame) }, { $0.frames[0].index = 2 },
       { $0.frames[0].width = 0 }, { $0.frames[0].storedHeight = .max }, { $0.pixelDigest = [1] },
@@ -113,12 +113,12 @@ import Testing
       var reply = valid
       lie(&reply)
       #expect(throws: ReaderSocket.Failure.malformed) {
-        try Reading(reply, preview: [0, 0], of: job)
+        try Reading(reply, bulk: [0, 0], of: job)
       }
     }
     let text = ReaderReply(failure: "\u{1B}" + String(repeating: "a", count: 999))
     #expect(
-      try Reading(text, preview: [], of: job).failure
+      try Reading(text, bulk: [], of: job).failure
         == .damaged("?" + String(repeating: "a", count: 199)))
   }
 }

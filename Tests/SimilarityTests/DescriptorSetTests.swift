@@ -57,7 +57,7 @@ struct RandomDescriptors {
     #expect(matches.count == count)
     var expected = descriptors.enumerated().map { (query.distance(to: $1), $0) }
     expected.sort { $0 < $1 }
-    #expect(matches.map(\.distance) == expected.map(\.0))
+    #expect(matches.map(\.descriptorDistance) == expected.map(\.0))
     #expect(matches.map(\.image) == expected.map { RandomDescriptors.image($0.1) })
   }
 

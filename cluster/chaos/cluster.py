@@ -27,7 +27,9 @@ class Programs:
     def __init__(self, folder, checker, model):
         self.folder = pathlib.Path(folder)
         self.checker = checker and pathlib.Path(checker)
-        self.environment = {**os.environ, "NO_COLOR": "1", "SFMEDIR_MODEL": str(model)}
+        self.environment = {
+            "SFMEDIR_ENCODER": "none", **os.environ, "NO_COLOR": "1", "SFMEDIR_MODEL": str(model)
+        }
         for program in (self.checker, self["sfmedir"], self["sfmedir-mcs"]):
             if program and not os.access(program, os.X_OK):
                 raise ClusterFailed(

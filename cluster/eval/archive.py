@@ -32,7 +32,7 @@ def sfmedir(*words):
 
 def store(folder):
     """Returns the path of each image id."""
-    lines = sfmedir("upload", "--recursive", folder)
+    lines = sfmedir("upload", "--recursive", "--wait", folder)
     paths = {line["image_id"]: pathlib.Path(line["path"]) for line in lines if "image_id" in line}
     identical = 0
     for image, path in paths.items():
@@ -51,7 +51,7 @@ def describe_series(rows, paths):
 
 
 def search(rows, known, *options):
-    right = wanted = 0
+    right = wanted = first = lonely = 0
     for path, row in rows.items():
         if (row["modality"], row["region"]) != ("CT", "trunk"):
             continue
@@ -61,7 +61,17 @@ def search(rows, known, *options):
         others = [one for one in found if one.get("group") != row["group"]][:NEAREST]
         right += sum(all(one.get(key) == row[key] for key in KIND) for one in others)
         wanted += NEAREST
-    print(f"{' '.join(options) or 'default':10}  {wanted // NEAREST} queries: {right / wanted:.3f}")
+        own = next(line for line in lines if "rank" in line)
+        first += found[0].get("group") == row["group"]
+        lonely += "nothing_alike" in remarks(own["image_id"], options)
+    count = wanted // NEAREST
+    print(f"{' '.join(options) or 'default':10}  {count} queries: {right / wanted:.3f}; "
+          f"own patient first: {first / count:.2f}; nothing alike without it: {lonely / count:.2f}")
+
+
+def remarks(image, options):
+    """A stored image as a query is compared only with other patients."""
+    return [word for line in sfmedir("query", image, *options) for word in line.get("remarks", [])]
 
 
 def main(folder):

@@ -116,6 +116,16 @@ install_files() {
     debian/sfmedir-pacs/usr/share/doc/sfmedir-pacs
   install -D -m 644 "$repository/Models/default.safetensors" \
     debian/sfmedir-model/usr/share/sfmedir/models/default.safetensors
+  install_encoder debian/sfmedir-model/usr/share/sfmedir/models/encoder.safetensors
+}
+
+install_encoder() {
+  local file=${XDG_CACHE_HOME:-$HOME/.cache}/sfmedir/encoder.safetensors
+  if [ -e "$file" ] || "$programs/sfmedir" model fetch; then
+    install -m 644 "$file" "$1"
+  else
+    echo "WARNING: sfmedir-model has no encoder; see 'sfmedir model fetch --help'" >&2
+  fi
 }
 
 write_changelog

@@ -62,7 +62,7 @@ class Hospital:
         self._common = ""
 
     def start(self):
-        self.dev("up", "--pacs", "--slaves", "3")
+        self.dev("up", "--pacs", "--slaves", "3", "--encoder", "none")
         self.dev("kill", "gateway-1")
         text = (self.folder / "cluster/config/gateway-1.toml").read_text()
         self._common = text[: text.index("dicom_listen")]

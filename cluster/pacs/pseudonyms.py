@@ -141,7 +141,7 @@ def north(*arguments, **options):
 
 def start_sites(stack):
     stack.callback(sfmedir, "dev", "down", "--dir", "dev", check=False)
-    sfmedir("dev", "up", "--dir", "dev", "--slaves", "3", "--model",
+    sfmedir("dev", "up", "--dir", "dev", "--slaves", "3", "--encoder", "none", "--model",
             ROOT / "Models/default.safetensors")
     with socket.create_server(("127.0.0.1", 0)) as probe:
         address = f"127.0.0.1:{probe.getsockname()[1]}"

@@ -148,7 +148,7 @@ def main():
         folder = pathlib.Path(name)
         shutil.copy(ROOT / "Models/default.safetensors", folder)
         cluster = Cluster(folder)
-        cluster.run("dev up --model default.safetensors")
+        cluster.run("dev up --model default.safetensors --encoder none")
         try:
             upgrade_and_downgrade(cluster)
         finally:

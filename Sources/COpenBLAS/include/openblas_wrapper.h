@@ -16,3 +16,8 @@ void sfmedir_blas_set_thread_count(int count);
 // eigenvectors, one after the other; b is overwritten. Returns LAPACK's info: 0 for success, and a
 // negative number also if memory is missing.
 int sfmedir_symmetric_eigenvectors(int size, double *a, double *b, double *eigenvalues);
+
+// Solves a x = b for `count` vectors b, one after the other, and replaces them by the solutions. a
+// has size x size values, of which the lower triangle counts; it is overwritten. Returns LAPACK's
+// info: 0 for success, and more if a is not positive definite.
+int sfmedir_solve_positive(int size, int count, double *a, double *b);

@@ -34,13 +34,25 @@ typedef struct Sfmedir__V1__SlaveEntry Sfmedir__V1__SlaveEntry;
 typedef enum _Sfmedir__V1__PictureRemark {
   SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_UNSPECIFIED = 0,
   /*
-   * The model does not know this kind of picture. Searches for it are less reliable.
+   * The query is far from all stored pictures that it was compared with.
    */
-  SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_UNKNOWN_KIND = 1,
+  SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_NOTHING_ALIKE = 1,
   /*
    * The picture has nearly one grey value, so that all such pictures look similar.
    */
-  SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_NEARLY_CONSTANT = 2
+  SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_NEARLY_CONSTANT = 2,
+  /*
+   * Encoder and hash network disagree, as they do after an attack. The ranking is the robust one.
+   */
+  SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_MAY_BE_MANIPULATED = 3,
+  /*
+   * The user's daemon has no encoder, so only descriptors were compared.
+   */
+  SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_NO_ENCODER = 4,
+  /*
+   * Without embeddings the whole picture was compared, not the region.
+   */
+  SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_REGION_IGNORED = 5
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__PICTURE_REMARK)
 } Sfmedir__V1__PictureRemark;
 /*
@@ -131,10 +143,14 @@ struct  Sfmedir__V1__Coding
   ProtobufCMessage base;
   size_t n_origins;
   Sfmedir__V1__CodeOrigin **origins;
+  /*
+   * As in its pictures.
+   */
+  uint64_t encoder;
 };
 #define SFMEDIR__V1__CODING__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__coding__descriptor) \
-    , 0,NULL }
+    , 0,NULL, 0 }
 
 
 /*
@@ -158,21 +174,30 @@ struct  Sfmedir__V1__SearchablePicture
    */
   ProtobufCBinaryData sealed_descriptor;
   /*
-   * 609 bytes or none: the descriptors of nine regions. Masters return them only by FetchRegions.
+   * 2145 bytes or none: the patch tokens of a key slice. Masters return them only by FetchRegions.
    */
   ProtobufCBinaryData sealed_regions;
   /*
    * 113 bytes or none: like sealed_descriptor, for the space of the second code.
    */
   ProtobufCBinaryData second_descriptor;
+  /*
+   * 801 bytes for a key slice, else none (docs/formats/encoder.md).
+   */
+  ProtobufCBinaryData sealed_embedding;
+  /*
+   * The encoder for which the owner has chosen and embedded the key slices: the first 8 bytes of the
+   * SHA-256 of its file. 0: none yet.
+   */
+  uint64_t encoder;
 };
 #define SFMEDIR__V1__SEARCHABLE_PICTURE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__searchable_picture__descriptor) \
-    , 0, 0,NULL, {0,NULL}, {0,NULL}, {0,NULL} }
+    , 0, 0,NULL, {0,NULL}, {0,NULL}, {0,NULL}, {0,NULL}, 0 }
 
 
 /*
- * New codes and descriptors for the pictures of a stored image.
+ * New codes, descriptors or embeddings for the pictures of a stored image.
  */
 struct  Sfmedir__V1__RecodedImage
 {

@@ -165,6 +165,7 @@ struct  Sfmedir__V1__RoundRecord
   uint64_t loss;
   /*
    * Of the model with which the round began. Absent if no member has measured it.
+   * For a head they are the precision with it and without it.
    */
   Sfmedir__V1__HeldOutPrecision *clean;
   Sfmedir__V1__HeldOutPrecision *attacked;

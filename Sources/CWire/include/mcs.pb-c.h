@@ -390,14 +390,14 @@ struct  Sfmedir__V1__DescribedRegions
   ProtobufCMessage base;
   ProtobufCBinaryData image_id;
   uint32_t frame;
-  char *code_space;
+  uint64_t encoder;
   ProtobufCBinaryData sealed_regions;
   char *owner;
   char *collection;
 };
 #define SFMEDIR__V1__DESCRIBED_REGIONS__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__described_regions__descriptor) \
-    , {0,NULL}, 0, (char *)protobuf_c_empty_string, {0,NULL}, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
+    , {0,NULL}, 0, 0, {0,NULL}, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
 
 
 struct  Sfmedir__V1__ImageRegions

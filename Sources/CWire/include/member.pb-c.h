@@ -224,6 +224,10 @@ struct  Sfmedir__V1__MembershipStatus
   size_t n_rounds;
   Sfmedir__V1__MemberRound **rounds;
   /*
+   * For a head: the round in which this site has uploaded its sums, or 0.
+   */
+  uint32_t spent_round;
+  /*
    * The next fields describe the present moment, and are not stored.
    */
   char *step;
@@ -232,7 +236,7 @@ struct  Sfmedir__V1__MembershipStatus
 };
 #define SFMEDIR__V1__MEMBERSHIP_STATUS__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__membership_status__descriptor) \
-    , (char *)protobuf_c_empty_string, SFMEDIR__V1__PARTICIPATION__PARTICIPATION_UNSPECIFIED, (char *)protobuf_c_empty_string, 0, 0,NULL, NULL, NULL, 0,NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
+    , (char *)protobuf_c_empty_string, SFMEDIR__V1__PARTICIPATION__PARTICIPATION_UNSPECIFIED, (char *)protobuf_c_empty_string, 0, 0,NULL, NULL, NULL, 0,NULL, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
 
 
 /*

@@ -36,6 +36,7 @@ typedef struct Sfmedir__V1__WithholdReply Sfmedir__V1__WithholdReply;
 typedef struct Sfmedir__V1__ListOwnImagesRequest Sfmedir__V1__ListOwnImagesRequest;
 typedef struct Sfmedir__V1__OwnImage Sfmedir__V1__OwnImage;
 typedef struct Sfmedir__V1__ListOwnImagesReply Sfmedir__V1__ListOwnImagesReply;
+typedef struct Sfmedir__V1__HeadStatus Sfmedir__V1__HeadStatus;
 typedef struct Sfmedir__V1__NodeStatusReply Sfmedir__V1__NodeStatusReply;
 
 
@@ -138,10 +139,16 @@ struct  Sfmedir__V1__ImageTags
    * Not empty: why the object is never a result. Its record has no pictures.
    */
   char *no_case;
+  /*
+   * The next two choose key slices; 0: unknown. The place of the picture along its normal, in
+   * micrometres above -2^31.
+   */
+  uint32_t slice_position;
+  uint32_t frame_spacing_micrometres;
 };
 #define SFMEDIR__V1__IMAGE_TAGS__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__image_tags__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, {0,NULL}, 0,NULL, NULL, 0, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, {0,NULL}, 0,NULL, NULL, 0, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, 0, 0 }
 
 
 /*
@@ -460,6 +467,35 @@ struct  Sfmedir__V1__ListOwnImagesReply
     , 0,NULL, 0 }
 
 
+/*
+ * What a user's daemon has learned from the labels of one key (docs/design/heads.md).
+ */
+struct  Sfmedir__V1__HeadStatus
+{
+  ProtobufCMessage base;
+  char *key;
+  uint32_t classes;
+  uint64_t pictures;
+  /*
+   * The share of the same label among the nearest other patients, in a cross-validation by patient,
+   * in millionths.
+   */
+  uint32_t precision;
+  uint32_t precision_without;
+  /*
+   * Not empty: why searches do not use it.
+   */
+  char *obstacle;
+  /*
+   * Not empty: the campaign of several sites that has made it.
+   */
+  char *campaign;
+};
+#define SFMEDIR__V1__HEAD_STATUS__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__head_status__descriptor) \
+    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
+
+
 struct  Sfmedir__V1__NodeStatusReply
 {
   ProtobufCMessage base;
@@ -492,10 +528,24 @@ struct  Sfmedir__V1__NodeStatusReply
    * Why the index cannot be updated, or empty.
    */
   char *index_problem;
+  /*
+   * Both are empty if the daemon has no encoder.
+   */
+  char *encoder_name;
+  char *encoder_version;
+  /*
+   * The images that wait for this encoder: an owner's own, or those in a user's index.
+   */
+  uint64_t images_to_embed;
+  /*
+   * Only for a user's daemon.
+   */
+  size_t n_heads;
+  Sfmedir__V1__HeadStatus **heads;
 };
 #define SFMEDIR__V1__NODE_STATUS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__node_status_reply__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0,NULL }
 
 
 /* Sfmedir__V1__Label methods */
@@ -878,6 +928,25 @@ Sfmedir__V1__ListOwnImagesReply *
 void   sfmedir__v1__list_own_images_reply__free_unpacked
                      (Sfmedir__V1__ListOwnImagesReply *message,
                       ProtobufCAllocator *allocator);
+/* Sfmedir__V1__HeadStatus methods */
+void   sfmedir__v1__head_status__init
+                     (Sfmedir__V1__HeadStatus         *message);
+size_t sfmedir__v1__head_status__get_packed_size
+                     (const Sfmedir__V1__HeadStatus   *message);
+size_t sfmedir__v1__head_status__pack
+                     (const Sfmedir__V1__HeadStatus   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__head_status__pack_to_buffer
+                     (const Sfmedir__V1__HeadStatus   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__HeadStatus *
+       sfmedir__v1__head_status__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__head_status__free_unpacked
+                     (Sfmedir__V1__HeadStatus *message,
+                      ProtobufCAllocator *allocator);
 /* Sfmedir__V1__NodeStatusReply methods */
 void   sfmedir__v1__node_status_reply__init
                      (Sfmedir__V1__NodeStatusReply         *message);
@@ -958,6 +1027,9 @@ typedef void (*Sfmedir__V1__OwnImage_Closure)
                   void *closure_data);
 typedef void (*Sfmedir__V1__ListOwnImagesReply_Closure)
                  (const Sfmedir__V1__ListOwnImagesReply *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__HeadStatus_Closure)
+                 (const Sfmedir__V1__HeadStatus *message,
                   void *closure_data);
 typedef void (*Sfmedir__V1__NodeStatusReply_Closure)
                  (const Sfmedir__V1__NodeStatusReply *message,
@@ -1090,6 +1162,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__withhold_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_own_images_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__own_image__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_own_images_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__head_status__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor;
 extern const ProtobufCServiceDescriptor sfmedir__v1__image_owner__descriptor;
 

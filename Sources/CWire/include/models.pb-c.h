@@ -19,6 +19,7 @@ PROTOBUF_C__BEGIN_DECLS
 typedef struct Sfmedir__V1__SignedModelRecord Sfmedir__V1__SignedModelRecord;
 typedef struct Sfmedir__V1__ModelKeys Sfmedir__V1__ModelKeys;
 typedef struct Sfmedir__V1__RegisteredModel Sfmedir__V1__RegisteredModel;
+typedef struct Sfmedir__V1__SearchModel Sfmedir__V1__SearchModel;
 typedef struct Sfmedir__V1__ModelCatalog Sfmedir__V1__ModelCatalog;
 typedef struct Sfmedir__V1__ModelReport Sfmedir__V1__ModelReport;
 typedef struct Sfmedir__V1__FollowModelsReply Sfmedir__V1__FollowModelsReply;
@@ -38,6 +39,12 @@ typedef struct Sfmedir__V1__AcceptModelRequest Sfmedir__V1__AcceptModelRequest;
 
 /* --- enums --- */
 
+typedef enum _Sfmedir__V1__SearchModelKind {
+  SFMEDIR__V1__SEARCH_MODEL_KIND__SEARCH_MODEL_KIND_UNSPECIFIED = 0,
+  SFMEDIR__V1__SEARCH_MODEL_KIND__SEARCH_MODEL_KIND_ENCODER = 1,
+  SFMEDIR__V1__SEARCH_MODEL_KIND__SEARCH_MODEL_KIND_HEAD = 2
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__SEARCH_MODEL_KIND)
+} Sfmedir__V1__SearchModelKind;
 
 /* --- messages --- */
 
@@ -86,6 +93,27 @@ struct  Sfmedir__V1__RegisteredModel
 
 
 /*
+ * An encoder or a pooled head. Its file describes it, so it has no record.
+ */
+struct  Sfmedir__V1__SearchModel
+{
+  ProtobufCMessage base;
+  char *version;
+  Sfmedir__V1__SearchModelKind kind;
+  /*
+   * The name of an encoder, or the label key of a head.
+   */
+  char *name;
+  uint64_t size_bytes;
+  char *published_by;
+  uint64_t published_at_milliseconds;
+};
+#define SFMEDIR__V1__SEARCH_MODEL__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__search_model__descriptor) \
+    , (char *)protobuf_c_empty_string, SFMEDIR__V1__SEARCH_MODEL_KIND__SEARCH_MODEL_KIND_UNSPECIFIED, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, 0 }
+
+
+/*
  * The models of the cluster, and which of them daemons should use.
  */
 struct  Sfmedir__V1__ModelCatalog
@@ -107,10 +135,17 @@ struct  Sfmedir__V1__ModelCatalog
   char **activated;
   size_t n_retired_spaces;
   char **retired_spaces;
+  size_t n_search_models;
+  Sfmedir__V1__SearchModel **search_models;
+  /*
+   * In the order of their activation. The last encoder is current, and the last head of each key.
+   */
+  size_t n_activated_search_models;
+  char **activated_search_models;
 };
 #define SFMEDIR__V1__MODEL_CATALOG__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__model_catalog__descriptor) \
-    , 0, 0,NULL, 0,NULL, 0,NULL }
+    , 0, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL }
 
 
 /*
@@ -145,10 +180,16 @@ struct  Sfmedir__V1__ModelReport
    */
   uint64_t images_without_code;
   char *problem;
+  /*
+   * The first 16 digits of the versions of the encoder and of the pooled heads in use.
+   */
+  size_t n_search_models;
+  char **search_models;
+  uint64_t images_to_embed;
 };
 #define SFMEDIR__V1__MODEL_REPORT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__model_report__descriptor) \
-    , 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0,NULL, 0, 0, 0, (char *)protobuf_c_empty_string }
+    , 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0,NULL, 0, 0, 0, (char *)protobuf_c_empty_string, 0,NULL, 0 }
 
 
 struct  Sfmedir__V1__FollowModelsReply
@@ -208,10 +249,14 @@ struct  Sfmedir__V1__PublishModelHeader
    * JSON. The registry sets generation and time.
    */
   ProtobufCBinaryData record;
+  /*
+   * Instead of a record. The reply has only the version then.
+   */
+  Sfmedir__V1__SearchModel *search_model;
 };
 #define SFMEDIR__V1__PUBLISH_MODEL_HEADER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__publish_model_header__descriptor) \
-    , {0,NULL} }
+    , {0,NULL}, NULL }
 
 
 struct  Sfmedir__V1__ActivateModelRequest
@@ -295,10 +340,15 @@ struct  Sfmedir__V1__ModelOffer
    * The model that the daemon uses now.
    */
   char *version_in_use;
+  /*
+   * Instead of both, for an encoder or a head: its entry, and what the daemon has found in the file.
+   */
+  Sfmedir__V1__SearchModel *search_model;
+  char *description;
 };
 #define SFMEDIR__V1__MODEL_OFFER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__model_offer__descriptor) \
-    , {0,NULL}, (char *)protobuf_c_empty_string }
+    , {0,NULL}, (char *)protobuf_c_empty_string, NULL, (char *)protobuf_c_empty_string }
 
 
 struct  Sfmedir__V1__SiteModelFigures
@@ -386,6 +436,25 @@ Sfmedir__V1__RegisteredModel *
                       const uint8_t       *data);
 void   sfmedir__v1__registered_model__free_unpacked
                      (Sfmedir__V1__RegisteredModel *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__SearchModel methods */
+void   sfmedir__v1__search_model__init
+                     (Sfmedir__V1__SearchModel         *message);
+size_t sfmedir__v1__search_model__get_packed_size
+                     (const Sfmedir__V1__SearchModel   *message);
+size_t sfmedir__v1__search_model__pack
+                     (const Sfmedir__V1__SearchModel   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__search_model__pack_to_buffer
+                     (const Sfmedir__V1__SearchModel   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__SearchModel *
+       sfmedir__v1__search_model__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__search_model__free_unpacked
+                     (Sfmedir__V1__SearchModel *message,
                       ProtobufCAllocator *allocator);
 /* Sfmedir__V1__ModelCatalog methods */
 void   sfmedir__v1__model_catalog__init
@@ -683,6 +752,9 @@ typedef void (*Sfmedir__V1__ModelKeys_Closure)
 typedef void (*Sfmedir__V1__RegisteredModel_Closure)
                  (const Sfmedir__V1__RegisteredModel *message,
                   void *closure_data);
+typedef void (*Sfmedir__V1__SearchModel_Closure)
+                 (const Sfmedir__V1__SearchModel *message,
+                  void *closure_data);
 typedef void (*Sfmedir__V1__ModelCatalog_Closure)
                  (const Sfmedir__V1__ModelCatalog *message,
                   void *closure_data);
@@ -866,9 +938,11 @@ void sfmedir__v1__site_models__accept_model(ProtobufCService *service,
 
 /* --- descriptors --- */
 
+extern const ProtobufCEnumDescriptor    sfmedir__v1__search_model_kind__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__signed_model_record__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__model_keys__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__registered_model__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__search_model__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__model_catalog__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__model_report__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__follow_models_reply__descriptor;

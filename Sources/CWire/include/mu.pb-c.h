@@ -294,6 +294,18 @@ struct  Sfmedir__V1__QueryImagesHeader
    * The summary and each result have a preview.
    */
   protobuf_c_boolean with_previews;
+  /*
+   * Rank by descriptors alone, which resists manipulated queries.
+   */
+  protobuf_c_boolean robust;
+  /*
+   * Without both, the daemon chooses a head by the query.
+   */
+  protobuf_c_boolean without_head;
+  /*
+   * A label key.
+   */
+  char *head;
   Sfmedir__V1__QueryImagesHeader__StoredCase stored_case;
   union {
     ProtobufCBinaryData image_id;
@@ -305,7 +317,7 @@ struct  Sfmedir__V1__QueryImagesHeader
 };
 #define SFMEDIR__V1__QUERY_IMAGES_HEADER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__query_images_header__descriptor) \
-    , 0, 0, 0, 0, 0, NULL, 0, NULL, 0, 0, 0, SFMEDIR__V1__QUERY_IMAGES_HEADER__STORED__NOT_SET, {0} }
+    , 0, 0, 0, 0, 0, NULL, 0, NULL, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, SFMEDIR__V1__QUERY_IMAGES_HEADER__STORED__NOT_SET, {0} }
 
 
 /*
@@ -321,13 +333,13 @@ struct  Sfmedir__V1__QuerySummary
   size_t n_remarks;
   Sfmedir__V1__PictureRemark *remarks;
   /*
-   * The kind of the picture according to the model, or empty if the model does not know it.
+   * The head that has ranked the results. Absent if none has.
    */
-  char *kind;
+  Sfmedir__V1__HeadStatus *head;
   /*
-   * For this kind, similar pictures have the same diagnosis no more often than random ones.
+   * The ranked images that wait for their embedding, and were compared by their descriptors.
    */
-  protobuf_c_boolean diagnosis_by_chance;
+  uint64_t images_to_embed;
   /*
    * The number of ranked images and of stored ones. Fewer are ranked while the index is being
    * filled.
@@ -351,10 +363,14 @@ struct  Sfmedir__V1__QuerySummary
    */
   Sfmedir__V1__ImageTags *query;
   Sfmedir__V1__Preview *preview;
+  /*
+   * The name of the encoder. Empty if the ranking has used none.
+   */
+  char *encoder;
 };
 #define SFMEDIR__V1__QUERY_SUMMARY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__query_summary__descriptor) \
-    , 0, 0,NULL, (char *)protobuf_c_empty_string, 0, 0, 0, 0, (char *)protobuf_c_empty_string, NULL, NULL, NULL }
+    , 0, 0,NULL, NULL, 0, 0, 0, 0, (char *)protobuf_c_empty_string, NULL, NULL, NULL, (char *)protobuf_c_empty_string }
 
 
 typedef enum {

@@ -28,7 +28,8 @@ typedef struct Sfmedir__V1__ReaderReply Sfmedir__V1__ReaderReply;
  */
 typedef enum _Sfmedir__V1__FrameChoice {
   /*
-   * The bulk is a model file. The reader keeps it, and forgets the models that are not named.
+   * The bulk is a model file. The reader keeps it, and forgets the models that are not named, or
+   * its former encoder.
    */
   SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_UNSPECIFIED = 0,
   /*
@@ -40,7 +41,11 @@ typedef enum _Sfmedir__V1__FrameChoice {
   /*
    * The bulk is the canvases of the listed frames.
    */
-  SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_CANVASES = 4
+  SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_CANVASES = 4,
+  /*
+   * The bulk is one input of the encoder. That of the reply is its tokens, as float32 values.
+   */
+  SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_ENCODER_INPUT = 5
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__FRAME_CHOICE)
 } Sfmedir__V1__FrameChoice;
 
@@ -67,10 +72,18 @@ struct  Sfmedir__V1__ReaderRequest
    * Not 0: the reply's bulk is the first frame for people, fitted into a square of this side.
    */
   uint32_t preview_side;
+  /*
+   * The reply's bulk begins with the encoder's input for each frame.
+   */
+  protobuf_c_boolean with_encoder_inputs;
+  /*
+   * The version of the encoder that is sent or runs.
+   */
+  char *encoder;
 };
 #define SFMEDIR__V1__READER_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__reader_request__descriptor) \
-    , SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_UNSPECIFIED, 0,NULL, 0,NULL, 0 }
+    , SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_UNSPECIFIED, 0,NULL, 0,NULL, 0, 0, (char *)protobuf_c_empty_string }
 
 
 struct  Sfmedir__V1__ReaderFrame
@@ -141,10 +154,14 @@ struct  Sfmedir__V1__ReaderReply
   size_t n_frames;
   Sfmedir__V1__ReaderFrame **frames;
   Sfmedir__V1__ReaderPreview *preview;
+  /*
+   * 0: unknown.
+   */
+  uint32_t frame_spacing_micrometres;
 };
 #define SFMEDIR__V1__READER_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__reader_reply__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0, (char *)protobuf_c_empty_string, {0,NULL}, 0,NULL, NULL }
+    , (char *)protobuf_c_empty_string, 0, 0, (char *)protobuf_c_empty_string, {0,NULL}, 0,NULL, NULL, 0 }
 
 
 /* Sfmedir__V1__ReaderRequest methods */

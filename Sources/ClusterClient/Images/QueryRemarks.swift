@@ -1,3 +1,4 @@
+import Base
 import ImagePipeline
 import Messages
 import Terminal
@@ -6,8 +7,17 @@ import Terminal
 package enum QueryRemarks {
   package static func text(_ remark: PictureRemark, of name: String) -> String? {
     switch remark {
-    case .unknownKind:
-      "\(name): the model does not know this kind of picture; search results may be less reliable"
+    case .nothingAlike:
+      "\(name): nothing like it is stored among the compared pictures; these are only the"
+        + " least different ones"
+    case .mayBeManipulated:
+      "\(name): the two networks disagree about it, as they do after a manipulation; the results"
+        + " are those of --robust"
+    case .noEncoder:
+      "the user's daemon has no working encoder, so the search is less accurate;"
+        + " see 'sfmedir model fetch --help'"
+    case .regionIgnored:
+      "the region was ignored, because the encoder was not used; the whole picture was compared"
     case .nearlyConstant:
       "\(name): almost a single shade of grey, so similar pictures cannot be told apart"
     default: nil
@@ -17,7 +27,10 @@ package enum QueryRemarks {
   /// The remark's name in `--json`.
   package static func key(_ remark: PictureRemark) -> String {
     switch remark {
-    case .unknownKind: "unknown_kind"
+    case .nothingAlike: "nothing_alike"
+    case .mayBeManipulated: "may_be_manipulated"
+    case .noEncoder: "no_encoder"
+    case .regionIgnored: "region_ignored"
     case .nearlyConstant: "nearly_constant"
     default: "remark_\(remark.rawValue)"
     }
@@ -34,6 +47,11 @@ package enum QueryRemarks {
         "the index is incomplete: only \(summary.rankedImages) of \(summary.storedImages) "
           + "images were compared"
       )
+    }
+    if summary.imagesToEmbed > 0 {
+      lines.append(
+        "\(Units.count(Int(clamping: summary.imagesToEmbed), "image")) without an embedding so far;"
+          + " the ranking improves when they have one")
     }
     if summary.unreadablePictures > 0 {
       lines.append(
@@ -56,9 +74,32 @@ package enum QueryRemarks {
 
   /// How to interpret the results.
   package static func note(_ summary: QuerySummary) -> String {
-    guard summary.diagnosisByChance, !summary.kind.isEmpty else { return appearanceOnly }
+    guard let head = summary.head else { return appearanceOnly }
     return appearanceOnly
-      + " For \(printable(summary.kind)), similar pictures do not share a diagnosis more "
-      + "often than others."
+      + " Ranked with what was learned from the label \(printable(head.key)); --no-head omits it."
+  }
+}
+
+extension HeadStatus {
+  package var text: String {
+    let figures = [precision, precisionWithout].map { Units.fixed(Double($0) / 1e6, digits: 2) }
+    let parts = [
+      campaign.isEmpty ? "" : "campaign \(campaign)",
+      classes < 2
+        ? ""
+        : "\(classes) classes, \(pictures) pictures,"
+          + " precision \(figures[0]) (\(figures[1]) without it)",
+      obstacle.isEmpty ? "in use" : "not used: \(obstacle)",
+    ]
+    return parts.filter { !$0.isEmpty }.joined(separator: "; ")
+  }
+
+  package var object: JSONObject {
+    [
+      "key": .string(key), "classes": JSONValue(classes), "pictures": JSONValue(pictures),
+      "precision": JSONValue(Double(precision) / 1e6),
+      "precision_without": JSONValue(Double(precisionWithout) / 1e6),
+      "obstacle": .string(obstacle), "campaign": .string(campaign),
+    ]
   }
 }

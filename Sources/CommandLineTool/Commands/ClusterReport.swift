@@ -197,8 +197,12 @@ struct ClusterReport: Sendable {
     if let leader = daemons.first(where: \.leads)?.consensus {
       VoterReport.printParity(of: leader, to: output)
     }
-    for daemon in daemons where daemon.role == .imageUser {
-      if let status = daemon.status { output.print(Self.indexText(status)) }
+    for daemon in daemons {
+      guard let status = daemon.status else { continue }
+      if daemon.role == .imageUser { output.print(Self.indexText(status)) }
+      if daemon.role.hasEncoder {
+        for line in status.searchLines { output.print(printable(line)) }
+      }
     }
     output.print(
       "your certificate is valid until \(Units.time(milliseconds: operatorExpiresMilliseconds))")
@@ -348,6 +352,7 @@ struct ClusterReport: Sendable {
       line["master"] = .string(status.master)
       line["model_version"] = .string(status.modelVersion)
       line["code_space"] = .string(status.codeSpace)
+      if daemon.role.hasEncoder { status.addSearchFacts(to: &line) }
       if daemon.role == .imageUser {
         line["indexed_images"] = JSONValue(status.indexedImages)
         line["stored_images"] = JSONValue(status.storedImages)

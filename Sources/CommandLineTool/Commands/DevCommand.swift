@@ -114,6 +114,12 @@ struct DevUpCommand: ToolCommand {
       valueName: "file"))
   var model: String?
 
+  @Option(
+    help: ArgumentHelp(
+      "The encoder, or 'none' (default: $SFMEDIR_ENCODER, else as by 'sfmedir model fetch').",
+      valueName: "file"))
+  var encoder: String?
+
   @Option(help: ArgumentHelp("Time limit for the daemons' start.", valueName: "seconds"))
   var wait = 60
 
@@ -161,6 +167,12 @@ struct DevUpCommand: ToolCommand {
       slaves: slaves, owners: owners, users: users, masters: masters, sharing: try sharing(),
       repair: repairSettings, model: model)
     settings.wantsGateway = pacs
+    settings.encoder =
+      try EncoderSource.chosenPath(option: encoder) ?? folder.loadPlan()?.encoderPath
+      ?? EncoderSource.standardPath
+    if settings.encoder == EncoderSource.standardPath {
+      try await EncoderSource.provideStandard(output)
+    }
     let (cluster, started, rows) = try await DevCluster.up(
       folder, settings: settings, waitSeconds: wait,
       logger: WarningLog.logger(output: output, verbose: dev.verbose)

@@ -24,6 +24,10 @@ struct QueryCommand: ToolCommand {
       alike. --region compares only a part of the picture, such as a finding. --by-code lets the \
       masters compare hash codes; the distance is then the number of different bits.
 
+      If stored pictures have labels, a head that was learned from them may improve the ranking; \
+      the reply names it. If a query looks manipulated, the command warns and ranks as with \
+      --robust: only by the network that was trained against attacks.
+
       --out writes the originals as RANK-sSIMILARITY-ID-NAME (with --by-code as \
       RANK-dDISTANCE-ID-NAME), byte for byte as their owners stored them. It never overwrites \
       other files. --montage draws the query and the results on one sheet.
@@ -41,8 +45,8 @@ struct QueryCommand: ToolCommand {
       with --by-code: distance), image_id, owner, frame (from 0), slice (from 1), slices, \
       modality, plane, patient, labels, file_name, format, width, height, frames, file_bytes, \
       dicom, with --out path, and error if the original is missing; then one {"type":"summary"} \
-      with results, problems, remarks, own_kind, kind, diagnosis_by_chance, ranked_images, \
-      stored_images, unreadable_pictures, index_problem, montage, seconds. With --open only one \
+      with results, problems, remarks, own_kind, encoder, head, ranked_images, stored_images, \
+      images_to_embed, unreadable_pictures, index_problem, montage, seconds. With --open only one \
       line {"type":"page"} with link, valid_seconds, cases.
 
       Exit codes: 0; 1 some originals are missing; 65 the query is not an image; see \
@@ -73,6 +77,15 @@ struct QueryCommand: ToolCommand {
 
   @Flag(help: "Compare hash codes on the masters, as in the paper.") var byCode = false
 
+  @Flag(help: "Rank without the encoder, which a manipulated query can mislead.") var robust = false
+
+  @Option(
+    help: ArgumentHelp(
+      "Rank with the head of this label (default: by the query).", valueName: "key"))
+  var head: String?
+
+  @Flag(help: "Rank without what was learned from labels.") var noHead = false
+
   @Flag(help: "List all series, including several of one patient.") var everySeries = false
 
   @Flag(help: "Also compare other modalities and planes.") var anyKind = false
@@ -101,6 +114,12 @@ struct QueryCommand: ToolCommand {
     if byCode, try chosenRegion() != nil {
       throw ValidationError("--by-code and --region exclude each other")
     }
+    if [byCode, robust, head != nil, noHead].count(where: { $0 }) > 1 {
+      throw ValidationError("--by-code, --robust, --head and --no-head exclude each other")
+    }
+    if robust, region != nil {
+      throw ValidationError("--region needs the encoder, which --robust omits")
+    }
     if byCode, everySeries || !filters.isEmpty {
       throw ValidationError(
         "--by-code compares all pictures; it takes no filter and no --every-series")
@@ -110,7 +129,7 @@ struct QueryCommand: ToolCommand {
         || age.milliseconds > 0
     {
       throw ValidationError(
-        "--open shows ten cases; only the region and filters can change its search")
+        "--open shows ten cases; only the region, filters and ranking can change its search")
     }
     _ = try chosenRegion()
     try (1...1000).check(count, of: "-k")
@@ -128,7 +147,8 @@ struct QueryCommand: ToolCommand {
       count: UInt32(count), withImages: out != nil, maximumAgeMilliseconds: age.milliseconds,
       byCode: byCode, region: try chosenRegion(), everySeries: everySeries,
       filter: filters.isEmpty ? nil : try filters.filter(), anyKind: anyKind,
-      frameNumber: UInt32(frame ?? 0), withPreviews: montage != nil)
+      frameNumber: UInt32(frame ?? 0), withPreviews: montage != nil, robust: robust,
+      withoutHead: noHead, head: head.map(Label.key) ?? "")
     let search = SimilarityQuery(
       channel: try cluster.imageUser(), timeouts: connection.timeouts, header)
     if open { return report(try await search.openPage(source), to: output) }
@@ -196,11 +216,12 @@ struct QueryCommand: ToolCommand {
       "type": "summary", "results": JSONValue(results.count),
       "problems": JSONValue(problems.count), "seconds": JSONValue(seconds),
       "remarks": .array(querySummary.remarks.map { .string(QueryRemarks.key($0)) }),
-      "kind": .string(querySummary.kind),
-      "diagnosis_by_chance": .bool(querySummary.diagnosisByChance),
     ]
     if !querySummary.byCode {
       summary["own_kind"] = .string(querySummary.ownKind?.kind ?? "")
+      summary["encoder"] = .string(querySummary.encoder)
+      summary["head"] = .string(querySummary.head?.key ?? "")
+      summary["images_to_embed"] = JSONValue(querySummary.imagesToEmbed)
       summary["ranked_images"] = JSONValue(querySummary.rankedImages)
       summary["stored_images"] = JSONValue(querySummary.storedImages)
       summary["unreadable_pictures"] = JSONValue(querySummary.unreadablePictures)

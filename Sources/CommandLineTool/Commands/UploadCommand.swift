@@ -14,13 +14,16 @@ struct UploadCommand: ToolCommand {
       Follows links. Images that are already stored are not sent again, so you can simply repeat \
       an interrupted upload.
 
+      Searches find a picture at once. They rank it better after the owner's daemon has embedded \
+      it in the background; --wait waits for that.
+
       EXAMPLE
         sfmedir upload scans/ --recursive --label cohort=2026-11
 
       JSON: a line {"type":"file"} for each file with path, status (stored, already_stored, \
       duplicate, not_an_image, skipped, failed, not_tried), bytes, image_id, sealed_bytes, \
-      shadow_bytes, remarks (unknown_kind, nearly_constant), duplicate_of, remark, error, advice, \
-      code, reason; then one {"type":"summary"} with files, stored, already_stored, duplicates, \
+      shadow_bytes, remarks (nearly_constant), duplicate_of, remark, error, advice, code, \
+      reason; then one {"type":"summary"} with files, stored, already_stored, duplicates, \
       not_images, skipped, failed, not_tried, bytes, sealed_bytes, shadow_bytes, seconds.
 
       Exit codes: 0 all images are stored; 1 some files failed or were not tried; 65 no file \
@@ -46,6 +49,8 @@ struct UploadCommand: ToolCommand {
     help: ArgumentHelp(
       "The collection for new images (default: the owner's rules, else 'default').",
       valueName: "name")) var collection: String?
+
+  @Flag(help: "Return only when the owner has embedded all its images.") var wait = false
 
   func validate() throws {
     guard !paths.isEmpty else { throw ValidationError("give at least one file or folder") }
@@ -97,6 +102,7 @@ struct UploadCommand: ToolCommand {
         "nothing was stored: \(printable(paths.joined(separator: ", "))) has no image to store",
         advice: "supported are \(ImageFormat.list) files; --json says why each file was skipped")
     }
+    if wait { try await EmbeddingWait(owner: try cluster.imageOwner(), output: output).run() }
     return report.allStored ? .success : report.onlyFailure?.status ?? .someFailed
   }
 }

@@ -50,10 +50,12 @@ struct CampaignStartCommand: ToolCommand {
     discussion: """
       The first round begins when all 'members' of the terms have accepted one another. If the \
       terms name none, it begins with 'sfmedir campaign resume'. The terms cannot change later. \
-      docs/design/federation.md lists their keys.
+      docs/design/federation.md lists their keys. Terms with the key 'head' take one round: \
+      the sites pool what their labels teach the search (docs/design/heads.md).
 
       EXAMPLE
         sfmedir campaign start cluster/train/terms.json
+        sfmedir campaign start cluster/train/head-terms.json
 
       JSON: one line {"type":"campaign"}, as in 'sfmedir campaign status'.
       """)
@@ -64,10 +66,13 @@ struct CampaignStartCommand: ToolCommand {
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let terms = try Terms(Files.contents(of: file, limitBytes: Terms.maximumBytes), of: file)
-    let model = try CampaignModel(terms)
+    let head = try HeadCampaign(terms)
+    let model = head == nil ? try CampaignModel(terms) : nil
     let cluster = try await connection.connect(output)
     let parent = try await terms.parent(in: cluster)
-    let bytes = ParameterBytes.encode(try model.firstParameters(parent: parent))
+    let bytes = ParameterBytes.encode(
+      try model?.firstParameters(parent: parent)
+        ?? Array(repeating: 0, count: head?.parameterCount ?? 0))
     let size = UInt64(bytes.count)
     do {
       let call = try await cluster.keyControl().open(

@@ -4,6 +4,7 @@ import Campaigns
 import ClusterClient
 import Messages
 import ModelCommands
+import ModelRollout
 import RPC
 import Terminal
 
@@ -13,7 +14,8 @@ struct CampaignExportCommand: ToolCommand {
     abstract: "Write the trained model and the draft of its record.",
     discussion: """
       Writes model.safetensors and record.json for 'sfmedir model publish'. For a stage that is \
-      not finished, the model lacks the newest round, which the members have not judged.
+      not finished, the model lacks the newest round, which the members have not judged. A \
+      campaign for a head writes head.safetensors, if the head has won their cross-validation.
 
       EXAMPLE
         sfmedir campaign export tumours-1 --out trained
@@ -46,6 +48,11 @@ struct CampaignExportCommand: ToolCommand {
         .badInput, "\(terms.name) has no \(stage == nil ? "finished" : "such") stage",
         advice: "choose one with --stage: \(names.joined(separator: ", "))")
     }
+    if let head = try HeadCampaign(terms) {
+      let moments = try await parameters(of: place, count: head.parameterCount, calls.cluster)
+      return try write(
+        head: head.file(moments: ParameterBytes.decode(moments) ?? [], campaign), output)
+    }
     let model = try CampaignModel(terms)
     let bytes = try await parameters(of: place, count: model.parameterCount, calls.cluster)
     let parent = try await terms.parent(in: calls.cluster)
@@ -67,6 +74,17 @@ struct CampaignExportCommand: ToolCommand {
     if terms.modelGoesTo == .consortium {
       output.print("the terms keep this model within the consortium")
     }
+    return .success
+  }
+
+  private func write(head file: [UInt8], _ output: Output) throws -> ExitStatus {
+    let (path, version) = ("\(out)/head.safetensors", sha256(file).hex)
+    let checked = try CheckedSearchModel(file: file)
+    try Files.createDirectories(out, mode: 0o700)
+    try Files.write(file, to: path, replacing: force)
+    output.emit(["type": "export", "path": .string(path), "version": .string(version)])
+    output.print(printable(checked?.summary ?? ""))
+    output.print("next: sfmedir model publish \(path)")
     return .success
   }
 

@@ -64,7 +64,7 @@ struct CampaignStatusCommand: ToolCommand {
     for round in campaign.rounds { output.emit(round.line) }
     if !campaign.rounds.isEmpty {
       output.print()
-      output.print(table(campaign.rounds.suffix(Self.shownRounds)))
+      output.print(table(campaign.rounds.suffix(Self.shownRounds), isForHead: terms.head != nil))
     }
     return .success
   }
@@ -82,11 +82,12 @@ struct CampaignStatusCommand: ToolCommand {
     return .success
   }
 
-  private func table(_ rounds: [RoundRecord]) -> Table {
+  private func table(_ rounds: [RoundRecord], isForHead: Bool) -> Table {
     func figure(_ precision: HeldOutPrecision?) -> String {
       precision.map { Units.fixed($0.value, digits: 3) } ?? "-"
     }
-    let numbers = ["members", "mAP@100", "attacked", "session"].map { Table.Column($0, .right) }
+    let figures = isForHead ? ["precision", "without head"] : ["mAP@100", "attacked"]
+    let numbers = (["members"] + figures + ["session"]).map { Table.Column($0, .right) }
     var table = Table([.init("round", .right), .init("outcome")] + numbers + [.init("remark")])
     for round in rounds {
       let objections = "\(round.objectors.joined(separator: ", ")) objected"

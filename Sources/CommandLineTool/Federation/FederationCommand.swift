@@ -11,8 +11,9 @@ struct FederationCommand: AsyncParsableCommand {
     commandName: "federation",
     abstract: "Let this site train a model together with other sites.",
     discussion: """
-      The pictures stay at this site. The commands call the owner's daemon, whose configuration \
-      needs the table [training].
+      The pictures stay at this site. The commands call the owner's daemon. To train a hash \
+      network, its configuration needs the table [training]. A head is learned from the labels of \
+      the stored pictures.
 
       EXAMPLE
         sfmedir federation check
@@ -265,7 +266,9 @@ extension SitePictures {
       return output.remark("this site cannot train yet: \(printable(obstacle))")
     }
     let speeds = epochsPerHour.map { Units.fixed($0, digits: $0 < 10 ? 1 : 0) }
-    output.print("epochs per hour: about \(speeds.joined(separator: ", then "))")
+    if !speeds.isEmpty {
+      output.print("epochs per hour: about \(speeds.joined(separator: ", then "))")
+    }
     if hasOneClass {
       output.remark(
         "warning: nearly all pictures are of one class, which pulls a model towards that class;"

@@ -17,7 +17,8 @@ struct ModelAcceptCommand: ToolCommand {
     discussion: """
       For an operator or officer of the site. The figures come from the held-out pictures of the \
       owner's [training], or from --data. The owner's and the user's daemon of your configuration \
-      store the acceptance, and switch when the model is activated.
+      store the acceptance, and switch when the model is activated. An encoder or a head is \
+      only described; 'sfmedir bench search --encoder' measures an encoder on your pictures.
 
       EXAMPLE
         sfmedir model accept 3f9c0a7be1d24c55
@@ -57,17 +58,25 @@ struct ModelAcceptCommand: ToolCommand {
       offers.append(
         try await call(daemon, SiteModelsMethods.offerModel, ModelVersionRequest(version: model)))
     }
-    let record = try ModelRecord(json: offers[0].record)
-    let seen = try await compare(record, with: offers[0].versionInUse, at: daemons[0], output)
+    var (version, seen) = (offers[0].searchModel?.version ?? "", offers[0].description)
+    if offers[0].searchModel == nil {
+      let record = try ModelRecord(json: offers[0].record)
+      version = record.model
+      seen = try await compare(record, with: offers[0].versionInUse, at: daemons[0], output)
+    } else {
+      output.print(printable("\(version.shortVersion): \(seen)"))
+    }
+    // Only users' daemons rank.
+    if offers[0].searchModel?.kind == .head { daemons = [(.imageUser, try cluster.imageUser())] }
     try confirm(output)
     for daemon in daemons {
       let report = try await call(
         daemon, SiteModelsMethods.acceptModel,
-        AcceptModelRequest(version: record.model, figures: seen))
-      let isInUse = report.version == record.model
+        AcceptModelRequest(version: version, figures: seen))
+      let isInUse = DaemonModels(report: report).uses(version)
       output.emit([
         "type": "accepted", "role": .string(daemon.role.rawValue),
-        "version": .string(record.model), "in_use": .bool(isInUse),
+        "version": .string(version), "in_use": .bool(isInUse),
       ])
       output.print(
         "\(daemon.role.profile.title): accepted, "

@@ -10,17 +10,18 @@ import Terminal
 struct ModelCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "model",
-    abstract: "Train, evaluate and roll out the network that makes hash codes.",
+    abstract: "Fetch, train, evaluate and roll out the networks of the search.",
     discussion: """
       An officer publishes and activates a model. The daemons of a site use it only after the \
       site has accepted it.
 
       EXAMPLE
+        sfmedir model fetch
         sfmedir model train --data tmri/ --split group --bits 16 --out run/
         sfmedir model eval run/adversarial-16.safetensors --data tmri/
         sfmedir model publish run/adversarial-16.safetensors --data tmri/
       """,
-    subcommands: LocalModelCommands.all + [
+    subcommands: [ModelFetchCommand.self] + LocalModelCommands.all + [
       ModelPublishCommand.self, ModelAcceptCommand.self, ModelActivateCommand.self,
       ModelRollbackCommand.self, ModelRetireCommand.self, ModelStatusCommand.self,
     ])
@@ -37,7 +38,23 @@ extension TrustCalls {
 extension DaemonModels {
   /// False if the daemon does not report.
   func hasNotAccepted(_ version: String) -> Bool {
-    report.map { $0.version != version && !$0.accepted.contains(version.shortVersion) } ?? false
+    report.map { !uses(version) && !$0.accepted.contains(version.shortVersion) } ?? false
+  }
+
+  func uses(_ version: String) -> Bool {
+    report.map { $0.version == version || $0.searchModels.contains(version.shortVersion) } ?? false
+  }
+}
+
+extension SearchModel {
+  var kindName: String { kind == .encoder ? "encoder" : "head" }
+  var title: String { printable("\(version.shortVersion) (\(kindName) \(name))") }
+
+  func line(_ type: String) -> JSONObject {
+    [
+      "type": .string(type), "version": .string(version), "kind": .string(kindName),
+      "name": .string(name),
+    ]
   }
 }
 

@@ -22,12 +22,14 @@ struct ModelPublishCommand: ToolCommand {
       return to it. If 'campaign export' has left record.json beside the file, it becomes part of \
       the signed record. Publishing a model again restores its file in the registry.
 
+      An encoder of 'model fetch' and a head of 'campaign export' need no --data.
+
       EXAMPLE
         sfmedir model publish export/model.safetensors --data public-test-set/
 
       JSON: \(FiguresTable.help); lines {"type":"exchange"} with version, forward_loss, \
       backward_loss, admitted; perhaps a line {"type":"lost_classes"} with classes; a last line \
-      {"type":"published"} with version, code_space, generation.
+      {"type":"published"} with version, and code_space and generation, or kind and name.
       """)
 
   @OptionGroup var outputOptions: OutputOptions
@@ -37,8 +39,10 @@ struct ModelPublishCommand: ToolCommand {
   @Argument(help: "The model file.", completion: .file(extensions: ["safetensors"]))
   var file: String
 
-  @Option(help: ArgumentHelp("The public test set.", valueName: "dir"), completion: .directory)
-  var data: String
+  @Option(
+    help: ArgumentHelp("The public test set, for a hash network.", valueName: "dir"),
+    completion: .directory)
+  var data: String?
 
   @Option(
     help: ArgumentHelp(
@@ -47,6 +51,28 @@ struct ModelPublishCommand: ToolCommand {
   var current: String?
 
   func execute(_ output: Output) async throws -> ExitStatus {
+    let bytes = try Files.contents(of: file, limitBytes: ModelCatalog.maximumFileBytes)
+    let checked: CheckedSearchModel?
+    do { checked = try CheckedSearchModel(file: bytes) } catch {
+      throw CommandFailure(.badInput, printable("\(file): \(error)"))
+    }
+    guard let checked else {
+      guard let data else { throw CommandFailure(.usage, "a hash network needs --data DIR") }
+      return try await publishNetwork(measuredOn: data, output)
+    }
+    let calls = try await connection.trustCalls(output)
+    try calls.cluster.require(.officer)
+    try await RegistryClient(calls.cluster.keyControl()).publish(bytes, as: checked.entry)
+    output.emit(checked.entry.line("published"))
+    output.print(printable(checked.summary))
+    output.print("published \(checked.entry.title)")
+    output.print(
+      "next: each site runs 'sfmedir model accept \(checked.entry.version.shortVersion)'")
+    return .success
+  }
+
+  private func publishNetwork(measuredOn data: String, _ output: Output) async throws -> ExitStatus
+  {
     let model = try await compute { try candidate(output) }
     let calls = try await connection.trustCalls(output)
     try calls.cluster.require(.officer)

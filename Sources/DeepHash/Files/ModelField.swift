@@ -10,8 +10,8 @@ public enum ModelField {
   public static let codeSpace = "code_space"
   /// Names of the classes in the training set, as JSON.
   public static let classes = "classes"
-  /// Statistics of the training pictures, as JSON.
-  public static let knownPictures = "known_pictures"
+  /// The number of each class in the code space, separated by commas.
+  public static let codewords = "codewords"
   public static let dataset = "dataset"
   public static let split = "protocol"
   public static let splitSeed = "split_seed"

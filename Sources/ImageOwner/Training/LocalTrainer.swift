@@ -57,6 +57,9 @@ actor LocalTrainer {
   }
 
   private func start() async throws {
+    guard site.settings.trainsNetworks else {
+      throw TrainingError.jobFailed("add [training] to the owner's configuration and restart it")
+    }
     try PrivateFile.makePrivateDirectory(setup.workFolder)
     process = site.startTrainer()
     // No pause yet: the child must first arrange to die with the daemon.

@@ -5,6 +5,7 @@ import Glibc
 import Logging
 import Messages
 import RPC
+import Similarity
 
 /// What a member knows about the present order. A restart may lose it.
 struct RoundWork {
@@ -96,7 +97,12 @@ extension Membership {
     setDeadline(view)
     defer { (work.pace, work.progress, work.mark) = (nil, nil, nil) }
     try await withThrowingTaskGroup(of: Void.self) { group in
-      group.addTask { try await self.train(order, offered, modelBytes: 4 * count) }
+      group.addTask {
+        guard let head = self.terms.head else {
+          return try await self.train(order, offered, modelBytes: 4 * count)
+        }
+        try await self.pool(head, order, offered, view)
+      }
       group.addTask { await self.waitForEnd(of: offered, after: view.sequence) }
       defer { group.cancelAll() }
       try await group.next()
@@ -158,11 +164,12 @@ extension Membership {
     try await trainer.run(request, bulk: model) { try await self.supervise($0) }
   }
 
-  private func train(_ order: Order, _ offered: CampaignOrder, modelBytes: Int) async throws {
-    _ = try supervise(nil)
+  private func commonModel(_ order: Order, _ offered: CampaignOrder, sizeBytes: Int) async throws
+    -> [UInt8]
+  {
     if work.model == nil {
       work.model = try await link.model(
-        CommonModelRequest(campaign: consent.campaign, round: work.round), sizeBytes: modelBytes)
+        CommonModelRequest(campaign: consent.campaign, round: work.round), sizeBytes: sizeBytes)
     }
     let model = work.model ?? []
     let digest = Order.digest(
@@ -170,6 +177,59 @@ extension Membership {
     guard digest == order.modelDigest else {
       throw TrainingError.badOrder("its digest is for another model, stage or position")
     }
+    return model
+  }
+
+  /// Contributes the sums for a head. In the closing order, validates the pooled sums instead.
+  private func pool(
+    _ head: Terms.Head, _ order: Order, _ offered: CampaignOrder, _ view: CampaignView
+  ) async throws {
+    let classes = terms.classes.count
+    let count = HeadSums.momentCount(classes: classes)
+    guard order.isClosing || order.parameters == count else {
+      throw TrainingError.badOrder("its sizes do not fit the terms")
+    }
+    // The sums would be the same again, so two rounds that differ by one member would reveal its
+    // own.
+    guard order.isClosing || record.spentRound == 0 else {
+      throw TrainingError.badOrder("this site gives its sums only once; start a new campaign")
+    }
+    let examples = try await HeadExamples(for: terms, head, at: site.owner)
+    guard examples.report.obstacle.isEmpty else {
+      throw TrainingError.jobFailed(examples.report.obstacle)
+    }
+    var pooled: HeadSums?
+    if order.isClosing {
+      let moments = ParameterBytes.decode(
+        try await commonModel(order, offered, sizeBytes: 4 * count))
+      let applied = view.rounds.last { $0.result == .applied } ?? RoundRecord()
+      pooled = HeadSums(
+        moments: moments ?? [], pictures: Int(UInt32(clamping: applied.weight)), classes: classes,
+        error: terms.roundingError(ofMembers: applied.counted.count))
+      guard pooled != nil else {
+        throw TrainingError.badOrder("its sums are not those of pictures")
+      }
+    }
+    let isCounted = view.rounds.contains {
+      $0.result == .applied && $0.round == record.spentRound && $0.counted.contains(site.name)
+    }
+    let (update, riders) = try await offload { [pooled] in
+      (
+        pooled == nil ? examples.moments : [],
+        examples.riders(validating: pooled, isCounted: isCounted)
+      )
+    }
+    if !offered.hasJudged {
+      try await link.call(
+        FederationMethods.judge, JudgeRequest(campaign: consent.campaign, round: work.round))
+    }
+    try step(.trained(update: update, riders: riders))
+    work.model = nil
+  }
+
+  private func train(_ order: Order, _ offered: CampaignOrder, modelBytes: Int) async throws {
+    _ = try supervise(nil)
+    let model = try await commonModel(order, offered, sizeBytes: modelBytes)
     let round = TrainerRound(
       terms: terms.bytes, seed: seed, number: order.round, stage: Int(offered.stage),
       position: Int(offered.position))
@@ -233,6 +293,10 @@ extension Membership {
     // A restarted coordinator asks again, but a hostile one must not fill the site's uplink.
     if prompt == work.answered { try await Task.sleep(for: .seconds(1)) }
     let actions = try step(.request(prompt))
+    if terms.head != nil, sum.stage == .uploaded, sum.order?.isClosing == false {
+      record.spentRound = work.round
+      try save()
+    }
     if let counted = sum.counted,
       record.rounds.last(where: { $0.round == work.round })?.signedSet != counted
     {

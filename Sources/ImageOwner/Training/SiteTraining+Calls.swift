@@ -6,25 +6,15 @@ import RPC
 
 /// The service `Member`, which `sfmedir federation` calls.
 extension SiteTraining {
-  /// - Parameter training: nil if the daemon does not train. The methods then say so.
-  public static func register(_ training: SiteTraining?, in router: inout Router) {
-    @Sendable func site() throws -> SiteTraining {
-      guard let training else {
-        throw CampaignOffer.refusal(
-          "this owner does not train; add [training] to its configuration and restart it",
-          "TrainingOff")
-      }
-      return training
-    }
-    router.unary(MemberMethods.showCampaigns) { request, _ in try await site().show(request.name) }
-    router.unary(MemberMethods.acceptCampaign) { try await site().accept($0, $1) }
-    router.unary(MemberMethods.leaveCampaign) { try await site().leave($0.name, $1) }
-    router.unary(MemberMethods.memberStatus) { request, _ in
-      try await site().status(of: request.name)
+  public nonisolated func register(in router: inout Router) {
+    router.unary(MemberMethods.showCampaigns) { request, _ in try await self.show(request.name) }
+    router.unary(MemberMethods.acceptCampaign) { try await self.accept($0, $1) }
+    router.unary(MemberMethods.leaveCampaign) { try await self.leave($0.name, $1) }
+    router.unary(MemberMethods.memberStatus) { request, _ in try await self.status(of: request.name)
     }
     router.unary(MemberMethods.checkPictures) { request, _ in
-      try await site().checkPictures(
-        for: request.name.isEmpty ? nil : site().offer(named: request.name).terms)
+      try await self.checkPictures(
+        for: request.name.isEmpty ? nil : self.offer(named: request.name).terms)
     }
   }
 
@@ -103,7 +93,9 @@ extension SiteTraining {
     let earlier = try records()
     var status = new
     let former = earlier.last { $0.consent?.campaign == consent.campaign }
-    status.rounds = former?.status?.rounds ?? []
+    (status.rounds, status.spentRound) = (
+      former?.status?.rounds ?? [], former?.status?.spentRound ?? 0
+    )
     // The newest record is the current one, even if the clock was set back.
     status.acceptedAtMilliseconds = max(
       site.clock.wallMilliseconds(), (earlier.last?.acceptedAt ?? 0) + 1)

@@ -73,8 +73,9 @@ public actor SiteTraining {
 
   // MARK: Jobs for people
 
-  /// Measures a model on the site's held-out pictures.
-  public func evaluate(modelPath: String) async throws -> SiteFigures {
+  /// Measures a model on the site's held-out pictures. Nil if it has none.
+  public func evaluate(modelPath: String) async throws -> SiteFigures? {
+    guard site.settings.trainsNetworks else { return nil }
     let file = try RegularFile.contents(of: modelPath, maximumBytes: 5 * Terms.maximumParameters)
     guard case .evaluated(let figures) = try await runOnce(.evaluate, bulk: file),
       [figures.clean, figures.attacked, figures.chance].allSatisfy((0.0...1.001).contains),
@@ -85,6 +86,11 @@ public actor SiteTraining {
   }
 
   func checkPictures(for terms: Terms?) async throws -> SitePictures {
+    if let terms, let head = terms.head {
+      let pass = try await checks.enter()
+      defer { pass.leave() }
+      return try await HeadExamples(for: terms, head, at: site.owner).report
+    }
     guard case .checked(let report) = try await runOnce(.check(terms: terms?.bytes)) else {
       throw TrainingError.unexpectedReply
     }

@@ -12,12 +12,13 @@ public struct TrainingSettings: Sendable {
   /// Has a folder for each accepted campaign, and those of the trainers.
   let folder: String
 
-  /// Nil if the file has no such table.
-  public init?(_ file: ConfigurationFile, stateDirectory: String) throws(ConfigurationError) {
-    guard file.has("training") else { return nil }
+  /// Without the table, a site takes part only in campaigns for heads.
+  public var trainsNetworks: Bool { !setup.pictures.isEmpty }
+
+  public init(_ file: ConfigurationFile, stateDirectory: String) throws(ConfigurationError) {
     let table = try file.table("training")
-    let pictures = try table.absolutePath("pictures")
-    guard !stateDirectory.pathParts.starts(with: pictures.pathParts) else {
+    let pictures = file.has("training") ? try table.absolutePath("pictures") : ""
+    guard pictures.isEmpty || !stateDirectory.pathParts.starts(with: pictures.pathParts) else {
       throw table.invalid("pictures", "contains state_directory, whose key the trainer could read")
     }
     let labels = try table.table("labels")

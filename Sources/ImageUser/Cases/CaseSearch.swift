@@ -6,7 +6,6 @@ import Imaging
 import Messages
 import PictureReading
 import RPC
-import Similarity
 
 /// A query and the most similar cases, each of another patient.
 struct CaseSearch: Sendable {
@@ -61,13 +60,16 @@ extension ImageUser {
     }
   }
 
-  /// - Parameter header: only its filter and its kind count.
+  /// - Parameter header: its filter, its kind and its way of ranking count.
   func findCases(
     like query: Query, _ header: QueryImagesHeader, _ context: CallContext
   ) async throws -> CaseSearch {
     let ranking = try await ranking(
       for: query,
-      QueryImagesHeader(count: Self.rankedPatients, filter: header.filter, anyKind: header.anyKind),
+      QueryImagesHeader(
+        count: Self.rankedPatients, region: header.region, filter: header.filter,
+        anyKind: header.anyKind, robust: header.robust, withoutHead: header.withoutHead,
+        head: header.head),
       context)
     var search = CaseSearch(query: query)
     var seen = CaseSearch.marks(
@@ -94,7 +96,7 @@ extension ImageUser {
     _ candidate: Ranking.Candidate, _ context: CallContext
   ) async throws -> CaseSearch.Case {
     // The query's own picture reveals its patient under any pseudonym.
-    let isQuery = Similarity.Likeness(distance: candidate.distance) == .samePicture
+    let isQuery = candidate.isCopy
     let opened = try await fetch(candidate.image, 0, withFile: !isQuery, context)
     defer { opened.memory?.leave() }
     var found = CaseSearch.Case(

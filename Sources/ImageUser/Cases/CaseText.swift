@@ -1,7 +1,6 @@
 import ImagePipeline
 import Imaging
 import Messages
-import Similarity
 
 /// The words that the summary picture and the page share.
 enum CaseText {
@@ -12,10 +11,6 @@ enum CaseText {
     parts.filter { !$0.isEmpty }
       .map { String(decoding: $0.utf8.prefix(maximumPartBytes), as: UTF8.self) }
       .joined(separator: separator)
-  }
-
-  static func likeness(_ candidate: Ranking.Candidate) -> String {
-    Messages.Likeness(Similarity.Likeness(distance: candidate.distance)).term
   }
 
   static func notes(_ summary: QuerySummary, cases: Int, hasGaps: Bool) -> [String] {
@@ -29,13 +24,16 @@ enum CaseText {
       let others = own.modalities.contains("") ? ", and with pictures that state no modality" : ""
       notes.append("Compared only with \(own.kind)\(others).")
     }
-    if summary.remarks.contains(.nearlyConstant) {
-      notes.append("The query is almost blank.")
-    } else if summary.remarks.contains(.unknownKind) {
-      notes.append("The model does not know this kind of picture.")
-    } else if summary.diagnosisByChance {
-      notes.append("For this kind of picture, diagnoses agree only by chance.")
-    }
+    let texts: [PictureRemark: String] = [
+      .nearlyConstant: "The query is almost blank.",
+      .mayBeManipulated: "The query may be manipulated.",
+      .nothingAlike: "No compared picture is like it.",
+      .regionIgnored: "The region was not compared.",
+      .noEncoder: "Less accurate: no encoder.",
+    ]
+    notes += summary.remarks.compactMap { texts[$0] }
+    if summary.imagesToEmbed > 0 { notes.append("New pictures were compared only roughly.") }
+    if let head = summary.head { notes.append("Ranked with the label \(head.key).") }
     if hasGaps || !summary.problem.isEmpty || summary.unreadablePictures > 0 {
       notes.append("Some cases were not available.")
     }

@@ -81,6 +81,6 @@ extension CaseSearch.Case {
     return CaseSheet.Card(
       image: mayShowName ? nil : thumbnail,
       title: "\(rank).  " + (title.isEmpty ? "No label" : String(title.prefix(64))),
-      note: CaseText.likeness(candidate), detail: CaseText.joined(dicom.kind, dicom.ageAndSex))
+      note: candidate.likeness.term, detail: CaseText.joined(dicom.kind, dicom.ageAndSex))
   }
 }

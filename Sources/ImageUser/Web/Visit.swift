@@ -4,7 +4,6 @@ import Imaging
 import Messages
 import Monitoring
 import RPC
-import Similarity
 
 /// The requests of a reader who is logged in.
 struct Visit: Sendable {
@@ -134,10 +133,10 @@ struct Visit: Sendable {
     var json: JSONObject = [
       "path": kept.path(of: kept.found), "own": .bool(site == user.site),
       "dicom": .bool(record.tags.dicom != nil),
-      "similarity": JSONValue(Similarity.Likeness.percent(distance: kept.candidate.distance)),
+      "similarity": JSONValue(kept.candidate.percent),
     ]
     let texts: KeyValuePairs<String, String> = [
-      "token": kept.token, "likeness": CaseText.likeness(kept.candidate), "site": site,
+      "token": kept.token, "likeness": kept.candidate.likeness.term, "site": site,
       "modality": dicom.modality, "body_part": dicom.bodyPart, "series": dicom.seriesDescription,
       "patient": dicom.ageAndSex, "date": dicom.studyDate,
       "code": labels[Label.diagnosis] ?? "", "system": labels[Label.system] ?? "",

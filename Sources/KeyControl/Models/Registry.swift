@@ -9,6 +9,7 @@ extension KeyStoreContents {
   static let modelKey = KeyID(KeyName(.model), 1)
   /// One officer must not be able to fill the key store, which revocations need.
   private static let maximumRecordBytes = 10 << 20
+  private static let maximumSearchModelBytes: UInt64 = 4 << 30
   /// An image has codes of at most this many spaces.
   private static let maximumLiveSpaces = 2
 
@@ -60,7 +61,37 @@ extension KeyStoreContents {
     return model
   }
 
+  /// Registers an encoder or a head. Each site's daemons check the file before they accept it.
+  mutating func publish(_ draft: SearchModel, by officer: String, at now: UInt64) throws {
+    if catalog.searchModels.contains(where: { $0.version == draft.version }) { return }
+    guard ModelRecord.isVersion(draft.version), catalog[draft.version] == nil,
+      [.encoder, .head].contains(draft.kind), (1...100).contains(draft.name.utf8.count)
+    else { throw RPCError(.invalidArgument, "the model needs a version, a kind and a short name") }
+    guard catalog.searchModels.count < ModelCatalog.maximumModels,
+      catalog.searchModels.reduce(draft.sizeBytes, { $0 + $1.sizeBytes })
+        <= Self.maximumSearchModelBytes
+    else { throw Self.refusal("RegistryFull", "the registry has no room for this model") }
+    var model = draft
+    (model.publishedBy, model.publishedAtMilliseconds) = (officer, now)
+    catalog.searchModels.append(model)
+    advanceCatalog(at: now)
+  }
+
+  /// The size of a published file.
+  func sizeBytes(of version: String) throws -> Int {
+    try searchModel(version).map { Int($0.sizeBytes) } ?? record(of: version).bytes
+  }
+
+  private func searchModel(_ version: String) -> SearchModel? {
+    catalog.searchModels.first { $0.version == version }
+  }
+
   mutating func activate(_ request: ActivateModelRequest, at now: UInt64) throws {
+    if let version = searchModel(request.version)?.version {
+      catalog.activatedSearchModels =
+        catalog.activatedSearchModels.filter { $0 != version } + [version]
+      return advanceCatalog(at: now)
+    }
     let new = try record(of: request.version)
     try checkIsLive(new.codeSpace)
     let lost = try new.lacks(catalog.current.map { try record(of: $0.version).classes } ?? [])
@@ -76,6 +107,10 @@ extension KeyStoreContents {
 
   /// Does nothing if `version` was rolled back before.
   mutating func rollBack(from version: String, at now: UInt64) throws {
+    if searchModel(version) != nil {
+      catalog.activatedSearchModels.removeAll { $0 == version }
+      return advanceCatalog(at: now)
+    }
     _ = try stored(version)
     guard catalog.activated.contains(version) else { return }
     guard catalog.activated.last == version else {

@@ -12,7 +12,7 @@ final class RegistryService: Sendable {
   /// By node, with the time on the monotonic clock.
   private let reports = Locked<[String: (report: ModelReport, at: UInt64)]>([:])
   private let transfers = AdmissionGate(
-    name: "transfers of models", places: 64, bytes: 4 * ModelRecord.maximumModelBytes,
+    name: "transfers of models", places: 64, bytes: 2 * ModelCatalog.maximumFileBytes,
     queueLimit: 256)
 
   private static let reportLifetimeNanoseconds: UInt64 = 60_000_000_000
@@ -73,9 +73,12 @@ final class RegistryService: Sendable {
   }
 
   private func follow(_ report: ModelReport, from node: Identity) throws -> FollowModelsReply {
-    guard report.accepted.count <= ModelCatalog.maximumModels,
-      (report.accepted + [report.version, report.secondVersion, report.codeSpace])
-        .allSatisfy({ $0.utf8.count <= 64 })
+    guard report.accepted.count <= 2 * ModelCatalog.maximumModels,
+      report.searchModels.count <= ModelCatalog.maximumModels,
+      (report.accepted + report.searchModels + [
+        report.version, report.secondVersion, report.codeSpace,
+      ])
+      .allSatisfy({ $0.utf8.count <= 64 })
     else { throw RPCError(.invalidArgument, "the report is too large") }
     var kept = report
     kept.problem = report.problem.shortened(toBytes: 300)
@@ -102,25 +105,34 @@ final class RegistryService: Sendable {
 
   private func publish(_ call: ServerCall<PublishModelHeader, RegisteredModel>) async throws {
     let (header, context) = (try await call.receiveMessage(), call.context)
-    let record = try await offload {
+    let record = try await offload { () -> ModelRecord? in
+      if header.searchModel != nil { return nil }
       do { return try ModelRecord(json: header.record) } catch {
         throw RPCError(.invalidArgument, "\(error)")
       }
     }
-    context.audit(detail: record.model)
+    let entry =
+      header.searchModel
+      ?? SearchModel(version: record?.model ?? "", sizeBytes: UInt64(record?.bytes ?? 0))
+    context.audit(detail: entry.version.shortened(toBytes: 64))
     let (file, pass) = try await call.receiveBulk(
-      count: UInt64(record.bytes), maximum: ModelRecord.maximumModelBytes, entering: transfers,
-      workBytes: record.bytes)
+      count: entry.sizeBytes, maximum: ModelCatalog.maximumFileBytes, entering: transfers,
+      workBytes: min(Int(clamping: entry.sizeBytes), ModelCatalog.maximumFileBytes))
     defer { pass.leave() }
-    guard try await offload({ sha256(file).hex }) == record.model else {
+    guard try await offload({ sha256(file).hex }) == entry.version else {
       throw RPCError(.invalidArgument, "the file does not have the digest in its record")
     }
     let model = try await service.change(context) { [self] contents, now in
-      let model = try contents.publish(record, by: context.identity.name, at: now)
+      var model = RegisteredModel(version: entry.version)
+      if let record {
+        model = try contents.publish(record, by: context.identity.name, at: now)
+      } else {
+        try contents.publish(entry, by: context.identity.name, at: now)
+      }
       // After the rules, so that a refused model leaves no file, and before the key store names it.
       try PrivateFile.makeDirectory(folder)
       try AtomicFile.removeTemporaryFiles(in: folder)
-      try PrivateFile.write(file, to: path(of: record))
+      try PrivateFile.write(file, to: path(of: entry.version))
       return model
     }
     try await call.send(model)
@@ -130,12 +142,14 @@ final class RegistryService: Sendable {
     _ version: String, _ context: CallContext, _ body: ([UInt8]) async throws -> Void
   ) async throws {
     context.audit(detail: version.shortened(toBytes: 64))
-    let record = try await transfers.run(for: context.caller) {
-      try await offload { [self] in try contents.record(of: version) }
+    let size = try await transfers.run(for: context.caller) {
+      try await offload { [self] in try contents.sizeBytes(of: version) }
     }
-    let pass = try await transfers.enter(sizeBytes: record.bytes, for: context.caller)
+    let pass = try await transfers.enter(sizeBytes: size, for: context.caller)
     defer { pass.leave() }
-    let file = try await offload { [self] in ModelRecord.file(at: path(of: record), of: version) }
+    let file = try await offload { [self] in
+      ModelRecord.file(at: path(of: version), of: version, maximumBytes: size)
+    }
     guard let file else {
       throw RPCError(
         .failedPrecondition,
@@ -145,5 +159,5 @@ final class RegistryService: Sendable {
     try await body(file)
   }
 
-  private func path(of record: ModelRecord) -> String { "\(folder)/\(record.model).safetensors" }
+  private func path(of version: String) -> String { "\(folder)/\(version).safetensors" }
 }

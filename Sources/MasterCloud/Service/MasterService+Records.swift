@@ -78,7 +78,7 @@ extension MasterService {
         let record = try await state.read { try $0.superseded(id) }
         return ListImagesReply(records: [record].compactMap { $0?.owner == owner ? $0 : nil })
       case .token(let token): selection.token = token
-      case .coding(let coding): selection.includes = { !$0.isRemoved && $0.coding == coding }
+      case .coding(let coding): selection.token = coding.token(of: owner)
       case .outdated:
         let keys = try await state.read { try $0.outdatedKeys(of: owner) }.filter {
           $0.name != .threshold

@@ -20,7 +20,7 @@ struct RecordParts {
     for var picture in record.pictures {
       if !picture.sealedRegions.isEmpty {
         let regions = DescribedRegions(
-          imageID: record.imageID, frame: picture.frame, codeSpace: picture.codeSpace,
+          imageID: record.imageID, frame: picture.frame, encoder: picture.encoder,
           sealedRegions: picture.sealedRegions, owner: record.owner, collection: record.collection)
         self.regions.regions.append(regions)
         picture.sealedRegions = []
@@ -31,11 +31,16 @@ struct RecordParts {
 }
 
 extension SearchablePicture {
-  /// The code space of the descriptor and the regions: that of the first code.
-  var codeSpace: String { codes.first?.codeSpace ?? "" }
-
   /// The versions of the collection's key that its sealed parts name after their format version.
   var keyVersions: [UInt32] {
-    [sealedDescriptor, secondDescriptor, sealedRegions].compactMap { UInt32(bigEndian: $0, at: 1) }
+    [sealedDescriptor, secondDescriptor, sealedRegions, sealedEmbedding].compactMap {
+      UInt32(bigEndian: $0, at: 1)
+    }
+  }
+
+  var withoutEmbedding: SearchablePicture {
+    SearchablePicture(
+      frame: frame, codes: codes, sealedDescriptor: sealedDescriptor,
+      secondDescriptor: secondDescriptor)
   }
 }

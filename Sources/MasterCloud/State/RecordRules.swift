@@ -6,7 +6,7 @@ import RPC
 /// Limits for the records of image owners, because the log, the index and every list carry a record
 /// for years.
 ///
-/// A valid record has less than 460 KB, so that its command fits the log.
+/// A valid record has less than 510 KB, so that its command fits the log.
 enum RecordRules {
   static let maximumTagsBytes = 64 << 10
   static let maximumWrappedKeyBytes = 256
@@ -14,7 +14,9 @@ enum RecordRules {
   static let maximumCodesOfPicture = 2
   static let descriptorVersion: UInt8 = 1
   static let descriptorBytes = 113
-  static let regionsBytes = 609
+  static let regionsBytes = 2145
+  static let embeddingBytes = 801
+  static let maximumKeySlices = 32
   static let patientTokenBytes = 16
   static let maximumIdentityBytes = 64 << 10
   static let maximumRejected = 10_000
@@ -91,6 +93,12 @@ enum RecordRules {
     guard Set(pictures.map(\.frame)).count == pictures.count else {
       throw RPCError(.invalidArgument, "two pictures have the same frame")
     }
+    guard pictures.count(where: { !$0.sealedEmbedding.isEmpty }) <= maximumKeySlices,
+      pictures.allSatisfy({ $0.encoder == pictures[0].encoder })
+    else {
+      throw RPCError(
+        .invalidArgument, "a record may have \(maximumKeySlices) embeddings, all of one encoder")
+    }
     for picture in pictures { try check(picture) }
   }
 
@@ -157,10 +165,12 @@ enum RecordRules {
           reason: "UnknownDescriptorVersion")
       }
     }
-    guard picture.sealedRegions.isEmpty || picture.sealedRegions.count == regionsBytes else {
+    let sizes = (picture.sealedEmbedding.count, picture.sealedRegions.count)
+    guard sizes == (0, 0) || sizes == (embeddingBytes, regionsBytes) && picture.encoder != 0 else {
       throw RPCError(
         .invalidArgument,
-        "sealed regions have \(regionsBytes) bytes, not \(picture.sealedRegions.count)")
+        "a key slice needs an encoder, an embedding of \(embeddingBytes) bytes and regions of"
+          + " \(regionsBytes), not \(sizes.0) and \(sizes.1)")
     }
   }
 

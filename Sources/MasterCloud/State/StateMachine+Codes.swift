@@ -2,7 +2,7 @@ import Enrollment
 import Messages
 import SQLite
 
-/// Re-coding: an owner replaces the codes and descriptors of its images.
+/// Re-coding: an owner replaces the codes, descriptors or embeddings of its images.
 extension StateMachine {
   func apply(_ set: SetCodes, at time: UInt64) throws(DatabaseError) -> Applied {
     for image in set.images {
@@ -26,7 +26,12 @@ extension StateMachine {
         continue
       }
       try delete(old)
-      try keepSuperseded(old.record, at: time)
+      // A first embedding replaces nothing, and a copy of each new record would double the state.
+      if old.record.pictures.map(\.withoutEmbedding) != image.pictures.map(\.withoutEmbedding)
+        || old.record.pictures.contains(where: { !$0.sealedEmbedding.isEmpty })
+      {
+        try keepSuperseded(old.record, at: time)
+      }
       try insert(new)
       changes.append(.resealed(new.record))
     }

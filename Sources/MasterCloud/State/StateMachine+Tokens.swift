@@ -1,3 +1,5 @@
+import Base
+import Enrollment
 import Messages
 import SQLite
 
@@ -22,7 +24,7 @@ extension StateMachine {
     let tokens = record.tokens ?? StudyTokens()
     let own = [
       record.patientToken, record.aliasToken, tokens.study, tokens.series, tokens.instance,
-      tokens.accession,
+      tokens.accession, record.isRemoved ? [] : record.coding.token(of: record.owner),
     ]
     return rows(own, .describes) + rows(tokens.rejected, .rejects)
   }
@@ -119,5 +121,13 @@ extension StateMachine {
     var applied = try setRemoval(of: restore.imageID, owner: restore.owner, to: 0)
     applied.replaced = replaced
     return applied
+  }
+}
+
+extension Coding {
+  /// Lets an owner find its new images without a scan of all records. Empty without codes.
+  func token(of owner: String) -> [UInt8] {
+    // One byte shorter than the tokens that owners choose, so that the two never collide.
+    origins.isEmpty ? [] : Array(sha256(encoded() + [0] + owner.utf8).prefix(15))
   }
 }

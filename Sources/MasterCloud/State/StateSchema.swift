@@ -6,7 +6,7 @@ struct StateSchema {
   private let database: Database
 
   /// The version of these tables. A state with any other version is refused.
-  static let version: Int64 = 9
+  static let version: Int64 = 10
 
   init(_ database: Database) { self.database = database }
 
@@ -36,13 +36,14 @@ struct StateSchema {
       record BLOB NOT NULL, encrypted_threshold BLOB NOT NULL, scheme TEXT NOT NULL,
       sealed_bytes INTEGER NOT NULL
     ) WITHOUT ROWID;
+    -- Large rows are in tables with row ids, because others waste most of an overflow page.
     -- removed_at is 0 unless the image is hidden and waits for its erasure.
     CREATE TABLE pictures (
       image_id BLOB PRIMARY KEY, removed_at INTEGER NOT NULL, record BLOB NOT NULL
-    ) WITHOUT ROWID;
+    );
     CREATE INDEX pictures_by_removal ON pictures (removed_at) WHERE removed_at > 0;
     -- Only images that have regions.
-    CREATE TABLE regions (image_id BLOB PRIMARY KEY, regions BLOB NOT NULL) WITHOUT ROWID;
+    CREATE TABLE regions (image_id BLOB PRIMARY KEY, regions BLOB NOT NULL);
     -- What pseudonymisation has removed from a file. Lists do not read it.
     CREATE TABLE remainders (image_id BLOB NOT NULL UNIQUE, remainder BLOB NOT NULL);
     -- The tokens of each record, removed ones too. purpose is a TokenPurpose.

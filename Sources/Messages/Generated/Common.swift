@@ -61,17 +61,20 @@ public struct CodeOrigin: WireMessage, Equatable {
 
 public struct Coding: WireMessage, Equatable {
   public var origins: [CodeOrigin] = []
+  public var encoder: UInt64 = 0
 
   public init() {}
   public init(
-    origins: [CodeOrigin] = []
+    origins: [CodeOrigin] = [], encoder: UInt64 = 0
   ) {
     self.origins = origins
+    self.encoder = encoder
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__Coding>) { sfmedir__v1__coding__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__Coding, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&origins, &c.origins, &c.n_origins)
+    try a.copy(&encoder, &c.encoder)
   }
 }
 
@@ -81,17 +84,22 @@ public struct SearchablePicture: WireMessage, Equatable {
   public var sealedDescriptor: [UInt8] = []
   public var sealedRegions: [UInt8] = []
   public var secondDescriptor: [UInt8] = []
+  public var sealedEmbedding: [UInt8] = []
+  public var encoder: UInt64 = 0
 
   public init() {}
   public init(
     frame: UInt32 = 0, codes: [MaskedCode] = [], sealedDescriptor: [UInt8] = [],
-    sealedRegions: [UInt8] = [], secondDescriptor: [UInt8] = []
+    sealedRegions: [UInt8] = [], secondDescriptor: [UInt8] = [], sealedEmbedding: [UInt8] = [],
+    encoder: UInt64 = 0
   ) {
     self.frame = frame
     self.codes = codes
     self.sealedDescriptor = sealedDescriptor
     self.sealedRegions = sealedRegions
     self.secondDescriptor = secondDescriptor
+    self.sealedEmbedding = sealedEmbedding
+    self.encoder = encoder
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SearchablePicture>) { sfmedir__v1__searchable_picture__init(c) }
@@ -101,6 +109,8 @@ public struct SearchablePicture: WireMessage, Equatable {
     try a.copy(&sealedDescriptor, &c.sealed_descriptor)
     try a.copy(&sealedRegions, &c.sealed_regions)
     try a.copy(&secondDescriptor, &c.second_descriptor)
+    try a.copy(&sealedEmbedding, &c.sealed_embedding)
+    try a.copy(&encoder, &c.encoder)
   }
 }
 

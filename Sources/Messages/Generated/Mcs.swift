@@ -345,19 +345,19 @@ public struct ReportResultsRequest: WireMessage, Equatable {
 public struct DescribedRegions: WireMessage, Equatable {
   public var imageID: [UInt8] = []
   public var frame: UInt32 = 0
-  public var codeSpace: String = ""
+  public var encoder: UInt64 = 0
   public var sealedRegions: [UInt8] = []
   public var owner: String = ""
   public var collection: String = ""
 
   public init() {}
   public init(
-    imageID: [UInt8] = [], frame: UInt32 = 0, codeSpace: String = "", sealedRegions: [UInt8] = [],
+    imageID: [UInt8] = [], frame: UInt32 = 0, encoder: UInt64 = 0, sealedRegions: [UInt8] = [],
     owner: String = "", collection: String = ""
   ) {
     self.imageID = imageID
     self.frame = frame
-    self.codeSpace = codeSpace
+    self.encoder = encoder
     self.sealedRegions = sealedRegions
     self.owner = owner
     self.collection = collection
@@ -367,7 +367,7 @@ public struct DescribedRegions: WireMessage, Equatable {
   public mutating func copyFields(_ c: inout Sfmedir__V1__DescribedRegions, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&imageID, &c.image_id)
     try a.copy(&frame, &c.frame)
-    try a.copy(&codeSpace, &c.code_space)
+    try a.copy(&encoder, &c.encoder)
     try a.copy(&sealedRegions, &c.sealed_regions)
     try a.copy(&owner, &c.owner)
     try a.copy(&collection, &c.collection)

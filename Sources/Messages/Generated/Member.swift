@@ -239,13 +239,14 @@ public struct MembershipStatus: WireMessage, Equatable {
   public var step: String = ""
   public var activity: String = ""
   public var problem: String = ""
+  public var spentRound: UInt32 = 0
 
   public init() {}
   public init(
     name: String = "", participation: Participation = Participation(rawValue: 0),
     acceptedBy: String = "", acceptedAtMilliseconds: UInt64 = 0, members: [String] = [],
     pictures: SitePictures? = nil, summary: CampaignSummary? = nil, rounds: [MemberRound] = [],
-    step: String = "", activity: String = "", problem: String = ""
+    step: String = "", activity: String = "", problem: String = "", spentRound: UInt32 = 0
   ) {
     self.name = name
     self.participation = participation
@@ -258,6 +259,7 @@ public struct MembershipStatus: WireMessage, Equatable {
     self.step = step
     self.activity = activity
     self.problem = problem
+    self.spentRound = spentRound
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__MembershipStatus>) { sfmedir__v1__membership_status__init(c) }
@@ -273,6 +275,7 @@ public struct MembershipStatus: WireMessage, Equatable {
     try a.copy(&step, &c.step)
     try a.copy(&activity, &c.activity)
     try a.copy(&problem, &c.problem)
+    try a.copy(&spentRound, &c.spent_round)
   }
 }
 

@@ -106,13 +106,16 @@ public struct ImageTags: WireMessage, Equatable {
   public var staysAtSite: String = ""
   public var burntInText: Bool = false
   public var noCase: String = ""
+  public var slicePosition: UInt32 = 0
+  public var frameSpacingMicrometres: UInt32 = 0
 
   public init() {}
   public init(
     fileName: String = "", format: String = "", width: UInt32 = 0, height: UInt32 = 0,
     frames: UInt32 = 0, fileBytes: UInt64 = 0, fileDigest: [UInt8] = [], labels: [Label] = [],
     dicom: DicomTags? = nil, pseudonymised: Bool = false, staysAtSite: String = "",
-    burntInText: Bool = false, noCase: String = ""
+    burntInText: Bool = false, noCase: String = "", slicePosition: UInt32 = 0,
+    frameSpacingMicrometres: UInt32 = 0
   ) {
     self.fileName = fileName
     self.format = format
@@ -127,6 +130,8 @@ public struct ImageTags: WireMessage, Equatable {
     self.staysAtSite = staysAtSite
     self.burntInText = burntInText
     self.noCase = noCase
+    self.slicePosition = slicePosition
+    self.frameSpacingMicrometres = frameSpacingMicrometres
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ImageTags>) { sfmedir__v1__image_tags__init(c) }
@@ -144,6 +149,8 @@ public struct ImageTags: WireMessage, Equatable {
     try a.copy(&staysAtSite, &c.stays_at_site)
     try a.copy(&burntInText, &c.burnt_in_text)
     try a.copy(&noCase, &c.no_case)
+    try a.copy(&slicePosition, &c.slice_position)
+    try a.copy(&frameSpacingMicrometres, &c.frame_spacing_micrometres)
   }
 }
 
@@ -206,8 +213,11 @@ public struct PictureRemark: WireEnum {
   public var rawValue: UInt32
   public init(rawValue: UInt32) { self.rawValue = rawValue }
   public static let unspecified = PictureRemark(rawValue: 0)
-  public static let unknownKind = PictureRemark(rawValue: 1)
+  public static let nothingAlike = PictureRemark(rawValue: 1)
   public static let nearlyConstant = PictureRemark(rawValue: 2)
+  public static let mayBeManipulated = PictureRemark(rawValue: 3)
+  public static let noEncoder = PictureRemark(rawValue: 4)
+  public static let regionIgnored = PictureRemark(rawValue: 5)
 }
 
 public struct StoreImageReply: WireMessage, Equatable {
@@ -581,6 +591,41 @@ public struct ListOwnImagesReply: WireMessage, Equatable {
   }
 }
 
+public struct HeadStatus: WireMessage, Equatable {
+  public var key: String = ""
+  public var classes: UInt32 = 0
+  public var pictures: UInt64 = 0
+  public var precision: UInt32 = 0
+  public var precisionWithout: UInt32 = 0
+  public var obstacle: String = ""
+  public var campaign: String = ""
+
+  public init() {}
+  public init(
+    key: String = "", classes: UInt32 = 0, pictures: UInt64 = 0, precision: UInt32 = 0,
+    precisionWithout: UInt32 = 0, obstacle: String = "", campaign: String = ""
+  ) {
+    self.key = key
+    self.classes = classes
+    self.pictures = pictures
+    self.precision = precision
+    self.precisionWithout = precisionWithout
+    self.obstacle = obstacle
+    self.campaign = campaign
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__HeadStatus>) { sfmedir__v1__head_status__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__HeadStatus, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&key, &c.key)
+    try a.copy(&classes, &c.classes)
+    try a.copy(&pictures, &c.pictures)
+    try a.copy(&precision, &c.precision)
+    try a.copy(&precisionWithout, &c.precision_without)
+    try a.copy(&obstacle, &c.obstacle)
+    try a.copy(&campaign, &c.campaign)
+  }
+}
+
 public struct NodeStatusReply: WireMessage, Equatable {
   public var node: String = ""
   public var role: String = ""
@@ -595,13 +640,19 @@ public struct NodeStatusReply: WireMessage, Equatable {
   public var storedImages: UInt64 = 0
   public var indexCompleteMilliseconds: UInt64 = 0
   public var indexProblem: String = ""
+  public var encoderName: String = ""
+  public var encoderVersion: String = ""
+  public var imagesToEmbed: UInt64 = 0
+  public var heads: [HeadStatus] = []
 
   public init() {}
   public init(
     node: String = "", role: String = "", modelVersion: String = "", imageKeyVersion: UInt32 = 0,
     indexKeyVersion: UInt32 = 0, certificateExpiresMilliseconds: UInt64 = 0, master: String = "",
     problem: String = "", codeSpace: String = "", indexedImages: UInt64 = 0,
-    storedImages: UInt64 = 0, indexCompleteMilliseconds: UInt64 = 0, indexProblem: String = ""
+    storedImages: UInt64 = 0, indexCompleteMilliseconds: UInt64 = 0, indexProblem: String = "",
+    encoderName: String = "", encoderVersion: String = "", imagesToEmbed: UInt64 = 0,
+    heads: [HeadStatus] = []
   ) {
     self.node = node
     self.role = role
@@ -616,6 +667,10 @@ public struct NodeStatusReply: WireMessage, Equatable {
     self.storedImages = storedImages
     self.indexCompleteMilliseconds = indexCompleteMilliseconds
     self.indexProblem = indexProblem
+    self.encoderName = encoderName
+    self.encoderVersion = encoderVersion
+    self.imagesToEmbed = imagesToEmbed
+    self.heads = heads
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__NodeStatusReply>) { sfmedir__v1__node_status_reply__init(c) }
@@ -633,6 +688,10 @@ public struct NodeStatusReply: WireMessage, Equatable {
     try a.copy(&storedImages, &c.stored_images)
     try a.copy(&indexCompleteMilliseconds, &c.index_complete_milliseconds)
     try a.copy(&indexProblem, &c.index_problem)
+    try a.copy(&encoderName, &c.encoder_name)
+    try a.copy(&encoderVersion, &c.encoder_version)
+    try a.copy(&imagesToEmbed, &c.images_to_embed)
+    try a.copy(&heads, &c.heads, &c.n_heads)
   }
 }
 

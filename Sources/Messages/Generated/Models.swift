@@ -75,21 +75,67 @@ public struct RegisteredModel: WireMessage, Equatable {
   }
 }
 
+public struct SearchModelKind: WireEnum {
+  public typealias Wire = Sfmedir__V1__SearchModelKind
+  public var rawValue: UInt32
+  public init(rawValue: UInt32) { self.rawValue = rawValue }
+  public static let unspecified = SearchModelKind(rawValue: 0)
+  public static let encoder = SearchModelKind(rawValue: 1)
+  public static let head = SearchModelKind(rawValue: 2)
+}
+
+public struct SearchModel: WireMessage, Equatable {
+  public var version: String = ""
+  public var kind: SearchModelKind = SearchModelKind(rawValue: 0)
+  public var name: String = ""
+  public var sizeBytes: UInt64 = 0
+  public var publishedBy: String = ""
+  public var publishedAtMilliseconds: UInt64 = 0
+
+  public init() {}
+  public init(
+    version: String = "", kind: SearchModelKind = SearchModelKind(rawValue: 0), name: String = "",
+    sizeBytes: UInt64 = 0, publishedBy: String = "", publishedAtMilliseconds: UInt64 = 0
+  ) {
+    self.version = version
+    self.kind = kind
+    self.name = name
+    self.sizeBytes = sizeBytes
+    self.publishedBy = publishedBy
+    self.publishedAtMilliseconds = publishedAtMilliseconds
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SearchModel>) { sfmedir__v1__search_model__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__SearchModel, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&version, &c.version)
+    try a.copy(&kind, &c.kind)
+    try a.copy(&name, &c.name)
+    try a.copy(&sizeBytes, &c.size_bytes)
+    try a.copy(&publishedBy, &c.published_by)
+    try a.copy(&publishedAtMilliseconds, &c.published_at_milliseconds)
+  }
+}
+
 public struct ModelCatalog: WireMessage, Equatable {
   public var sequence: UInt64 = 0
   public var models: [RegisteredModel] = []
   public var activated: [String] = []
   public var retiredSpaces: [String] = []
+  public var searchModels: [SearchModel] = []
+  public var activatedSearchModels: [String] = []
 
   public init() {}
   public init(
     sequence: UInt64 = 0, models: [RegisteredModel] = [], activated: [String] = [],
-    retiredSpaces: [String] = []
+    retiredSpaces: [String] = [], searchModels: [SearchModel] = [],
+    activatedSearchModels: [String] = []
   ) {
     self.sequence = sequence
     self.models = models
     self.activated = activated
     self.retiredSpaces = retiredSpaces
+    self.searchModels = searchModels
+    self.activatedSearchModels = activatedSearchModels
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ModelCatalog>) { sfmedir__v1__model_catalog__init(c) }
@@ -98,6 +144,8 @@ public struct ModelCatalog: WireMessage, Equatable {
     try a.copy(&models, &c.models, &c.n_models)
     try a.copy(&activated, &c.activated, &c.n_activated)
     try a.copy(&retiredSpaces, &c.retired_spaces, &c.n_retired_spaces)
+    try a.copy(&searchModels, &c.search_models, &c.n_search_models)
+    try a.copy(&activatedSearchModels, &c.activated_search_models, &c.n_activated_search_models)
   }
 }
 
@@ -111,12 +159,15 @@ public struct ModelReport: WireMessage, Equatable {
   public var imagesToRecode: UInt64 = 0
   public var imagesWithoutCode: UInt64 = 0
   public var problem: String = ""
+  public var searchModels: [String] = []
+  public var imagesToEmbed: UInt64 = 0
 
   public init() {}
   public init(
     sequence: UInt64 = 0, version: String = "", codeSpace: String = "", secondVersion: String = "",
     accepted: [String] = [], isCounted: Bool = false, imagesToRecode: UInt64 = 0,
-    imagesWithoutCode: UInt64 = 0, problem: String = ""
+    imagesWithoutCode: UInt64 = 0, problem: String = "", searchModels: [String] = [],
+    imagesToEmbed: UInt64 = 0
   ) {
     self.sequence = sequence
     self.version = version
@@ -127,6 +178,8 @@ public struct ModelReport: WireMessage, Equatable {
     self.imagesToRecode = imagesToRecode
     self.imagesWithoutCode = imagesWithoutCode
     self.problem = problem
+    self.searchModels = searchModels
+    self.imagesToEmbed = imagesToEmbed
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ModelReport>) { sfmedir__v1__model_report__init(c) }
@@ -140,6 +193,8 @@ public struct ModelReport: WireMessage, Equatable {
     try a.copy(&imagesToRecode, &c.images_to_recode)
     try a.copy(&imagesWithoutCode, &c.images_without_code)
     try a.copy(&problem, &c.problem)
+    try a.copy(&searchModels, &c.search_models, &c.n_search_models)
+    try a.copy(&imagesToEmbed, &c.images_to_embed)
   }
 }
 
@@ -212,17 +267,20 @@ public struct ModelFileHeader: WireMessage, Equatable {
 
 public struct PublishModelHeader: WireMessage, Equatable {
   public var record: [UInt8] = []
+  public var searchModel: SearchModel?
 
   public init() {}
   public init(
-    record: [UInt8] = []
+    record: [UInt8] = [], searchModel: SearchModel? = nil
   ) {
     self.record = record
+    self.searchModel = searchModel
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PublishModelHeader>) { sfmedir__v1__publish_model_header__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__PublishModelHeader, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&record, &c.record)
+    try a.copy(&searchModel, &c.search_model)
   }
 }
 
@@ -327,19 +385,26 @@ public struct SiteModelState: WireMessage, Equatable {
 public struct ModelOffer: WireMessage, Equatable {
   public var record: [UInt8] = []
   public var versionInUse: String = ""
+  public var searchModel: SearchModel?
+  public var description: String = ""
 
   public init() {}
   public init(
-    record: [UInt8] = [], versionInUse: String = ""
+    record: [UInt8] = [], versionInUse: String = "", searchModel: SearchModel? = nil,
+    description: String = ""
   ) {
     self.record = record
     self.versionInUse = versionInUse
+    self.searchModel = searchModel
+    self.description = description
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ModelOffer>) { sfmedir__v1__model_offer__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__ModelOffer, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&record, &c.record)
     try a.copy(&versionInUse, &c.version_in_use)
+    try a.copy(&searchModel, &c.search_model)
+    try a.copy(&description, &c.description)
   }
 }
 

@@ -255,13 +255,17 @@ public struct QueryImagesHeader: WireMessage, Equatable {
   public var stored: Stored?
   public var frameNumber: UInt32 = 0
   public var withPreviews: Bool = false
+  public var robust: Bool = false
+  public var withoutHead: Bool = false
+  public var head: String = ""
 
   public init() {}
   public init(
     count: UInt32 = 0, withImages: Bool = false, fileBytes: UInt64 = 0,
     maximumAgeMilliseconds: UInt64 = 0, byCode: Bool = false, region: PictureRegion? = nil,
     everySeries: Bool = false, filter: SeriesFilter? = nil, anyKind: Bool = false,
-    stored: Stored? = nil, frameNumber: UInt32 = 0, withPreviews: Bool = false
+    stored: Stored? = nil, frameNumber: UInt32 = 0, withPreviews: Bool = false,
+    robust: Bool = false, withoutHead: Bool = false, head: String = ""
   ) {
     self.count = count
     self.withImages = withImages
@@ -275,6 +279,9 @@ public struct QueryImagesHeader: WireMessage, Equatable {
     self.stored = stored
     self.frameNumber = frameNumber
     self.withPreviews = withPreviews
+    self.robust = robust
+    self.withoutHead = withoutHead
+    self.head = head
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__QueryImagesHeader>) { sfmedir__v1__query_images_header__init(c) }
@@ -307,14 +314,17 @@ public struct QueryImagesHeader: WireMessage, Equatable {
     }
     try a.copy(&frameNumber, &c.frame_number)
     try a.copy(&withPreviews, &c.with_previews)
+    try a.copy(&robust, &c.robust)
+    try a.copy(&withoutHead, &c.without_head)
+    try a.copy(&head, &c.head)
   }
 }
 
 public struct QuerySummary: WireMessage, Equatable {
   public var byCode: Bool = false
   public var remarks: [PictureRemark] = []
-  public var kind: String = ""
-  public var diagnosisByChance: Bool = false
+  public var head: HeadStatus?
+  public var imagesToEmbed: UInt64 = 0
   public var rankedImages: UInt64 = 0
   public var storedImages: UInt64 = 0
   public var unreadablePictures: UInt64 = 0
@@ -322,18 +332,19 @@ public struct QuerySummary: WireMessage, Equatable {
   public var ownKind: SeriesFilter?
   public var query: ImageTags?
   public var preview: Preview?
+  public var encoder: String = ""
 
   public init() {}
   public init(
-    byCode: Bool = false, remarks: [PictureRemark] = [], kind: String = "",
-    diagnosisByChance: Bool = false, rankedImages: UInt64 = 0, storedImages: UInt64 = 0,
+    byCode: Bool = false, remarks: [PictureRemark] = [], head: HeadStatus? = nil,
+    imagesToEmbed: UInt64 = 0, rankedImages: UInt64 = 0, storedImages: UInt64 = 0,
     unreadablePictures: UInt64 = 0, problem: String = "", ownKind: SeriesFilter? = nil,
-    query: ImageTags? = nil, preview: Preview? = nil
+    query: ImageTags? = nil, preview: Preview? = nil, encoder: String = ""
   ) {
     self.byCode = byCode
     self.remarks = remarks
-    self.kind = kind
-    self.diagnosisByChance = diagnosisByChance
+    self.head = head
+    self.imagesToEmbed = imagesToEmbed
     self.rankedImages = rankedImages
     self.storedImages = storedImages
     self.unreadablePictures = unreadablePictures
@@ -341,14 +352,15 @@ public struct QuerySummary: WireMessage, Equatable {
     self.ownKind = ownKind
     self.query = query
     self.preview = preview
+    self.encoder = encoder
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__QuerySummary>) { sfmedir__v1__query_summary__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__QuerySummary, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&byCode, &c.by_code)
     try a.copy(&remarks, &c.remarks, &c.n_remarks)
-    try a.copy(&kind, &c.kind)
-    try a.copy(&diagnosisByChance, &c.diagnosis_by_chance)
+    try a.copy(&head, &c.head)
+    try a.copy(&imagesToEmbed, &c.images_to_embed)
     try a.copy(&rankedImages, &c.ranked_images)
     try a.copy(&storedImages, &c.stored_images)
     try a.copy(&unreadablePictures, &c.unreadable_pictures)
@@ -356,6 +368,7 @@ public struct QuerySummary: WireMessage, Equatable {
     try a.copy(&ownKind, &c.own_kind)
     try a.copy(&query, &c.query)
     try a.copy(&preview, &c.preview)
+    try a.copy(&encoder, &c.encoder)
   }
 }
 

@@ -11,6 +11,7 @@ public struct FrameChoice: WireEnum {
   public static let middle = FrameChoice(rawValue: 2)
   public static let listed = FrameChoice(rawValue: 3)
   public static let canvases = FrameChoice(rawValue: 4)
+  public static let encoderInput = FrameChoice(rawValue: 5)
 }
 
 public struct ReaderRequest: WireMessage, Equatable {
@@ -18,16 +19,20 @@ public struct ReaderRequest: WireMessage, Equatable {
   public var frames: [UInt32] = []
   public var models: [String] = []
   public var previewSide: UInt32 = 0
+  public var withEncoderInputs: Bool = false
+  public var encoder: String = ""
 
   public init() {}
   public init(
     choice: FrameChoice = FrameChoice(rawValue: 0), frames: [UInt32] = [], models: [String] = [],
-    previewSide: UInt32 = 0
+    previewSide: UInt32 = 0, withEncoderInputs: Bool = false, encoder: String = ""
   ) {
     self.choice = choice
     self.frames = frames
     self.models = models
     self.previewSide = previewSide
+    self.withEncoderInputs = withEncoderInputs
+    self.encoder = encoder
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReaderRequest>) { sfmedir__v1__reader_request__init(c) }
@@ -36,6 +41,8 @@ public struct ReaderRequest: WireMessage, Equatable {
     try a.copy(&frames, &c.frames, &c.n_frames)
     try a.copy(&models, &c.models, &c.n_models)
     try a.copy(&previewSide, &c.preview_side)
+    try a.copy(&withEncoderInputs, &c.with_encoder_inputs)
+    try a.copy(&encoder, &c.encoder)
   }
 }
 
@@ -117,12 +124,13 @@ public struct ReaderReply: WireMessage, Equatable {
   public var pixelDigest: [UInt8] = []
   public var frames: [ReaderFrame] = []
   public var preview: ReaderPreview?
+  public var frameSpacingMicrometres: UInt32 = 0
 
   public init() {}
   public init(
     failure: String = "", hasNoPicture: Bool = false, frameCount: UInt32 = 0,
     exclusion: String = "", pixelDigest: [UInt8] = [], frames: [ReaderFrame] = [],
-    preview: ReaderPreview? = nil
+    preview: ReaderPreview? = nil, frameSpacingMicrometres: UInt32 = 0
   ) {
     self.failure = failure
     self.hasNoPicture = hasNoPicture
@@ -131,6 +139,7 @@ public struct ReaderReply: WireMessage, Equatable {
     self.pixelDigest = pixelDigest
     self.frames = frames
     self.preview = preview
+    self.frameSpacingMicrometres = frameSpacingMicrometres
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReaderReply>) { sfmedir__v1__reader_reply__init(c) }
@@ -142,6 +151,7 @@ public struct ReaderReply: WireMessage, Equatable {
     try a.copy(&pixelDigest, &c.pixel_digest)
     try a.copy(&frames, &c.frames, &c.n_frames)
     try a.copy(&preview, &c.preview)
+    try a.copy(&frameSpacingMicrometres, &c.frame_spacing_micrometres)
   }
 }
 

@@ -190,6 +190,8 @@ class Cluster:
             "--masters",
             "1",
             "--no-repair",
+            "--encoder",
+            "none",
             "--wait",
             "300",
         )

@@ -27,7 +27,8 @@ class Cluster:
         self.schemas = Schemas(ROOT / "Protos")
         self._program = run.bin / "sfmedir"
         self._options = options
-        self._environment = {"SFMEDIR_MODEL": str(ROOT / "Models/default.safetensors")}
+        self._environment = {
+            "SFMEDIR_MODEL": str(ROOT / "Models/default.safetensors"), "SFMEDIR_ENCODER": "none"}
 
     def __enter__(self):
         try:

@@ -1,0 +1,39 @@
+import Messages
+import RPC
+import Terminal
+
+/// Waits until an owner's daemon has embedded all its images.
+package struct EmbeddingWait {
+  let owner: Channel
+  let output: Output
+
+  /// The slowest image has 32 key slices, and waits for uploads.
+  private static let patience = Duration.seconds(300)
+
+  package init(owner: Channel, output: Output) { (self.owner, self.output) = (owner, output) }
+
+  package func run() async throws {
+    defer { output.eraseProgress() }
+    var (last, changedAt): (UInt64?, ContinuousClock.Instant) = (nil, .now)
+    while .now < changedAt + Self.patience {
+      // The daemon or its master may be restarting.
+      let status = try? await owner.unary(
+        ImageOwnerMethods.ownerStatus, Empty(), CallOptions(timeout: .seconds(10)))
+      if let status, !status.master.isEmpty {
+        guard !status.encoderName.isEmpty else {
+          return output.remark(
+            "\(printable(status.node)) has no encoder, so there is nothing to wait for")
+        }
+        if status.imagesToEmbed == 0 { return }
+        let text = "\(Units.count(Int(clamping: status.imagesToEmbed), "image")) to embed"
+        if last == nil { output.remark("waiting: \(text)") }
+        if status.imagesToEmbed < last ?? .max { (last, changedAt) = (status.imagesToEmbed, .now) }
+        if output.errorIsTerminal, !output.json { output.drawProgress(text) }
+      }
+      try await Task.sleep(for: .milliseconds(300))
+    }
+    throw CommandFailure(
+      .temporary, "the files are stored, but their embedding makes no progress",
+      advice: "see 'sfmedir status' and the log of the owner's daemon")
+  }
+}

@@ -1,0 +1,154 @@
+import Base
+import Glibc
+import ImageEncoder
+import Processes
+import Similarity
+import Terminal
+
+/// Gets a pretrained encoder from the Hugging Face hub or from a folder.
+package enum EncoderSource {
+  package static let standardName = "facebook/dinov2-small"
+  /// For the option and the variable SFMEDIR_ENCODER.
+  package static let none = "none"
+  /// SHA-256 of the hub's `model.safetensors`, and of the file that is made of it.
+  private static let standardWeights =
+    "ae1e99fcefd534ed978cdeb8326f08030c96e28b7a81ffcbc98a857c84d14be1"
+  static let standardVersion =
+    "fafded22203fe4c1e10545bdc413aa8a9ea78146b52a1365109d1686142a8e15"
+  private static let (weights, settings) = (
+    "model.safetensors", ["config.json", "preprocessor_config.json"]
+  )
+  /// The hub's file has layers that are dropped, and may have a classifier.
+  private static let maximumWeightBytes = 2 * EncoderModel.maximumBytes
+
+  private static func variable(_ name: String) -> String? {
+    getenv(name).map { String(cString: $0) }.flatMap { $0.isEmpty ? nil : $0 }
+  }
+
+  /// Where the standard encoder is: in the Debian package, or else in the user's cache.
+  package static var standardPath: String {
+    let packaged =
+      "\(Files.parent(of: ChildProcess.programFolder))/share/sfmedir/models/encoder.safetensors"
+    return Files.exists(packaged) ? packaged : cachedPath
+  }
+
+  package static var cachedPath: String {
+    let cache = variable("XDG_CACHE_HOME") ?? "\(variable("HOME") ?? ".")/.cache"
+    return Files.absolute("\(cache)/sfmedir/encoder.safetensors")
+  }
+
+  /// The option, else SFMEDIR_ENCODER, as an absolute path. Empty for "none", and nil without both.
+  package static func chosenPath(option: String?) throws -> String? {
+    guard let named = option ?? variable("SFMEDIR_ENCODER") else { return nil }
+    if named == none { return "" }
+    guard Files.exists(named) else {
+      throw CommandFailure(FileError("open", named, number: ENOENT), during: "the encoder")
+    }
+    return Files.absolute(named)
+  }
+
+  /// Fetches the standard encoder unless it is there. A failure is only remarked.
+  package static func provideStandard(_ output: Output) async throws {
+    if Files.exists(standardPath) { return }
+    do { try await fetch(standardName, digest: nil, to: standardPath, output) } catch let failure
+      as CommandFailure
+    {
+      output.remark(failure.message)
+      output.remark(
+        "continuing without an encoder: searches are less accurate; 'sfmedir model fetch' gets it")
+    }
+  }
+
+  /// Converts the model, and writes it.
+  /// - Parameters:
+  ///   - source: a folder, or a name on the hub.
+  ///   - digest: the SHA-256 that its weights must have.
+  @discardableResult
+  package static func fetch(_ source: String, digest: String?, to path: String, _ output: Output)
+    async throws
+    -> EncoderModel
+  {
+    do {
+      try Files.createDirectories(Files.parent(of: path))
+      let model: EncoderModel
+      if Files.isDirectory(source) {
+        model = try convert(
+          source, named: Files.lastComponent(of: Files.absolute(source)), digest: digest)
+      } else {
+        let folder = try Files.makeTemporaryDirectory(prefix: "sfmedir-fetch")
+        defer { try? Files.removeTree(folder) }
+        let stated = try await download(source, into: folder, output)
+        let expected = digest ?? (source == standardName ? standardWeights : stated)
+        if expected == nil {
+          output.remark("warning: the hub states no SHA-256; name one with --sha256 to check it")
+        }
+        model = try convert(folder, named: source, digest: expected)
+      }
+      let file = try FileWriter(path, mode: 0o644)
+      try file.write(model.file)
+      try file.commit(replacing: true)
+      return model
+    } catch let error as EncoderError {
+      throw CommandFailure(.badInput, printable("\(source) cannot be used as an encoder: \(error)"))
+    } catch let error as FileError {
+      throw CommandFailure(error)
+    }
+  }
+
+  private static func convert(_ folder: String, named name: String, digest: String?) throws
+    -> EncoderModel
+  {
+    let bytes = try Files.contents(of: "\(folder)/\(weights)", limitBytes: maximumWeightBytes)
+    let actual = sha256(bytes).hex
+    guard actual == digest?.lowercased() ?? actual else {
+      throw CommandFailure(
+        .badInput,
+        printable("the weights of \(name) have the SHA-256 \(actual), not \(digest ?? "")"),
+        advice: "the file is damaged or was replaced; fetch it again, or check HF_ENDPOINT")
+    }
+    let texts = try settings.filter { $0 == settings[0] || Files.exists("\(folder)/\($0)") }.map {
+      try Files.contents(of: "\(folder)/\($0)", limitBytes: 4 << 20)
+    }
+    guard actual == standardWeights else {
+      return try EncoderModel(name: name, settings: texts, weights: bytes).calibrated()
+    }
+    let model = try EncoderModel(name: standardName, settings: texts, weights: bytes)
+    guard model.version == standardVersion else {
+      throw CommandFailure(
+        .badInput, "the configuration of \(standardName) differs from the published one")
+    }
+    return model
+  }
+
+  /// Returns the digest that the hub states for the weights.
+  private static func download(_ name: String, into folder: String, _ output: Output) async throws
+    -> String?
+  {
+    guard
+      name.wholeMatch(
+        of: /[A-Za-z0-9][\w.\-]{0,48}\/[A-Za-z0-9][\w.\-]{0,48}/.asciiOnlyWordCharacters()) != nil
+    else {
+      throw CommandFailure(
+        .notFound, printable("\(name) is neither a folder nor a name like \(standardName)"))
+    }
+    let hub = variable("HF_ENDPOINT") ?? "https://huggingface.co"
+    output.remark("fetching the encoder \(name)")
+    var stated: String?
+    for file in settings + [weights] {
+      let transfer = HTTPDownload(
+        url: "\(hub.hasSuffix("/") ? String(hub.dropLast()) : hub)/\(name)/resolve/main/\(file)",
+        path: "\(folder)/\(file)")
+      do {
+        try await transfer.run(
+          maximumBytes: maximumWeightBytes, showingTo: file == weights ? output : nil)
+      } catch let failure as HTTPDownload.Failure {
+        if file == settings[1], transfer.status == 404 { continue }
+        throw CommandFailure(
+          .unavailable, printable("cannot download \(file) of \(name): \(failure)"),
+          advice: "check the network and HF_ENDPOINT, or name a folder with the model's files")
+      }
+      stated = transfer.header("x-linked-etag").map { $0.filter(\.isHexDigit) }
+    }
+    return stated?.count == 64 ? stated : nil
+  }
+}

@@ -1,0 +1,71 @@
+import Base
+import Similarity
+
+/// The pictures on which a search is measured: a folder with `manifest.csv`, or with such folders.
+///
+/// Only the column `path` is needed. `class` says what a good result shares with its query; without
+/// it, `modality`, `plane` and `region` do. `group` is the patient. With `split`, the `test` rows
+/// are the queries and the `train` rows have labels. `box` marks a finding: x, y, width and height.
+package struct SearchManifest: Sendable {
+  struct Row: Sendable {
+    let path: String
+    let set: Int
+    let (label, patient): (Int, UInt64)
+    let (isQuery, isLabelled): (Bool, Bool)
+    let box: RegionQuery.Area?
+  }
+
+  package private(set) var sets: [String] = []
+  private(set) var rows: [Row] = []
+  private var numbers: [[String]: Int] = [:]
+
+  package init(folders: [String]) throws(PictureFolderError) {
+    for folder in folders {
+      guard PrivateFile.exists(folder) else { throw .notFound(path: folder) }
+      let children = ((try? SystemDisk().listDirectory(folder)) ?? []).sorted().map {
+        "\(folder)/\($0)"
+      }
+      let found =
+        PictureFolder.hasManifest(folder) ? [folder] : children.filter(PictureFolder.hasManifest)
+      if found.isEmpty {
+        throw .unexpected(path: folder, reason: "has no manifest.csv, nor folders with one")
+      }
+      for set in found { try read(set) }
+    }
+  }
+
+  private mutating func number(_ name: String...) -> Int {
+    let number = numbers[name] ?? numbers.count
+    numbers[name] = number
+    return number
+  }
+
+  private mutating func read(_ folder: String) throws(PictureFolderError) {
+    var lines = CSVReader(try PictureFolder.text(of: folder + "/manifest.csv"))
+    let columns = lines.next()?.fields ?? []
+    guard columns.contains("path") else { throw .badManifest(line: 1, reason: "no column path") }
+    for line in lines where line.fields != [""] {
+      let fields = Dictionary(zip(columns, line.fields)) { first, _ in first }
+      let (path, split) = (fields["path"] ?? "", fields["split"])
+      let box = (fields["box"] ?? "").split(separator: " ").compactMap { Int($0) }
+      guard line.fields.count == columns.count, !path.pathParts.contains(".."),
+        [0, 4].contains(box.count),
+        ["train", "test", nil].contains(split), rows.count < PictureFolder.maximumPictures
+      else {
+        throw .badManifest(line: line.line, reason: "its fields, path, split or box are not valid")
+      }
+      let name =
+        fields["class"]
+        ?? ["modality", "plane", "region"].map { fields[$0] ?? "" }.joined(separator: " ")
+      let group = fields["group"].flatMap { $0.isEmpty ? nil : $0 } ?? path
+      rows.append(
+        Row(
+          path: "\(folder)/\(path)", set: sets.count, label: number("class", folder, name),
+          patient: UInt64(number("group", folder, group)), isQuery: split != "train",
+          isLabelled: split == "train",
+          box: box.isEmpty
+            ? nil : RegionQuery.Area(x: box[0], y: box[1], width: box[2], height: box[3])))
+    }
+    sets.append(String(folder.pathParts.last ?? "."))
+  }
+}

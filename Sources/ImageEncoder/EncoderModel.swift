@@ -1,0 +1,139 @@
+import Base
+import DeepHash
+
+/// The file of a pretrained encoder, checked (docs/formats/encoder.md). Daemons hold it, and their
+/// readers run it as a ``VisionTransformer``.
+public struct EncoderModel: Sendable {
+  public let configuration: EncoderConfiguration
+  /// SHA-256 of the file in hexadecimal.
+  public let version: String
+  public let file: [UInt8]
+  let tensors: Safetensors
+
+  public static let maximumBytes = 512 << 20
+  /// Trained weights are below 100.
+  private static let largestWeight: Float = 10_000
+  private static let field = "encoder"
+
+  /// How records name this encoder: the first 8 bytes of its version. Never 0.
+  public var id: UInt64 { max(1, UInt64(version.prefix(16), radix: 16) ?? 0) }
+
+  /// Whether the bytes claim to be an encoder.
+  public static func recognizes(_ file: [UInt8]) -> Bool {
+    (try? Safetensors(bytes: file))?.metadata[field] != nil
+  }
+
+  /// Checks all sizes, shapes and values. Blocks for a moment.
+  public init(file: [UInt8]) throws(EncoderError) {
+    tensors = try Self.parse(file)
+    guard let text = tensors.metadata[Self.field] else {
+      throw .unreadable("it is no encoder file; 'sfmedir model fetch FOLDER' converts a hub model")
+    }
+    configuration = try EncoderConfiguration(Self.object(Array(text.utf8), "its configuration"))
+    for (name, shape) in configuration.shapes {
+      _ = try Self.tensor(name, shape, in: tensors)
+    }
+    (self.file, version) = (file, sha256(file).hex)
+  }
+
+  /// Reads a file. Blocks.
+  public init(path: String) throws(EncoderError) {
+    do {
+      try self.init(file: RegularFile.contents(of: path, maximumBytes: Self.maximumBytes))
+    } catch {
+      throw .unreadable("the encoder \(path) cannot be used: \(error)")
+    }
+  }
+
+  /// Converts a model of the Hugging Face hub with the layout of DINOv2 or of a plain ViT.
+  ///
+  /// - Parameters:
+  ///   - settings: `config.json`, and `preprocessor_config.json` if there is one.
+  ///   - weights: `model.safetensors`.
+  ///   - keepsAllLayers: otherwise the last quarter is dropped. These layers specialise in the
+  ///     photographs of the pretraining.
+  public init(name: String, settings: [[UInt8]], weights: [UInt8], keepsAllLayers: Bool = false)
+    throws(EncoderError)
+  {
+    var keys: JSONObject = [:]
+    for (number, bytes) in settings.enumerated() {
+      let object = try Self.object(bytes, number == 0 ? "config.json" : "preprocessor_config.json")
+      if number == 0 { keys = object }
+      for key in ["image_mean", "image_std"] { keys[key] = object[key] }
+    }
+    (keys["name"], keys["spread"]) = (.string(name), nil)
+    var configuration = try EncoderConfiguration(keys)
+    if !keepsAllLayers { configuration.layers = max(1, configuration.layers * 3 / 4) }
+    let hub = try Self.parse(weights)
+    // A classifier has the encoder under a prefix.
+    let prefix = ["vit.", "dinov2."].first { hub.entry(named: $0 + "layernorm.weight") != nil }
+    try self.init(configuration, from: hub) {
+      (prefix ?? "") + (configuration.hasLayerScale ? $0 : Self.plainName($0))
+    }
+  }
+
+  /// The same network with another ``EncoderConfiguration/spread``, and so another version.
+  public func with(spread: Double) throws(EncoderError) -> EncoderModel {
+    var changed = configuration
+    changed.spread = spread
+    return try EncoderModel(changed, from: tensors) { $0 }
+  }
+
+  /// Values are copied unchanged, so all machines write the same file.
+  private init(
+    _ configuration: EncoderConfiguration, from source: Safetensors, named: (String) -> String
+  ) throws(EncoderError) {
+    var writer = SafetensorsWriter(metadata: [Self.field: configuration.keys.line])
+    var bytes = 1 << 20
+    for (name, shape) in configuration.shapes {
+      bytes += 4 * shape.reduce(1, *)
+      guard bytes <= Self.maximumBytes else {
+        throw .unreadable("its layers have more than \(Self.maximumBytes >> 20) MiB")
+      }
+      writer.add(try Self.tensor(named(name), shape, in: source), named: name)
+    }
+    let file: [UInt8]
+    do { file = try writer.encoded() } catch { throw .unreadable("\(error)") }
+    try self.init(file: file)
+  }
+
+  private static func plainName(_ name: String) -> String {
+    let names = [
+      ("norm1", "layernorm_before"), ("norm2", "layernorm_after"),
+      ("mlp.fc1", "intermediate.dense"), ("mlp.fc2", "output.dense"),
+    ]
+    return names.reduce(name) { $0.replacing($1.0, with: $1.1) }
+  }
+
+  private static func parse(_ bytes: [UInt8]) throws(EncoderError) -> Safetensors {
+    do { return try Safetensors(bytes: bytes) } catch { throw .unreadable("\(error)") }
+  }
+
+  private static func object(_ bytes: [UInt8], _ name: String) throws(EncoderError) -> JSONObject {
+    guard case .object(let object)? = try? JSONValue(parsing: bytes) else {
+      throw .unreadable("\(name) is not a JSON object")
+    }
+    return object
+  }
+
+  private static func tensor(_ name: String, _ shape: [Int], in file: Safetensors)
+    throws(EncoderError) -> Tensor
+  {
+    if let stored = file.entry(named: name)?.shape, stored != shape {
+      throw .wrongShape(tensor: name, shape: stored, expected: shape)
+    }
+    let tensor: Tensor
+    do { tensor = try file.tensor(named: name) } catch { throw .unreadable("\(error)") }
+    guard tensor.elements.allSatisfy({ abs($0) <= largestWeight }) else {
+      throw .badValue(tensor: name)
+    }
+    return tensor
+  }
+
+  subscript(name: String) -> [Float] {
+    guard let tensor = try? tensors.tensor(named: name) else {
+      preconditionFailure("a checked encoder lacks \(name)")
+    }
+    return tensor.elements
+  }
+}

@@ -1,0 +1,125 @@
+import CKernels
+import DeepHash
+
+extension [Float] {
+  /// An array whose values `fill` must all write.
+  init(count: Int, fill: (UnsafeMutablePointer<Float>) -> Void) {
+    self.init(unsafeUninitializedCapacity: count) { values, written in
+      if let start = values.baseAddress { fill(start) }
+      written = count
+    }
+  }
+}
+
+/// A matrix, arranged for products with rows of tokens.
+struct Panels: @unchecked Sendable {
+  private let storage: FloatBuffer
+  private let (inputs, outputs): (Int, Int)
+
+  /// - Parameter matrix: [outputs][inputs], or if it is transposed [inputs][outputs].
+  init(_ matrix: [Float], inputs: Int, isTransposed: Bool = false) {
+    (self.inputs, outputs) = (inputs, matrix.count / inputs)
+    storage = FloatBuffer(count: sfmedir_panel_floats(inputs, outputs))
+    (isTransposed ? sfmedir_make_panels_of_rows : sfmedir_make_panels_of_columns)(
+      matrix, storage.pointer, inputs, outputs)
+  }
+
+  func product(_ rows: [Float]) -> [Float] {
+    [Float](count: rows.count / inputs * outputs) {
+      sfmedir_panel_product(rows, storage.pointer, $0, rows.count / inputs, inputs, outputs, 0)
+    }
+  }
+
+  func addProduct(_ rows: [Float], to sums: inout [Float]) {
+    sfmedir_panel_product(rows, storage.pointer, &sums, rows.count / inputs, inputs, outputs, 1)
+  }
+}
+
+struct Linear: Sendable {
+  let weight: Panels
+  let bias: [Float]
+  /// Takes gradients of the outputs to those of the inputs. Nil unless gradients are wanted.
+  let transposed: Panels?
+
+  /// - Parameters:
+  ///   - weight: [outputs][inputs].
+  ///   - scales: of the outputs; they are folded into weight and bias.
+  init(weight: [Float], bias: [Float], scales: [Float]? = nil, hasGradient: Bool) {
+    let inputs = weight.count / bias.count
+    var weight = weight
+    for (output, scale) in (scales ?? []).enumerated() {
+      for at in output * inputs..<(output + 1) * inputs { weight[at] *= scale }
+    }
+    self.weight = Panels(weight, inputs: inputs)
+    self.bias = scales.map { zip(bias, $0).map(*) } ?? bias
+    transposed = hasGradient ? Panels(weight, inputs: bias.count, isTransposed: true) : nil
+  }
+
+  func callAsFunction(_ rows: [Float]) -> [Float] {
+    var outputs = weight.product(rows)
+    sfmedir_add_row(bias, 1, &outputs, outputs.count / bias.count, bias.count)
+    return outputs
+  }
+
+  func add(_ rows: [Float], to sums: inout [Float]) {
+    sfmedir_add_row(bias, 1, &sums, sums.count / bias.count, bias.count)
+    weight.addProduct(rows, to: &sums)
+  }
+}
+
+struct LayerNorm: Sendable {
+  /// What the gradient needs.
+  struct Standardized {
+    let values: [Float]
+    let scales: [Float]
+  }
+
+  let weight: [Float]
+  let bias: [Float]
+  let epsilon: Float
+
+  func callAsFunction(_ rows: [Float]) -> (outputs: [Float], Standardized) {
+    let count = rows.count / weight.count
+    var scales = [Float](repeating: 0, count: count)
+    let values = [Float](count: rows.count) {
+      sfmedir_standardize_rows(rows, epsilon, $0, &scales, count, weight.count)
+    }
+    let outputs = [Float](count: rows.count) {
+      sfmedir_scale_and_shift_rows(values, weight, bias, $0, count, weight.count)
+    }
+    return (outputs, Standardized(values: values, scales: scales))
+  }
+}
+
+struct TransformerBlock: Sendable {
+  let (firstNorm, secondNorm): (LayerNorm, LayerNorm)
+  /// Queries, keys and values in one product.
+  let qkv: Linear
+  let mix: Linear
+  let (expand, contract): (Linear, Linear)
+
+  init(_ model: EncoderModel, layer: Int, hasGradient: Bool) {
+    let prefix = "encoder.layer.\(layer)."
+    func linear(_ names: String..., scale: Int? = nil) -> Linear {
+      let isScaled = model.configuration.hasLayerScale
+      return Linear(
+        weight: names.flatMap { model["\(prefix)\($0).weight"] },
+        bias: names.flatMap { model["\(prefix)\($0).bias"] },
+        scales: isScaled ? scale.map { model["\(prefix)layer_scale\($0).lambda1"] } : nil,
+        hasGradient: hasGradient)
+    }
+    (firstNorm, secondNorm) = (model.norm(prefix + "norm1"), model.norm(prefix + "norm2"))
+    qkv = linear(
+      "attention.attention.query", "attention.attention.key", "attention.attention.value")
+    mix = linear("attention.output.dense", scale: 1)
+    (expand, contract) = (linear("mlp.fc1"), linear("mlp.fc2", scale: 2))
+  }
+}
+
+extension EncoderModel {
+  func norm(_ name: String) -> LayerNorm {
+    LayerNorm(
+      weight: self[name + ".weight"], bias: self[name + ".bias"],
+      epsilon: Float(configuration.epsilon))
+  }
+}

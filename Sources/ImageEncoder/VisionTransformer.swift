@@ -1,0 +1,132 @@
+import CKernels
+
+/// The forward pass of a vision transformer (Dosovitskiy et al., 2021), with the layer scale of
+/// DINOv2 (Oquab et al., 2024). Any number of threads can share one value.
+public struct VisionTransformer: Sendable {
+  /// What the gradient of a block needs.
+  struct Activations {
+    let (first, second): (LayerNorm.Standardized, LayerNorm.Standardized)
+    let qkv: [Float]
+    /// The derivative of the GELU.
+    let slopes: [Float]
+  }
+
+  public let configuration: EncoderConfiguration
+  let side: Int
+  let stem: Linear
+  let blocks: [TransformerBlock]
+  let norm: LayerNorm
+  /// [token][width]. The first has the class token added.
+  private let positions: [Float]
+
+  /// - Parameter side: of the input, a multiple of the patch.
+  public init(_ model: EncoderModel, side: Int = EncoderConfiguration.side) {
+    self.init(model, side: side, hasGradient: false)
+  }
+
+  init(_ model: EncoderModel, side: Int, hasGradient: Bool) {
+    configuration = model.configuration
+    precondition(side % configuration.patch == 0, "\(side) pixels for \(configuration.patch)")
+    self.side = side
+    let name = "embeddings.patch_embeddings.projection"
+    stem = Linear(
+      weight: model[name + ".weight"], bias: model[name + ".bias"], hasGradient: hasGradient)
+    blocks = (0..<configuration.layers).map {
+      TransformerBlock(model, layer: $0, hasGradient: hasGradient)
+    }
+    norm = model.norm("layernorm")
+    positions = Self.positions(of: model, grid: side / configuration.patch)
+  }
+
+  /// Returns [1 + patches][width] after the last norm: the class token, then the patches row by
+  /// row.
+  /// - Parameter pixels: [3][side][side], red first.
+  public func tokens(of pixels: [UInt8]) -> [Float] {
+    norm(forward(pixels.map { Float($0) / 255 }, record: nil)).outputs
+  }
+
+  /// Returns the tokens before the last norm.
+  /// - Parameter pixels: from 0 to 1.
+  func forward(_ pixels: [Float], record: ((Activations) -> Void)?) -> [Float] {
+    precondition(pixels.count == 3 * side * side, "\(pixels.count) values for a side of \(side)")
+    let (width, heads, hidden) = (configuration.width, configuration.heads, configuration.hidden)
+    var patches = pixels
+    forEachPixel { channel, inPicture, inPatches in
+      patches[inPatches] =
+        (pixels[inPicture] - Float(configuration.means[channel]))
+        / Float(configuration.deviations[channel])
+    }
+    var tokens = zip(positions, repeatElement(0, count: width) + stem(patches)).map(+)
+    let count = tokens.count / width
+    var scratch = [Float](
+      repeating: 0, count: sfmedir_attention_scratch_floats(count, width / heads))
+    for block in blocks {
+      let (attending, first) = block.firstNorm(tokens)
+      let qkv = block.qkv(attending)
+      let attended = [Float](count: tokens.count) {
+        sfmedir_self_attention(qkv, $0, &scratch, count, heads, width / heads)
+      }
+      block.mix.add(attended, to: &tokens)
+      let (expanding, second) = block.secondNorm(tokens)
+      var expanded = block.expand.weight.product(expanding)
+      let active = [Float](count: expanded.count) {
+        guard record != nil else {
+          return sfmedir_gelu(expanded, block.expand.bias, $0, count, hidden)
+        }
+        sfmedir_gelu_with_derivative(&expanded, block.expand.bias, 1, $0, count, hidden)
+      }
+      block.contract.add(active, to: &tokens)
+      record?(Activations(first: first, second: second, qkv: qkv, slopes: expanded))
+    }
+    return tokens
+  }
+
+  /// Visits each value with its index in [3][side][side] and in [patch][3][row][column].
+  @inline(__always) func forEachPixel(_ visit: (_ channel: Int, Int, Int) -> Void) {
+    let patch = configuration.patch
+    var next = 0
+    for top in stride(from: 0, to: side, by: patch) {
+      for left in stride(from: 0, to: side, by: patch) {
+        for channel in 0..<3 {
+          for y in top..<top + patch {
+            for x in left..<left + patch {
+              visit(channel, (channel * side + y) * side + x, next)
+              next += 1
+            }
+          }
+        }
+      }
+    }
+  }
+
+  /// Resamples the stored positions as PyTorch does: bicubic, without antialiasing.
+  private static func positions(of model: EncoderModel, grid: Int) -> [Float] {
+    let (width, storedGrid) = (model.configuration.width, model.configuration.storedGrid)
+    let stored = model["embeddings.position_embeddings"]
+    let taps = (0..<grid).map { place in
+      let source = (Double(place) + 0.5) * Double(storedGrid) / Double(grid) - 0.5
+      return (-1...2).map { offset in
+        let index = Int(source.rounded(.down)) + offset
+        return (min(max(index, 0), storedGrid - 1), cubic(abs(source - Double(index))))
+      }
+    }
+    var positions = zip(stored, model["embeddings.cls_token"]).map(+)
+    for cell in 0..<grid * grid {
+      var sums = [Double](repeating: 0, count: width)
+      for (row, rowWeight) in taps[cell / grid] {
+        for (column, weight) in taps[cell % grid] {
+          let first = (1 + row * storedGrid + column) * width
+          for at in 0..<width { sums[at] += rowWeight * weight * Double(stored[first + at]) }
+        }
+      }
+      positions += sums.map { Float($0) }
+    }
+    return positions
+  }
+
+  /// The kernel of Keys (1981) with a = -0.75.
+  private static func cubic(_ x: Double) -> Double {
+    let inner: Double = (1.25 * x - 2.25) * x * x + 1
+    return x <= 1 ? inner : ((3.75 - 0.75 * x) * x - 6) * x + 3
+  }
+}

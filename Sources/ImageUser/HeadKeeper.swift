@@ -1,0 +1,107 @@
+import Base
+import Catalogue
+import ImagePipeline
+import Messages
+import RPC
+import Similarity
+
+/// Fits a head for each label key of the index, and again when its labels change
+/// (docs/design/heads.md).
+actor HeadKeeper {
+  private struct Fit {
+    let stamp: LabelLedger.Stamp
+    /// The owners whose pictures were left out.
+    let suspects: Set<String>
+    let result: Result<Head, Head.TooFewLabels>
+  }
+
+  private var fits: [String: Fit] = [:]
+  private var isFitting = false
+  /// Fits take at most a fifth of a processor, also while labels keep arriving.
+  private var nextFit = ContinuousClock.now
+  private static let patience = Duration.seconds(2)
+
+  /// Starts the fits that are due. A head never outlives the removal of one of its pictures.
+  ///
+  /// - Parameter waits: also for the heads that have a predecessor. The wait is short.
+  /// - Returns: the heads, with pooled ones in the place of the site's own, and a status for each
+  ///   key.
+  func current(of index: ImageIndex, _ models: ModelSet, suspects: Set<String>, waits: Bool = false)
+    async
+    -> (heads: [Head], statuses: [HeadStatus])
+  {
+    let pooled = models.pooledHeads.map(\.head)
+    guard let encoder = models.encoder, encoder.id == index.encoder else {
+      fits = [:]
+      return ([], [])
+    }
+    let deadline = ContinuousClock.now + Self.patience
+    while true {
+      let stamps = await index.labelStamps.filter { key, _ in !pooled.contains { $0.key == key } }
+      fits = fits.filter {
+        $1.stamp.withdrawals == stamps[$0]?.withdrawals && $1.suspects == suspects
+      }
+      let due = stamps.keys.filter { fits[$0]?.stamp != stamps[$0] }.sorted()
+      if !due.isEmpty, !isFitting, .now >= nextFit {
+        isFitting = true
+        Task { await fit(due, of: index, spread: encoder.configuration.spread, suspects: suspects) }
+      }
+      let isWorthWaiting =
+        due.contains { waits || fits[$0] == nil } && (isFitting || nextFit < deadline)
+      if isWorthWaiting, .now < deadline, (try? await Task.sleep(for: .milliseconds(20))) != nil {
+        continue
+      }
+      let own = stamps.keys.sorted().map { key in (key, fits[key]?.result) }
+      return (
+        pooled + own.compactMap { try? $1?.get() },
+        pooled.map(HeadStatus.init)
+          + own.map { key, result in
+            switch result {
+            case .success(let head): HeadStatus(head)
+            case .failure(let error): HeadStatus(key: key, obstacle: error.description)
+            case nil: HeadStatus(key: key, obstacle: "it is being fitted")
+            }
+          }
+      )
+    }
+  }
+
+  private func fit(_ keys: [String], of index: ImageIndex, spread: Double, suspects: Set<String>)
+    async
+  {
+    let start = ContinuousClock.now
+    // A fit takes seconds, so it must not hold a thread that calls share.
+    let thread = SerialThread()
+    defer { thread.stop() }
+    for key in keys {
+      guard let (stamp, pictures) = await index.labelledPictures(of: key, without: suspects) else {
+        continue
+      }
+      let result = await withTaskExecutorPreference(thread) {
+        await Self.head(key, pictures, spread)
+      }
+      fits[key] = Fit(stamp: stamp, suspects: suspects, result: result)
+    }
+    (isFitting, nextFit) = (false, .now + start.duration(to: .now) * 4)
+  }
+
+  @concurrent private static func head(
+    _ key: String, _ pictures: [LabelledPicture], _ spread: Double
+  ) async
+    -> Result<Head, Head.TooFewLabels>
+  {
+    Result { () throws(Head.TooFewLabels) in try Head(key: key, pictures, spread: spread) }
+  }
+}
+
+extension HeadStatus {
+  init(_ head: Head) {
+    let figures = head.validation
+    self.init(
+      key: head.key, classes: UInt32(head.weights.classes), pictures: UInt64(head.pictures),
+      precision: UInt32(1e6 * figures.precision),
+      precisionWithout: UInt32(1e6 * figures.precisionWithout),
+      obstacle: figures.wins ? "" : "it does not clearly improve the search",
+      campaign: head.campaign ?? "")
+  }
+}

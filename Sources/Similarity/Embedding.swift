@@ -1,0 +1,125 @@
+import CKernels
+import ImageEncoder
+
+/// What a pretrained encoder sees in a picture: 768 signed bytes, of which only the direction
+/// counts (docs/formats/encoder.md).
+public struct Embedding: Sendable, Equatable {
+  public static let count = Int(SFMEDIR_EMBEDDING_VALUES)
+
+  public let values: [Int8]
+  /// The reciprocal of the length of ``values``.
+  let scale: Float
+
+  /// Nil unless there are 768 bytes, and not all are 0.
+  public init?(bytes: [UInt8]) { self.init(values: bytes.map(Int8.init(bitPattern:))) }
+
+  init?(values: [Int8]) {
+    guard values.count == Self.count else { return nil }
+    var square: Int32 = 0
+    sfmedir_embedding_products(values, 1, values, &square)
+    guard square > 0 else { return nil }
+    self.init(values: values, scale: 1 / Float(square).squareRoot())
+  }
+
+  init(values: [Int8], scale: Float) { (self.values, self.scale) = (values, scale) }
+
+  public var bytes: [UInt8] { values.map(UInt8.init(bitPattern:)) }
+
+  /// The values, scaled to length 1.
+  public var unit: [Float] { values.map { Float($0) * scale } }
+
+  /// e = 2 - 2 cos, from 0 to 4.
+  public func distance(to other: Embedding) -> Float {
+    var product: Int32 = 0
+    sfmedir_embedding_products(values, 1, other.values, &product)
+    return max(0, 2 - 2 * Float(product) * scale * other.scale)
+  }
+}
+
+/// The output of the encoder for one picture.
+public struct EncodedPicture: Sendable {
+  public let embedding: Embedding
+  /// The class token and the mean of the patches, each of length 1 / sqrt 2: [2 width].
+  package let vector: [Float]
+  /// Patches along a side.
+  let grid: Int
+  private let width: Int
+  /// [1 + patches][width]
+  private let tokens: [Float]
+  /// The mean of the patch tokens.
+  package let mean: [Float]
+
+  /// Nil unless the tokens have the sizes of a square picture, and are finite.
+  public init?(tokens: [Float], _ configuration: EncoderConfiguration) {
+    let width = configuration.width
+    let grid = Int(Double(max(0, tokens.count / width - 1)).squareRoot())
+    guard grid > 0, tokens.count == (1 + grid * grid) * width, tokens.allSatisfy({ abs($0) < 1e8 })
+    else { return nil }
+    var mean = [Float](repeating: 0, count: width)
+    tokens.withUnsafeBufferPointer {
+      sfmedir_mean_of_rows($0.baseAddress! + width, &mean, 1, grid * grid, width)
+    }
+    vector = (Array(tokens[..<width]).normalized + mean.normalized).map {
+      $0 / Float(2).squareRoot()
+    }
+    let folded = vector.folded(to: Embedding.count)
+    let largest = folded.reduce(1e-20) { max($0, abs($1)) }
+    guard
+      let embedding = Embedding(
+        values: folded.map { Int8((127 * $0 / largest).rounded(.toNearestOrEven)) })
+    else { return nil }
+    (self.embedding, self.grid, self.width, self.tokens, self.mean) = (
+      embedding, grid, width, tokens, mean
+    )
+  }
+
+  /// How a rectangle differs from the whole picture: the mean of its patch tokens, minus that of
+  /// all.
+  /// - Parameters:
+  ///   - across: the rectangle's edges, as fractions of the input's side.
+  /// - Returns: [width].
+  func contrast(across: Range<Double>, down: Range<Double>) -> [Float] {
+    func shares(_ range: Range<Double>) -> [Float] {
+      (0..<grid).map { patch in
+        let part = range.clamped(
+          to: Double(patch) / Double(grid)..<Double(patch + 1) / Double(grid))
+        return Float((part.upperBound - part.lowerBound) / (range.upperBound - range.lowerBound))
+      }
+    }
+    var sums = mean.map { -$0 }
+    let columns = shares(across)
+    for (row, rowShare) in shares(down).enumerated() where rowShare > 0 {
+      for (column, share) in columns.enumerated() where share > 0 {
+        let first = (1 + row * grid + column) * width
+        for at in 0..<width { sums[at] += rowShare * share * tokens[first + at] }
+      }
+    }
+    return sums
+  }
+}
+
+extension [Float] {
+  package var length: Float { reduce(0) { $0 + $1 * $1 }.squareRoot() }
+
+  package var normalized: [Float] {
+    let length = Swift.max(length, 1e-20)
+    return map { $0 / length }
+  }
+
+  /// Pads with zeros, or adds the surplus to the first values with fixed random signs. That keeps
+  /// distances nearly as they are (a count sketch; Charikar et al., 2002).
+  package func folded(to size: Int) -> [Float] {
+    var folded = [Float](repeating: 0, count: size)
+    for (at, value) in enumerated() { folded[at % size] += Self.sign(at, size) * value }
+    return folded
+  }
+
+  /// The transpose of ``folded(to:)``.
+  package func unfolded(to size: Int) -> [Float] {
+    (0..<size).map { Self.sign($0, count) * self[$0 % count] }
+  }
+
+  private static func sign(_ at: Int, _ size: Int) -> Float {
+    at < size || (at * 2_654_435_761) >> 13 & 1 == 1 ? 1 : -1
+  }
+}

@@ -1,0 +1,179 @@
+import COpenBLAS
+
+/// A stored picture with the value of one label key.
+public struct LabelledPicture: Sendable {
+  public let embedding: Embedding
+  public let descriptor: Descriptor
+  public let patient: UInt64
+  /// The number of its class, from 0.
+  public let label: Int
+
+  public init(embedding: Embedding, descriptor: Descriptor, patient: UInt64, label: Int) {
+    (self.embedding, self.descriptor, self.patient, self.label) = (
+      embedding, descriptor, patient, label
+    )
+  }
+}
+
+/// All that a ridge regression from embeddings to classes needs of its pictures
+/// (docs/design/heads.md). The sums of several sets of pictures are those of their union.
+public struct HeadSums: Sendable {
+  private static let size = Embedding.count
+  /// The penalty, relative to the variance within a class. The total variance would be too large if
+  /// one key labels several kinds of pictures.
+  private static let ridge = 0.15
+
+  /// The number of pictures of each class.
+  private(set) var counts: [Double]
+  /// The sum of each class's embeddings: [class][768].
+  private var sums: [Double]
+  /// The sum of x x^T: [768][768]. Only the lower triangle counts.
+  private var products: [Double]
+  /// The root mean square of the error in each product.
+  private var error = 0.0
+
+  public init(_ pictures: [LabelledPicture], classes: Int) {
+    let size = Self.size
+    counts = [Double](repeating: 0, count: classes)
+    sums = [Double](repeating: 0, count: classes * size)
+    products = [Double](repeating: 0, count: size * size)
+    _ = Matrix.usesOneThread
+    for first in stride(from: 0, to: pictures.count, by: 1024) {
+      var rows: [Double] = []
+      for picture in pictures[first...].prefix(1024) {
+        let values = picture.embedding.unit.map(Double.init)
+        counts[picture.label] += 1
+        for at in 0..<size { sums[picture.label * size + at] += values[at] }
+        rows += values
+      }
+      let n = blasint(size)
+      cblas_dsyrk(
+        CblasRowMajor, CblasLower, CblasTrans, n, blasint(rows.count) / n, 1, rows, n, 1, &products,
+        n)
+    }
+  }
+
+  var count: Double { counts.reduce(0, +) }
+
+  func subtracting(_ other: HeadSums) -> HeadSums {
+    var rest = self
+    rest.counts = zip(counts, other.counts).map(-)
+    rest.sums = zip(sums, other.sums).map(-)
+    rest.products = zip(products, other.products).map(-)
+    return rest
+  }
+
+  /// The mean embedding of each class that has pictures.
+  var means: [[Float]] {
+    counts.indices.filter { counts[$0] > 0.5 }.map { label in
+      sums[label * Self.size..<(label + 1) * Self.size].map { Float($0 / counts[label]) }
+    }
+  }
+
+  /// The mean squared distance of an embedding from the mean of its class.
+  var variance: Double {
+    let total = (0..<Self.size).reduce(0) { $0 + products[$1 * Self.size + $1] }
+    let explained = counts.indices.filter { counts[$0] > 0.5 }.reduce(0) { sum, label in
+      sum + sums[label * Self.size..<(label + 1) * Self.size].reduce(0) { $0 + $1 * $1 }
+        / counts[label]
+    }
+    // Copies of one picture have no variance, but the regression needs some.
+    return max((total - explained) / count, 1e-3)
+  }
+
+  /// Regresses the classes, one output each, on the centred embeddings. Nil if the sums cannot be
+  /// those of any pictures.
+  public func solve() -> HeadWeights? {
+    let (size, count) = (Self.size, count)
+    guard count >= 1 else { return nil }
+    var mean = [Double](repeating: 0, count: size)
+    for (at, sum) in sums.enumerated() { mean[at % size] += sum / count }
+    var (scatter, weights) = (products, sums)
+    // The errors form a random matrix, whose eigenvalues reach 2 sqrt(768) times their size.
+    let penalty = max(Self.ridge * variance, 4 * Double(size).squareRoot() * error)
+    for row in 0..<size {
+      for column in 0...row { scatter[row * size + column] -= count * mean[row] * mean[column] }
+      scatter[row * size + row] += penalty
+    }
+    for at in weights.indices { weights[at] -= counts[at / size] * mean[at % size] }
+    guard sfmedir_solve_positive(Int32(size), Int32(counts.count), &scatter, &weights) == 0 else {
+      return nil
+    }
+    return HeadWeights(weights.map { Float($0) })
+  }
+}
+
+/// The form for the secure sum, which returns a weighted mean.
+extension HeadSums {
+  /// The sums, divided by the number of pictures. The norm is at most the root of 3.
+  public var moments: [Float] {
+    let count = count
+    let triangle = (0..<Self.size).flatMap { products[$0 * Self.size...$0 * Self.size + $0] }
+    return (counts + sums + triangle).map { Float($0 / count) }
+  }
+
+  public static func momentCount(classes: Int) -> Int {
+    classes * (1 + size) + size * (size + 1) / 2
+  }
+
+  /// Nil unless the moments have the size for these classes, and are finite.
+  /// - Parameter error: the root mean square of the rounding error in each sum.
+  public init?(moments: [Float], pictures: Int, classes: Int, error: Double = 0) {
+    guard moments.count == Self.momentCount(classes: classes), moments.allSatisfy({ abs($0) <= 2 })
+    else {
+      return nil
+    }
+    self.init([], classes: classes)
+    self.error = error
+    var rest = moments.map { Double($0) * Double(pictures) }[...]
+    func next(_ count: Int) -> ArraySlice<Double> {
+      defer { rest.removeFirst(count) }
+      return rest.prefix(count)
+    }
+    (counts, sums) = (Array(next(classes)), Array(next(classes * Self.size)))
+    for row in 0..<Self.size { products[row * Self.size...row * Self.size + row] = next(row + 1) }
+  }
+}
+
+/// A linear map from embeddings to one output for each class.
+public struct HeadWeights: Sendable, Equatable {
+  /// [class][768]
+  public let values: [Float]
+
+  public var classes: Int { values.count / Embedding.count }
+
+  /// Nil if a value is not finite or absurdly large.
+  init?(_ values: [Float]) {
+    guard values.allSatisfy({ abs($0) < 1e6 }) else { return nil }
+    self.values = values
+  }
+
+  /// - Parameter rows: [picture][768].
+  /// - Returns: [picture][class].
+  package func outputs(_ rows: [Float]) -> [Float] {
+    Matrix.products(rows, values, inner: Embedding.count)
+  }
+}
+
+package enum Matrix {
+  /// Threads inside a product would only wait for each other on a busy machine.
+  static let usesOneThread: Void = sfmedir_blas_set_thread_count(1)
+
+  static func squaredDistance(_ left: ArraySlice<Float>, _ right: ArraySlice<Float>) -> Float {
+    zip(left, right).reduce(0) { $0 + ($1.0 - $1.1) * ($1.0 - $1.1) }
+  }
+
+  /// The product of each row of `left` with each row of `right`: [left][right].
+  package static func products(_ left: [Float], _ right: [Float], inner: Int) -> [Float] {
+    _ = usesOneThread
+    let (rows, columns, k) = (
+      blasint(left.count / inner), blasint(right.count / inner), blasint(inner)
+    )
+    var result = [Float](repeating: 0, count: Int(rows) * Int(columns))
+    if result.isEmpty { return result }
+    cblas_sgemm(
+      CblasRowMajor, CblasNoTrans, CblasTrans, rows, columns, k, 1, left, k, right, k, 0, &result,
+      columns)
+    return result
+  }
+}

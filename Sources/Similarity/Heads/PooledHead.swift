@@ -1,0 +1,75 @@
+import Base
+import DeepHash
+
+/// The file of a head that several sites have fitted in a campaign (docs/formats/encoder.md).
+public struct PooledHead: Sendable {
+  public struct Malformed: Error, Sendable, CustomStringConvertible {
+    public let description: String
+  }
+
+  public let head: Head
+  /// The first digits of the version of the encoder whose embeddings it takes.
+  public let encoder: String
+  /// SHA-256 of the file in hexadecimal.
+  public let version: String
+
+  private static let field = "head"
+  /// Nearly all pictures are within this multiple of the variance around their class's mean.
+  private static let reach = 3.0
+
+  public static func recognizes(_ file: [UInt8]) -> Bool {
+    (try? Safetensors(bytes: file))?.metadata[field] != nil
+  }
+
+  /// Solves the pooled sums, and returns the file.
+  public static func file(
+    _ sums: HeadSums, key: String, campaign: String, encoder: String, _ validation: HeadValidation
+  ) throws -> [UInt8] {
+    guard let weights = sums.solve() else {
+      throw Malformed(description: "the sums are not those of pictures; a member may have lied")
+    }
+    let facts: JSONObject = [
+      "key": .string(key), "campaign": .string(campaign), "encoder": .string(encoder),
+      "pictures": JSONValue(Int(sums.count.rounded())), "queries": JSONValue(validation.queries),
+    ]
+    var writer = SafetensorsWriter(metadata: [field: facts.line])
+    let means = Array(sums.means.joined())
+    for (name, values) in [("weights", weights.values), ("means", means)] {
+      writer.add(
+        Tensor(shape: [values.count / Embedding.count, Embedding.count], elements: values),
+        named: name)
+    }
+    let figures = [validation.precision, validation.precisionWithout, reach * sums.variance]
+    writer.add(Tensor(shape: [3], elements: figures.map { Float($0) }), named: "figures")
+    return try writer.encoded()
+  }
+
+  public init(file: [UInt8]) throws(Malformed) {
+    let invalid = Malformed(description: "it is not the file of a head, or is damaged")
+    guard let tensors = try? Safetensors(bytes: file), let text = tensors.metadata[Self.field],
+      case .object(let facts)? = try? JSONValue(parsing: text), let key = facts.string("key"),
+      let campaign = facts.string("campaign"), let encoder = facts.string("encoder"),
+      [key, campaign, encoder].allSatisfy({ (1...64).contains($0.utf8.count) }),
+      let pictures = facts.integer("pictures"), let queries = facts.integer("queries"),
+      min(pictures, queries) >= 0
+    else { throw invalid }
+    func rows(_ name: String) throws(Malformed) -> [Float] {
+      guard let shape = tensors.entry(named: name)?.shape, shape.count == 2,
+        (2...Head.maximumClasses).contains(shape[0]), shape[1] == Embedding.count,
+        let tensor = try? tensors.tensor(named: name)
+      else { throw invalid }
+      return tensor.elements
+    }
+    let means = try rows("means")
+    guard let weights = HeadWeights(try rows("weights")), means.allSatisfy({ abs($0) <= 1 }),
+      let figures = try? tensors.tensor(named: "figures").elements.map(Double.init),
+      figures.count == 3, figures[..<2].allSatisfy((0...1).contains), (0...12).contains(figures[2])
+    else { throw invalid }
+    head = Head(
+      key: key, weights: weights, pictures: Int(pictures),
+      validation: HeadValidation(
+        queries: Int(queries), precision: figures[0], precisionWithout: figures[1]),
+      campaign: campaign, anchors: means, reach: Float(figures[2]))
+    (self.encoder, version) = (encoder, sha256(file).hex)
+  }
+}

@@ -1,0 +1,43 @@
+import Base
+
+/// A result of a search.
+public struct Match: Sendable, Comparable {
+  public let image: ImageID
+  public var frame: UInt32
+  public let patient: UInt64
+  public let series: UInt32
+  /// p, the distance of the descriptors.
+  public let descriptorDistance: Int
+  /// e, divided by the encoder's spread. Nil if embeddings were not compared.
+  public internal(set) var embeddingDistance: Float?
+  /// What the results are sorted by. Its scale depends on the search.
+  public internal(set) var distance: Float
+  /// The scope has put it behind all others.
+  var isPostponed = false
+
+  /// Keep the product above 0 if one factor is 0, so that the other one still counts.
+  static let (embeddingOffset, descriptorOffset): (Float, Float) = (1e-5, 20)
+
+  /// (e + h + 1e-5) sqrt(p + 20)
+  package static func fused(_ embeddingAndHead: Float, _ descriptor: Float) -> Float {
+    (embeddingAndHead + embeddingOffset) * (descriptor + descriptorOffset).squareRoot()
+  }
+
+  /// It describes the appearance, so a head does not change it.
+  public var likeness: Likeness {
+    Likeness(distance: descriptorDistance, embeddings: embeddingDistance)
+  }
+
+  /// It is the query's picture, perhaps with another window, which only the encoder notices.
+  public var isCopy: Bool { Likeness(distance: descriptorDistance) == .samePicture }
+
+  /// 0 to 100.
+  public var percent: Int {
+    Likeness.percent(distance: descriptorDistance, embeddings: embeddingDistance)
+  }
+
+  public static func < (left: Match, right: Match) -> Bool {
+    guard left.isPostponed == right.isPostponed else { return right.isPostponed }
+    return (left.distance, left.image, left.frame) < (right.distance, right.image, right.frame)
+  }
+}

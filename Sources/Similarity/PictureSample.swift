@@ -1,0 +1,72 @@
+/// A few thousand embedded pictures that are compared with one another, to calibrate the guard and
+/// to validate heads.
+struct PictureSample {
+  /// From one picture to all pictures.
+  struct Distances {
+    let descriptors: [Float]
+    let fused: [Float]
+    /// Equals `fused` without a head.
+    let withHead: [Float]
+  }
+
+  private let patients: [UInt64]
+  private let descriptors: [Descriptor]
+  /// [picture][768], of length 1.
+  private let rows: [Float]
+  /// The outputs of the head: [picture][class].
+  private var outputs: [Float] = []
+
+  init(_ pictures: [(embedding: Embedding, descriptor: Descriptor, patient: UInt64)]) {
+    (patients, descriptors) = (pictures.map(\.patient), pictures.map(\.descriptor))
+    rows = [Float](unsafeUninitializedCapacity: pictures.count * Embedding.count) { rows, written in
+      for (embedding, _, _) in pictures {
+        for (at, value) in embedding.values.enumerated() {
+          rows[written + at] = Float(value) * embedding.scale
+        }
+        written += Embedding.count
+      }
+    }
+  }
+
+  mutating func use(_ head: HeadWeights?) { outputs = head?.outputs(rows) ?? [] }
+
+  /// h for each picture: the squared distance of the head's outputs from the given ones.
+  func headDistances(from own: ArraySlice<Float>) -> [Float] {
+    patients.indices.map {
+      Matrix.squaredDistance(outputs[$0 * own.count..<($0 + 1) * own.count], own)
+    }
+  }
+
+  func compare(_ queries: [Int], _ visit: (_ query: Int, Distances) -> Void) {
+    let (size, count) = (Embedding.count, patients.count)
+    let cosines = Matrix.products(
+      queries.flatMap { rows[$0 * size..<($0 + 1) * size] }, rows, inner: size)
+    let classes = outputs.count / max(1, count)
+    for (number, query) in queries.enumerated() {
+      let p = descriptors.map { Float(descriptors[query].distance(to: $0)) }
+      let e = cosines[number * count..<(number + 1) * count].map { max(0, 2 - 2 * $0) }
+      let h = headDistances(from: outputs[query * classes..<(query + 1) * classes])
+      visit(
+        query,
+        Distances(
+          descriptors: p, fused: zip(e, p).map(Match.fused),
+          withHead: p.indices.map { Match.fused(e[$0] + h[$0], p[$0]) }))
+    }
+  }
+
+  /// The best picture of each of the nearest patients, the nearest first.
+  func nearest(_ count: Int, by distances: [Float], besides patient: UInt64? = nil) -> [Int] {
+    var best: [Int] = []
+    var worst = Float.infinity
+    for (at, distance) in distances.enumerated() where distance < worst && patients[at] != patient {
+      if let known = best.firstIndex(where: { patients[$0] == patients[at] }) {
+        if distances[best[known]] <= distance { continue }
+        best.remove(at: known)
+      }
+      best.insert(at, at: best.firstIndex { distances[$0] > distance } ?? best.count)
+      if best.count > count { best.removeLast() }
+      if best.count == count { worst = distances[best[count - 1]] }
+    }
+    return best
+  }
+}

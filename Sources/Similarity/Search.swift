@@ -1,0 +1,116 @@
+/// Ranks stored pictures by their descriptors, embeddings and a head (docs/design/search.md).
+public struct Search: Sendable {
+  /// The query's side of the encoder.
+  public struct Encoded: Sendable {
+    let embedding: Embedding
+    let spread: Float
+    let head: HeadWeights?
+
+    public init(_ embedding: Embedding, spread: Double, head: HeadWeights? = nil) {
+      (self.embedding, self.spread, self.head) = (embedding, Float(spread), head)
+    }
+  }
+
+  public struct Result: Sendable {
+    /// The best picture of each unit, the nearest first.
+    public var matches: [Match]
+    /// False if the ranking is that of the descriptors.
+    public var usesEmbeddings = false
+    /// The guard has objected, so the ranking is that of the descriptors.
+    public var mayBeManipulated = false
+    /// e of the nearest embedded picture, divided by the encoder's spread.
+    public var nearestEmbedding: Float?
+    public var hasNothingAlike = false
+  }
+
+  /// The pictures of each code space, with the query by the model of that space.
+  private let sets: [(pictures: DescriptorSet, query: DescriptorQuery)]
+  private let scope: SearchScope
+
+  /// Head and guard see this many of the nearest pictures of each ranking.
+  private static let shortlist = 1024
+  /// The guard needs this many patients in each shortlist.
+  private static let shortlistUnits = 32
+
+  public init(
+    _ sets: [(pictures: DescriptorSet, query: DescriptorQuery)],
+    in scope: SearchScope = SearchScope()
+  ) {
+    (self.sets, self.scope) = (sets, scope)
+  }
+
+  /// Scans all pictures, so do not call it on an event loop.
+  /// - Parameters:
+  ///   - encoded: nil ranks by descriptors alone.
+  ///   - isGuarded: false is only for measuring the guard.
+  public func nearest(
+    _ limit: Int, oneFor unit: ResultUnit, encoded: Encoded? = nil, isGuarded: Bool = true
+  ) -> Result {
+    let scans = sets.map { Scan($0.pictures, $0.query, encoded, scope) }
+    func robust() -> Result {
+      Result(
+        matches: unit.first(
+          limit, of: scans.flatMap { $0.nearest(.descriptors, limit, unit).map($0.match) }.sorted())
+      )
+    }
+    guard let encoded, limit > 0 else { return robust() }
+    let entries = scans.flatMap { scan in
+      let lists = [Scan.Order.fused, .embeddedByDescriptors].flatMap {
+        scan.nearest($0, max(limit, Self.shortlistUnits), unit, pictures: Self.shortlist)
+      }
+      return Set(lists).sorted().compactMap(scan.embeddedMatch)
+    }
+    if entries.isEmpty { return robust() }
+    var sample = PictureSample(entries.map { ($0.embedding, $0.descriptor, $0.match.patient) })
+    sample.use(encoded.head)
+    var matches = entries.map(\.match)
+    if let head = encoded.head {
+      let copyBelow = Self.copyLimit(matches.map(\.distance), in: sample)
+      let distances = sample.headDistances(from: head.outputs(encoded.embedding.unit)[...])
+      for (at, h) in distances.enumerated() where matches[at].distance >= copyBelow {
+        matches[at].distance +=
+          h * (Float(matches[at].descriptorDistance) + Match.descriptorOffset).squareRoot()
+      }
+    }
+    let others = scans.flatMap { $0.nearest(.withoutEmbedding, limit, unit).map($0.match) }
+    var result: Result
+    if isGuarded, QueryGuard.objects(to: matches, in: sample) {
+      result = robust()
+      result.mayBeManipulated = true
+    } else {
+      result = Result(
+        matches: unit.first(limit, of: Self.merged(others, into: matches)), usesEmbeddings: true)
+    }
+    let nearest = scans.map(\.nearestEmbedding).min() ?? 0
+    result.nearestEmbedding = nearest
+    // A picture that waits for its embedding may be alike.
+    result.hasNothingAlike =
+      nearest >= Likeness.nothingAlikeFrom && others.allSatisfy { $0.likeness == .hardlyAlike }
+    return result
+  }
+
+  /// A head may misjudge a changed copy of a stored picture. So it does not move pictures that
+  /// stand out from the second or the tenth patient (a ratio test; Lowe, 2004).
+  private static func copyLimit(_ distances: [Float], in sample: PictureSample) -> Float {
+    let nearest = sample.nearest(10, by: distances).map { distances[$0] }
+    return nearest.count < 10 ? 0 : min(nearest[2], max(0.85 * nearest[1], 0.65 * nearest[9]))
+  }
+
+  /// A picture without an embedding gets the rank that its descriptor has among the embedded ones.
+  private static func merged(_ others: [Match], into embedded: [Match]) -> [Match] {
+    if others.isEmpty { return embedded.sorted() }
+    let distances = embedded.map(\.distance).sorted()
+    let descriptors = embedded.map { Float($0.descriptorDistance) + Match.descriptorOffset }
+      .sorted()
+    var rank = 0
+    let placed = others.sorted { $0.descriptorDistance < $1.descriptorDistance }.map { other in
+      var other = other
+      let own = Float(other.descriptorDistance) + Match.descriptorOffset
+      while rank < descriptors.count - 1, descriptors[rank] < own { rank += 1 }
+      other.distance = max(
+        rank > 0 ? distances[rank - 1] : 0, distances[rank] * own / descriptors[rank])
+      return other
+    }
+    return (embedded + placed).sorted()
+  }
+}

@@ -1,0 +1,113 @@
+import Base
+import Foundation
+import ImageEncoder
+import ImageTestSupport
+import Imaging
+import Similarity
+import TestSupport
+import Testing
+
+/// Encoders and heads with real daemons.
+extension EndToEndTests {
+  @Test func anEncoderIsRolledOutUnderQueries() async throws {
+    try await TestCluster.run(slaves: 3) { cluster in
+      let ids = try await cluster.upload(try await cluster.phantoms(4))
+      let path = try #require(ids.keys.min())
+      func encoder() async throws -> String? {
+        let lines = try await cluster.admin.lines("query", path, "-k", "4")
+        #expect(lines.first { $0["image_id"] != nil }?["image_id"]?.text == ids[path])
+        return lines.compactMap { $0["encoder"]?.text }.first
+      }
+      var version = ""
+      for seed: UInt64 in [1, 2] {
+        let model = try TestEncoder.model(seed: seed)
+        version = try await cluster.rollOut(cluster.directory.write("\(seed).file", model.file))
+        try await cluster.eventually { try await encoder() == "test-\(seed)" }
+      }
+      try await cluster.restart("mu-1")
+      try await cluster.eventually { try await encoder() == "test-2" }
+      try await cluster.admin.lines("model", "rollback", version)
+      try await cluster.eventually { try await encoder() == "test-1" }
+    }
+  }
+
+  @Test func fourOwnersGetThePooledHead() async throws {
+    let (folder, model) = (try TemporaryDirectory("encoder"), try TestEncoder.model())
+    let options = [
+      "--owners", "4", "--masters", "1", "--encoder", try folder.write("e", model.file),
+    ]
+    try await TestCluster.run(slaves: 3, options: options) { cluster in
+      let owners = (1...4).map { "mo-\($0)" }
+      let terms = """
+        {"name": "h", "purpose": "p", "contact": "c", "ends": "2099-12-31", "members": \(owners),
+         "classes": ["s0", "s1", "rare"], "weight_cap": 100, "model_goes_to": "consortium",
+         "head": {"label": "stain", "encoder": "\(model.version)"}, "hours": 1}
+        """
+      try await cluster.admin.lines("campaign", "start", folder.write("h.json", text: terms))
+      var examples: [LabelledPicture] = []
+      for (site, owner) in owners.enumerated() {
+        let person = try cluster.administrator(of: owner)
+        // The class with one patient must stay out of the sums.
+        for (label, count) in [("s0", 10 + site), ("s1", 12), ("rare", 1)] {
+          try PrivateFile.makeDirectory(folder.path(owner + label))
+          for number in 0..<count {
+            let index =
+              2 * (20 * site + number + (label == "rare" ? 19 : 0)) + (label == "s0" ? 0 : 1)
+            try folder.write("\(owner)\(label)/\(index).png", TestEncoder.tinted(index))
+            if label != "rare" { examples.append(try Self.example(index, model)) }
+          }
+          try await person.lines(
+            "upload", folder.path(owner + label), "-r", "--label", "stain=\(label)", "--wait")
+        }
+        let offer = try await person.lines("federation", "show", "h")[0]
+        try await person.lines("federation", "accept", "h", "--code", offer["code"]?.text ?? "")
+      }
+      try await cluster.eventually { try cluster.log("mo-1").contains("participation has ended") }
+      try await cluster.admin.lines("campaign", "export", "h", "--out", folder.path("out"))
+      let head = try PooledHead(file: folder.read("out/head.safetensors")).head
+      let pooled = try #require(HeadSums(examples, classes: 3).solve()).values
+      #expect(head.pictures == examples.count)
+      #expect(zip(head.weights.values, pooled).map(-).length < 0.02 * pooled.length)
+
+      try await cluster.rollOut(folder.path("out/head.safetensors"))
+      let query = try folder.write("query.png", TestEncoder.tinted(500))
+      #expect(try await cluster.admin.lines("query", query).last?["head"]?.text == "stain")
+      #expect(try await cluster.require(["sfmedir status"]).contains("campaign h; 3 classes"))
+    }
+  }
+
+  private static func example(_ index: Int, _ model: EncoderModel) throws -> LabelledPicture {
+    let input = try PictureFile(TestEncoder.tinted(index)).frame(0).encoderImage.fitted(side: 224)
+    let tokens = VisionTransformer(model).tokens(of: input)
+    return LabelledPicture(
+      embedding: try #require(EncodedPicture(tokens: tokens, model.configuration)).embedding,
+      descriptor: try #require(Descriptor(bytes: .init(repeating: 0, count: 64))),
+      patient: UInt64(index), label: index % 2)
+  }
+
+  @Test(arguments: [("whole", 0), ("interrupted", 0), ("broken", 69), ("other", 65), ("none", 69)])
+  func onlyACompleteAndGenuineDownloadIsKept(fault: String, status: Int32) async throws {
+    let folder = try TemporaryDirectory("hub")
+    try folder.write("config.json", text: TestEncoder.settings)
+    try folder.write("model.safetensors", TestEncoder.weights())
+    let hub = URL(filePath: #filePath).deletingLastPathComponent().path + "/hub.py"
+    let fetch = [try TestCluster.program("sfmedir"), "model", "fetch", "a/b", "--out"]
+    let ended = try await runProgram(
+      "/usr/bin/python3", [hub, folder.path, fault] + fetch + [folder.path("out/encoder")])
+    #expect(ended.status == status, "\(String(decoding: ended.errors, as: UTF8.self))")
+    let kept = try FileManager.default.contentsOfDirectory(atPath: folder.path("out"))
+    #expect(kept == (status == 0 ? ["encoder"] : []))
+  }
+}
+
+extension TestCluster {
+  /// Publishes, accepts and activates an encoder or a head. Returns its version.
+  @discardableResult
+  fileprivate func rollOut(_ path: String) async throws -> String {
+    let version = try #require(await admin.lines("model", "publish", path).last?["version"]?.text)
+    try await admin.lines("model", "accept", version, "--yes")
+    let current = try await admin.lines("model", "activate", version).last
+    #expect(current?["following"]?.texts?.contains("mu-1") == true)
+    return version
+  }
+}

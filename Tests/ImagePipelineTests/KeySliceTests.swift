@@ -1,0 +1,45 @@
+import Messages
+import Testing
+
+@testable import ImagePipeline
+
+@Suite struct KeySliceTests {
+  private static func slice(at millimetres: Double?, isKey: Bool = false) -> KeySlices.File {
+    var tags = ImageTags()
+    tags.position = millimetres
+    let picture = SearchablePicture(sealedEmbedding: isKey ? [1] : [], encoder: 7)
+    return KeySlices.File(ImageRecord(pictures: [picture]), tags: tags)
+  }
+
+  private static func keys(_ files: [KeySlices.File]) -> [Int] {
+    let frames = KeySlices.frames(of: files, encoder: 7)
+    return frames.indices.filter { !frames[$0].isEmpty }
+  }
+
+  @Test(arguments: [(30, 5.0, 10), (30, 20, 30), (600, 3, 32), (9, 0, 1), (1, 1, 1)])
+  func oneSliceStandsFor15Millimetres(count: Int, spacing: Double, expected: Int) {
+    let keys = Self.keys((0..<count).map { Self.slice(at: -70 + spacing * Double($0)) })
+    #expect(keys.count == expected)
+    let gaps = zip(keys.dropFirst(), keys).map(-)
+    #expect((gaps.max() ?? 0) - (gaps.min() ?? 0) <= 1)
+  }
+
+  @Test func picturesWithoutPositionsAreAllKeySlices() {
+    #expect(Self.keys([nil, .nan, 1e30, 4].map { Self.slice(at: $0) }) == [0, 1, 2, 3])
+  }
+
+  @Test func aGrowingSeriesKeepsItsKeySlices() {
+    let early = Self.keys((0..<20).map { Self.slice(at: 3 * Double($0)) })
+    let late = Self.keys((0..<40).map { Self.slice(at: 3 * Double($0), isKey: early.contains($0)) })
+    #expect(late.count == 8 && Set(early).isSubset(of: late))
+  }
+
+  @Test func framesOfAVolumeUseTheirSpacing() {
+    let record = ImageRecord(pictures: (0..<50).map { SearchablePicture(frame: 2 * $0) })
+    let tags = ImageTags(frames: 100, frameSpacingMicrometres: 1000)
+    #expect(KeySlices.frames(of: [.init(record, tags: tags)], encoder: 7)[0].count == 7)
+    let huge = ImageRecord(pictures: (0..<64).map { SearchablePicture(frame: $0 << 25) })
+    let absurd = ImageTags(frames: .max, frameSpacingMicrometres: .max)
+    #expect(KeySlices.frames(of: [.init(huge, tags: absurd)], encoder: 7)[0].count == 32)
+  }
+}

@@ -1,0 +1,136 @@
+import Base
+import ImageEncoder
+import ImageTestSupport
+import Imaging
+import Messages
+import RPC
+import TestSupport
+import Testing
+
+@testable import ImagePipeline
+@testable import ImageUser
+
+/// Searches with embeddings, regions and heads.
+@Suite struct EmbeddedSearchTests {
+  private let fixture: UserFixture
+  private let encoder: EncoderModel
+
+  init() async throws {
+    (fixture, encoder) = (try UserFixture(), try TestEncoder.model())
+    try await fixture.use(encoder)
+  }
+
+  @Test func picturesOfAnyEncoderOrNoneAreFound() async throws {
+    let other = try TestEncoder.model(seed: 2)
+    var ids: [ImageID] = []
+    for (index, used) in [encoder, other, nil, encoder].enumerated() {
+      ids.append(try await fixture.store(TestImages.png(index), encoder: used))
+    }
+    for (own, waiting) in [(encoder, 2), (other, 3), (nil, 0)] as [(EncoderModel?, UInt64)] {
+      try await fixture.use(own)
+      for (index, id) in ids.enumerated() {
+        let (summary, results) = try await fixture.search(TestImages.png(index))
+        #expect(results.count == 4 && results[0].imageID == id.bytes)
+        #expect(results[0].likeness == .samePicture && summary.imagesToEmbed == waiting)
+        #expect(summary.encoder == own?.configuration.name ?? "")
+        #expect(summary.remarks.contains(.noEncoder) == (own == nil))
+      }
+      #expect(try await fixture.search(TestImages.png()) { $0.robust = true }.summary.encoder == "")
+    }
+    await fixture.stop()
+  }
+
+  @Test func aHeadIsFittedNamedAndForgetsAnErasedPicture() async throws {
+    var ids: [ImageID] = []
+    for index in 0..<60 {
+      ids.append(
+        try await fixture.store(
+          TestEncoder.tinted(index), labels: ["stain": "s\(index % 2)", "ward": "one"],
+          encoder: encoder))
+    }
+    func search(_ index: Int = 70, _ change: (inout QueryImagesHeader) -> Void = { _ in })
+      async throws -> (head: HeadStatus?, right: Int)
+    {
+      let (summary, results) = try await fixture.search(TestEncoder.tinted(index), change: change)
+      let places = results.compactMap { result in ids.firstIndex { $0.bytes == result.imageID } }
+      return (summary.head, places.count { $0 % 2 == index % 2 })
+    }
+    while try await search().head?.pictures != 60 {}
+    var gain = 0
+    for index in 70..<80 {
+      let without = try await search(index) { $0.withoutHead = true }
+      #expect(without.head == nil)
+      gain += try await search(index).right - without.right
+    }
+    #expect(gain >= 10)
+    #expect(try await search().head?.key == "stain")
+    for key in ["ward", "absent"] {
+      #expect(await refusalOf { _ = try await search { $0.head = key } }?.reason == "NoSuchHead")
+    }
+    fixture.master.delete(ids[0])
+    #expect(try await search().head?.pictures != 60, "not even once")
+    while try await search().head?.pictures != 59 {}
+    await fixture.stop()
+  }
+
+  @Test func aFalseEmbeddingIsReportedAndWithheld() async throws {
+    let honest = try await fixture.store(TestImages.png(0), encoder: encoder)
+    let other = try await fixture.store(TestImages.png(1), owner: "mo-2", encoder: encoder)
+    let liar = try await fixture.store(TestImages.png(2), owner: "mo-2", encoder: encoder) {
+      let input = ShownImage(try ImageDecoder.decode(TestImages.png(7)).image).fitted(side: 224)
+      let seen = try #require(try await fixture.user.readers.encode(input, with: encoder, for: nil))
+      let (id, key) = try $0.sealingKey(in: TestImages.keys())
+      $0.pictures[0].sealedEmbedding =
+        PlainPicture(
+          frame: 0, coded: [], encoder: encoder.id, embedding: seen.embedding.bytes, regions: []
+        ).sealed(in: id, owner: "mo-2", under: key, entropy: SystemEntropy()).sealedEmbedding
+    }
+    let found = try await fixture.query(TestImages.png(7)).filter { !$0.file.isEmpty }
+    #expect(Set(found.map(\.result.imageID)) == [honest.bytes, other.bytes])
+    #expect(fixture.network.audit.alarms.flatMap(\.images) == [liar.bytes])
+    await fixture.stop()
+  }
+
+  @Test func markedRegionDecidesTheRanking() async throws {
+    func picture(_ index: Int, spotAt spot: Int? = nil) -> [UInt8] {
+      var samples = Phantom.slice(seed: 31, index: 4 * index + 3, side: 128).image.reducedTo8Bits
+        .samples
+      for at in 0..<256 where spot != nil {
+        samples[(48 + at / 16) * 128 + (spot ?? 0) + at % 16] = at % 4 < 2 ? 255 : 160
+      }
+      return PngEncoder.encode(
+        GrayImage(width: 128, height: 128, bitsPerSample: 8, samples: samples))
+    }
+    let query = picture(0, spotAt: 48)
+    func search() async throws -> (summary: QuerySummary, results: [QueryResult]) {
+      try await fixture.search(query, count: 20) {
+        $0.region = PictureRegion(x: 48, y: 48, width: 16, height: 16)
+      }
+    }
+    try await fixture.store(picture(14))
+    #expect(try await search().summary.remarks.contains(.regionIgnored))
+    for index in 1..<12 { try await fixture.store(picture(index), encoder: encoder) }
+    let sought = try await fixture.store(picture(13, spotAt: 48), encoder: encoder)
+    let (summary, results) = try await search()
+    #expect(results.first?.imageID == sought.bytes && results.count == 13)
+    #expect(!summary.remarks.contains(.regionIgnored))
+    // Damaged tokens cost the place, but not the result.
+    fixture.master.alter(sought) { $0.record.pictures[0].sealedRegions[100] ^= 1 }
+    #expect(try await search().results.firstIndex { $0.imageID == sought.bytes } ?? 0 > 10)
+    await fixture.stop()
+  }
+
+  @Test(
+    arguments: [
+      (0, 0, 0), (40, 0, 29), (0, 64, 1), (.max, 0, 1), (1, 1, .max),
+    ] as [(UInt32, UInt32, UInt32)])
+  func refusesRegionsOutsideThePicture(x: UInt32, y: UInt32, side: UInt32) async throws {
+    let error = await refusalOf {
+      _ = try await fixture.search(TestImages.png()) {
+        $0.region = PictureRegion(x: x, y: y, width: side, height: side)
+      }
+    }
+    #expect((error?.code, error?.reason) == (.invalidArgument, "NoSuchRegion"))
+    await fixture.stop()
+  }
+}

@@ -1,0 +1,215 @@
+import Base
+import Testing
+
+@testable import Similarity
+
+/// Pictures whose embedding and descriptor both show a place on a line. A class shows only in one
+/// value of the embedding, and is too faint for the distance.
+private struct Pictures {
+  var random = SplitMix64(seed: 9)
+
+  mutating func embedding(at place: Double, label: Int = 0, kind: Int = 0) -> Embedding {
+    var values = (0..<Embedding.count).map { _ in Int8.random(in: -1...1, using: &random) }
+    values[100 * kind + 100..<100 * kind + 108] = ArraySlice(repeating: 127, count: 8)
+    (values[0], values[1 + label]) = (Int8(120 * place), 12)
+    guard let embedding = Embedding(values: values) else { preconditionFailure("it is not 0") }
+    return embedding
+  }
+
+  static func descriptor(at place: Double) -> Descriptor {
+    Descriptor(
+      appearance: .init(repeating: Int8(120 * place), count: 48), content: Phantoms.noContent)
+  }
+
+  mutating func labelled(_ count: Int, classes: Int, kind: Int = 0) -> [LabelledPicture] {
+    (0..<count).map { number in
+      let place = random.uniform(-1...1)
+      return LabelledPicture(
+        embedding: embedding(at: place, label: number % classes, kind: kind),
+        descriptor: Self.descriptor(at: 0), patient: UInt64(number), label: number % classes)
+    }
+  }
+
+  /// Patient n is at the place n / 100.
+  mutating func line(embedded: (Int) -> Bool = { _ in true }) -> DescriptorSet {
+    var set = DescriptorSet()
+    for number in 0..<100 {
+      let place = Double(number) / 100
+      set.append(
+        .init(
+          image: RandomDescriptors.image(number), frame: 0, descriptor: Self.descriptor(at: place),
+          patient: UInt64(number), embedding: embedded(number) ? embedding(at: place) : nil))
+    }
+    return set
+  }
+}
+
+extension DescriptorSet {
+  fileprivate func search(_ place: Double, _ embedding: Embedding, isGuarded: Bool = true)
+    -> Search.Result
+  {
+    Search([(self, DescriptorQuery(Pictures.descriptor(at: place)))]).nearest(
+      10, oneFor: .patient, encoded: .init(embedding, spread: 1), isGuarded: isGuarded)
+  }
+
+  func nearest(_ limit: Int, oneFor unit: ResultUnit, to query: DescriptorQuery) -> [Match] {
+    Search([(self, query)]).nearest(limit, oneFor: unit).matches
+  }
+}
+
+@Suite struct SearchTests {
+  @Test(arguments: [1, 33, 4100]) func scanMatchesTheFormula(count: Int) throws {
+    var (pictures, descriptors) = (Pictures(), RandomDescriptors(seed: 2))
+    var table = DescriptorTable()
+    var entries = (0..<count + 3).map {
+      DescriptorSet.Entry(
+        image: RandomDescriptors.image($0), frame: 0, descriptor: descriptors.next(),
+        patient: UInt64($0), embedding: pictures.embedding(at: Double($0 % 97) / 97, kind: $0 % 3))
+    }
+    for entry in entries { table.insert(entry) }
+    // A removal moves the last picture.
+    for _ in 0..<3 { table.remove(entries.removeFirst().image) }
+    let (descriptor, embedding) = (descriptors.next(), pictures.embedding(at: -0.5))
+    let expected = try entries.map { entry in
+      let e = zip(try #require(entry.embedding).unit, embedding.unit).map(-).length
+      let p = Float(descriptor.distance(to: entry.descriptor))
+      return ((e * e + 1e-5) * (p + 20).squareRoot(), entry.image)
+    }.sorted(by: <).prefix(20)
+    let matches = Search([(table.pictures, DescriptorQuery(descriptor))]).nearest(
+      20, oneFor: .patient, encoded: .init(embedding, spread: 1), isGuarded: false
+    ).matches
+    #expect(matches.map(\.image) == expected.map(\.1))
+    #expect(zip(matches, expected).allSatisfy { abs($0.distance / $1.0 - 1) < 1e-3 })
+  }
+
+  @Test func picturesWithoutEmbeddingAreFoundAmongTheOthers() {
+    var pictures = Pictures()
+    let result = pictures.line { $0 % 2 == 0 }.search(0.51, pictures.embedding(at: 0.51))
+    #expect(result.usesEmbeddings && result.matches.first?.patient == 51)
+    #expect(result.matches.allSatisfy { (44...58).contains($0.patient) })
+    #expect((3...7).contains(result.matches.count { $0.embeddingDistance == nil }))
+    let none = pictures.line { _ in false }.search(0.51, pictures.embedding(at: 0.51))
+    #expect(!none.usesEmbeddings && !none.hasNothingAlike && none.matches.first?.patient == 51)
+  }
+
+  @Test func guardRanksAManipulatedQueryByDescriptors() {
+    var pictures = Pictures()
+    var set = pictures.line()
+    let honest = set.search(0.204, pictures.embedding(at: 0.2))
+    #expect(!honest.mayBeManipulated && honest.usesEmbeddings)
+    // The attack moves the embedding to other pictures, and leaves the descriptor.
+    for number in 80..<100 { set[number].embedding = pictures.embedding(at: 0, kind: 1) }
+    let forged = pictures.embedding(at: 0, kind: 1)
+    #expect(set.search(0.2, forged, isGuarded: false).matches.count { $0.patient >= 80 } >= 8)
+    let guarded = set.search(0.2, forged)
+    #expect(
+      guarded.mayBeManipulated && guarded.matches.allSatisfy { (14...26).contains($0.patient) })
+  }
+
+  @Test func anotherKindHasNothingAlike() {
+    var pictures = Pictures()
+    let set = pictures.line()
+    #expect(!set.search(0.5, pictures.embedding(at: 0.5)).hasNothingAlike)
+    let other = set.search(-0.9, pictures.embedding(at: 0.5, kind: 2))
+    #expect(other.hasNothingAlike && other.matches.allSatisfy { $0.likeness == .hardlyAlike })
+  }
+}
+
+@Suite struct HeadTests {
+  @Test func headLearnsWhatTheDistanceMisses() throws {
+    var pictures = Pictures()
+    let examples = pictures.labelled(120, classes: 6)
+    let head = try Head(key: "diagnosis", examples, spread: 1)
+    #expect(head.validation.wins && head.validation.precision > 0.95)
+    #expect(head.validation.precisionWithout < 0.6)
+    var set = DescriptorSet()
+    for example in examples {
+      set.append(
+        .init(
+          image: RandomDescriptors.image(set.count), frame: 0, descriptor: example.descriptor,
+          patient: example.patient, embedding: example.embedding))
+    }
+    let query = Search.Encoded(pictures.embedding(at: 0.3, label: 4), spread: 1, head: head.weights)
+    let matches = Search([(set, DescriptorQuery(Pictures.descriptor(at: 0)))])
+      .nearest(10, oneFor: .patient, encoded: query).matches
+    #expect(matches.map { $0.patient % 6 } == Array(repeating: 4, count: 10))
+    // A copy of a stored picture comes first, even if the head takes it for another class.
+    var values = examples[7].embedding.values
+    values.swapAt(1 + 1, 1 + 4)
+    set[7].descriptor = Pictures.descriptor(at: 0.1)
+    let copy = Search.Encoded(
+      try #require(Embedding(values: values)), spread: 1, head: head.weights)
+    let found = Search([(set, DescriptorQuery(Pictures.descriptor(at: 0.06)))])
+      .nearest(10, oneFor: .patient, encoded: copy, isGuarded: false).matches
+    #expect(found.first?.patient == 7)
+  }
+
+  /// A head can learn any labels by heart, and copies of a patient's picture would reward it.
+  @Test func labelsThatOnlyDistinguishPatientsDoNotWin() throws {
+    var pictures = Pictures()
+    let examples = pictures.labelled(60, classes: 1).flatMap {
+      repeatElement(
+        LabelledPicture(
+          embedding: $0.embedding, descriptor: $0.descriptor, patient: $0.patient,
+          label: Int($0.patient % 3)), count: 4)
+    }
+    let head = try Head(key: "ward", examples.shuffled(using: &pictures.random), spread: 1)
+    #expect(!head.validation.wins && head.validation.precision < 0.5)
+    #expect(Head.choose(among: [head], for: examples[0].embedding, preferring: "ward") == nil)
+  }
+
+  @Test func tooFewClassesOrPatientsGiveNoHead() {
+    var pictures = Pictures()
+    let onePatient = pictures.labelled(40, classes: 2).map {
+      LabelledPicture(
+        embedding: $0.embedding, descriptor: $0.descriptor, patient: 1, label: $0.label)
+    }
+    for examples in [[], pictures.labelled(40, classes: 1), onePatient] {
+      #expect(throws: Head.TooFewLabels.self) { try Head(key: "k", examples, spread: 1) }
+    }
+  }
+
+  @Test func theMostFrequentOfAThousandClassesCount() throws {
+    var pictures = Pictures()
+    let examples = pictures.labelled(3100, classes: 1).map {
+      LabelledPicture(
+        embedding: $0.embedding, descriptor: $0.descriptor, patient: $0.patient,
+        label: Int($0.patient % 1000))
+    }
+    let head = try Head(key: "code", examples, spread: 1)
+    #expect((head.weights.classes, head.pictures) == (100, 400))
+  }
+
+  @Test func theNearestLabelledPictureChoosesTheHead() throws {
+    var pictures = Pictures()
+    let heads = try [("eye", 0), ("knee", 1), ("grade", 1)].map { key, kind in
+      try Head(key: key, pictures.labelled(60, classes: 4, kind: kind), spread: 1)
+    }
+    let chosen = (0..<3).map {
+      Head.choose(among: heads, for: pictures.embedding(at: 0, kind: $0), preferring: "grade")?.key
+    }
+    #expect(chosen == ["eye", "grade", nil])
+  }
+
+  @Test func meanOfMomentsGivesThePooledHead() throws {
+    var pictures = Pictures()
+    let sites = [30, 50, 20].map { pictures.labelled($0, classes: 3) }
+    var mean = [Float](repeating: 0, count: HeadSums.momentCount(classes: 3))
+    for site in sites {
+      mean = zip(mean, HeadSums(site, classes: 3).moments).map { $0 + Float(site.count) / 100 * $1 }
+    }
+    let sums = try #require(HeadSums(moments: mean, pictures: 100, classes: 3))
+    let validation = HeadValidation(queries: 9, precision: 0.75, precisionWithout: 0.5)
+    var file = try PooledHead.file(sums, key: "k", campaign: "c", encoder: "ab", validation)
+    let head = try PooledHead(file: file).head
+    let pooled = try #require(HeadSums(Array(sites.joined()), classes: 3).solve())
+    #expect(zip(head.weights.values, pooled.values).map(-).length < 0.01 * pooled.values.length)
+    #expect(head.validation == validation && head.pictures == 100)
+    file.replaceSubrange((file.count - 4)..., with: [0, 0, 0xC0, 0x7F])
+    #expect(throws: PooledHead.Malformed.self) { try PooledHead(file: file) }
+    // Rounding errors above the usual penalty would make the regression unsolvable.
+    let rough = mean.map { $0 + Float(1e-5 * pictures.random.normal()) }
+    #expect(HeadSums(moments: rough, pictures: 100, classes: 3, error: 1e-3)?.solve() != nil)
+    #expect(HeadSums(moments: mean.map(-), pictures: 100, classes: 3)?.solve() == nil)
+  }
+}

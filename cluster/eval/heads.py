@@ -1,0 +1,183 @@
+#!/usr/bin/env python3
+"""Measures heads with real daemons, on a folder with the manifest of `sfmedir bench search`.
+
+  heads.py labels DIR   one site stores all pictures, and imports the classes of the train part
+  heads.py sites DIR    four sites share the train part, and fit a head in a campaign (needs numpy)
+
+Both print P@10 of the test part. SFMEDIR_BIN names the folder of the programs.
+"""
+
+import contextlib
+import csv
+import json
+import os
+import pathlib
+import re
+import socket
+import struct
+import subprocess
+import sys
+import tempfile
+import time
+
+from archive import PROGRAM, sfmedir
+
+SITES = ("main", "north", "south", "west")
+
+
+def write_table(path, rows):
+    with open(path, "w", newline="") as file:
+        table = csv.DictWriter(file, rows[0])
+        table.writeheader()
+        table.writerows(rows)
+    return path
+
+
+def store(rows, *options):
+    """Uploads the pictures of each patient, and notes their ids."""
+    for group in {row["group"] for row in rows}:
+        own = {row["path"]: row for row in rows if row["group"] == group}
+        for line in sfmedir("upload", *own, "--label", f"patient={group}", *options):
+            if "image_id" in line:
+                own[line["path"]]["id"] = line["image_id"]
+    sfmedir("upload", rows[0]["path"], "--wait", *options)
+
+
+def label(rows, *options):
+    labels = [{"path": row["path"], "diagnosis": row["class"]} for row in rows]
+    sfmedir("label", "--import", write_table("labels.csv", labels), *options)
+
+
+def measure(title, rows, stored):
+    by_id = {row["id"]: row for row in stored}
+    shares, heads = [], set()
+    for row in rows:
+        lines = sfmedir("query", row["path"], "-k", 11)
+        found = [by_id[line["image_id"]] for line in lines if "rank" in line]
+        others = [one for one in found if one["group"] != row["group"]][:10]
+        shares.append(sum(one["class"] == row["class"] for one in others) / 10)
+        heads |= {line["head"] for line in lines if line.get("head")}
+    print(f"{title}: P@10 {sum(shares) / len(shares):.3f}, {len(shares)} queries, "
+          f"heads: {' '.join(heads) or 'none'}", flush=True)
+
+
+def wait(condition):
+    deadline = time.monotonic() + 600
+    while not condition():
+        if time.monotonic() > deadline:
+            sys.exit("no progress for ten minutes")
+        time.sleep(1)
+
+
+def one_site(train, test, _):
+    store(train + test)
+    measure("no labels", test, train + test)
+    label(train)
+    wait(lambda: any(head["pictures"] for line in sfmedir("status")
+                     for head in line.get("heads", [])))
+    measure("labels", test, train + test)
+
+
+def add_site(site, daemons):
+    """Starts an owner's daemon, and returns the options of the site's administrator."""
+    with socket.create_server(("127.0.0.1", 0)) as probe:
+        address = f"127.0.0.1:{probe.getsockname()[1]}"
+    folder = pathlib.Path(site).resolve()
+    folder.mkdir(mode=0o700)
+    sfmedir("member", "add", f"{site}/mo-1", "--role", "mo", "--out", folder / "mo.join")
+    sfmedir("member", "add", f"{site}/admin", "--role", "operator,uploader", "--out",
+            folder / "admin.join")
+    text = pathlib.Path("sfmedir-dev/config/mo-1.toml").read_text()
+    for key, value in {"node": f"{site}/mo-1", "listen": address, "join_file": folder / "mo.join",
+                       "state_directory": folder / "state"}.items():
+        text = f'{key} = "{value}"\n' + re.sub(rf"(?m)^{key} = .*", "", text)
+    (folder / "mo.toml").write_text(re.sub(r"(?m)^metrics\w* = .*", "", text))
+    daemon = subprocess.Popen([f"{PROGRAM}-mo", "--config", folder / "mo.toml"],
+                              stderr=daemons.enter_context(open(folder / "mo.log", "w")))
+    daemons.callback(daemon.kill)
+    settings = folder / "cli.toml"
+    sfmedir("login", folder / "admin.join", "--no-passphrase", "--config", settings)
+    settings.write_text(f'image_owner = "{address}"\n{settings.read_text()}')
+    wait(lambda: not subprocess.run([PROGRAM, "federation", "show", "heads", "--config", settings],
+                                    capture_output=True).returncode)
+    return "--config", settings
+
+
+def pooled_weights(train, classes):
+    """The ridge regression of docs/design/heads.md on all pictures in one place."""
+    import numpy
+    parts = []
+    for number, name in enumerate(classes):
+        folder = pathlib.Path(f"class-{number}")
+        folder.mkdir()
+        paths = [row["path"] for row in train if row["class"] == name]
+        for at, path in enumerate(paths):
+            (folder / str(at)).symlink_to(path)
+        rows = [{"path": at, "split": "train"} for at in range(len(paths))]
+        write_table(folder / "manifest.csv", rows)
+        sfmedir("bench", "search", "--data", folder, "--cache", folder / "cache")
+        files = folder.glob("cache/*")
+        part = numpy.array([numpy.fromfile(path, "i1", 768) for path in files], float)
+        parts.append(part / numpy.linalg.norm(part, axis=1, keepdims=True))
+    x = numpy.concatenate(parts)
+    y = numpy.repeat(numpy.eye(len(parts)), [len(part) for part in parts], axis=0)
+    variance = sum(((part - part.mean(0)) ** 2).sum() for part in parts) / len(x)
+    x -= x.mean(0)
+    return numpy.linalg.solve(x.T @ x + 0.15 * variance * numpy.eye(768), x.T @ y).T
+
+
+def compare(file, pooled):
+    import numpy
+    size = struct.unpack_from("<Q", file)[0]
+    start, end = json.loads(file[8:8 + size])["weights"]["data_offsets"]
+    weights = numpy.frombuffer(file[8 + size:][start:end], "<f4").reshape(pooled.shape)
+    error = numpy.linalg.norm(weights - pooled) / numpy.linalg.norm(pooled)
+    print(f"relative difference from the pooled weights: {error:.1e}")
+
+
+def four_sites(train, test, daemons):
+    classes, groups = (sorted({row[key] for row in train}) for key in ("class", "group"))
+    encoder = next(line["encoder_version"] for line in sfmedir("status") if "encoder" in line)
+    terms = json.loads((pathlib.Path(__file__).parents[1] / "train/head-terms.json").read_text())
+    terms |= {"name": "heads", "classes": classes,
+              "head": {"label": "diagnosis", "encoder": encoder},
+              "members": ["mo-1"] + [f"{site}/mo-1" for site in SITES[1:]]}
+    pathlib.Path("terms.json").write_text(json.dumps(terms))
+    sfmedir("campaign", "start", "terms.json")
+    people = [()] + [add_site(site, daemons) for site in SITES[1:]]
+    for number, person in enumerate(people):
+        rows = [row for row in train if groups.index(row["group"]) % len(SITES) == number]
+        store(rows, *person)
+        label(rows, *person)
+    store(test)
+    stored = [row for row in train if groups.index(row["group"]) % len(SITES) == 0] + test
+    measure("head of one site", test, stored)
+    for person in people:
+        code = sfmedir("federation", "show", "heads", *person)[0]["code"]
+        sfmedir("federation", "accept", "heads", "--code", code, *person)
+    wait(lambda: any(line.get("outcome") == "checked"
+                     for line in sfmedir("campaign", "status", "heads")))
+    sfmedir("campaign", "export", "heads", "--out", ".")
+    version = sfmedir("model", "publish", "head.safetensors")[-1]["version"]
+    sfmedir("model", "accept", version, "--yes")
+    sfmedir("model", "activate", version)
+    measure("head of four sites", test, stored)
+    compare(pathlib.Path("head.safetensors").read_bytes(), pooled_weights(train, classes))
+
+
+def main(run, folder):
+    with open(folder / "manifest.csv", newline="") as file:
+        rows = [row | {"path": str(folder / row["path"])} for row in csv.DictReader(file)]
+    with tempfile.TemporaryDirectory() as work, contextlib.ExitStack() as daemons:
+        os.chdir(work)
+        os.environ["SFMEDIR_CONFIG"] = f"{work}/sfmedir-dev/cli.toml"
+        sfmedir("dev", "up")
+        daemons.callback(sfmedir, "dev", "down")
+        run(*([row for row in rows if row["split"] == part] for part in ("train", "test")), daemons)
+
+
+if __name__ == "__main__":
+    RUNS = {"labels": one_site, "sites": four_sites}
+    if len(sys.argv) != 3 or sys.argv[1] not in RUNS:
+        sys.exit(__doc__)
+    main(RUNS[sys.argv[1]], pathlib.Path(sys.argv[2]).resolve())
