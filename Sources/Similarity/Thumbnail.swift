@@ -83,6 +83,7 @@ package struct QueryView: Sendable {
   package var down = 0.0
   /// Otherwise the surroundings of a shrunk picture are black.
   var repeatsEdges = false
+  var isMirrored = false
 
   package init(degrees: Double = 0, scale: Double = 1, right: Double = 0, down: Double = 0) {
     (self.degrees, self.scale, self.right, self.down) = (degrees, scale, right, down)
@@ -92,8 +93,9 @@ package struct QueryView: Sendable {
   package var map: [Float] {
     let angle = degrees * .pi / 180
     let (cosine, sine) = (cos(angle) / scale, sin(angle) / scale)
+    let side = isMirrored ? -1.0 : 1
     return [
-      Float(cosine), Float(sine), Float(-cosine * right - sine * down),
+      Float(side * cosine), Float(side * sine), Float(side * (-cosine * right - sine * down)),
       Float(-sine), Float(cosine), Float(sine * right - cosine * down),
     ]
   }
@@ -111,7 +113,14 @@ package struct QueryView: Sendable {
     }
     + [(8, 0), (-8, 0), (0, 8), (0, -8)].map { QueryView(right: $0.0, down: $0.1) }
     + [0.92, 1.09].map { QueryView(scale: $0, down: 4) } + [QueryView(scale: 1.09, down: -4)]
-    + forCroppedCopies
+    + forCroppedCopies + [mirrored]
+
+  /// It is slightly enlarged, so that a mirror image is never the same picture.
+  private static let mirrored: QueryView = {
+    var view = QueryView(scale: 1.03)
+    view.isMirrored = true
+    return view
+  }()
 
   private static let forCroppedCopies: [QueryView] =
     [(0.8, false), (0.8, true), (0.92, true)].map { scale, repeatsEdges in

@@ -74,7 +74,9 @@ enum Phantoms {
     set.append(.init(image: RandomDescriptors.image(1), frame: 0, descriptor: stored, patient: 1))
     let distance = set.nearest(1, oneFor: .patient, to: turned)[0].descriptorDistance
     #expect(distance * 4 < turned.descriptor.distance(to: stored))
-    #expect(QueryView.all.count == 31)
+    let mirrored = DescriptorQuery(
+      canvas: canvas.indices.map { canvas[$0 ^ 127] }, content: Phantoms.noContent)
+    #expect(Likeness(distance: mirrored.distance(to: stored)) == .veryAlike)
   }
 
   @Test func likenessHasFourLevels() {

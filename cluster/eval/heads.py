@@ -62,10 +62,10 @@ def measure(title, rows, stored):
 
 
 def wait(condition):
-    deadline = time.monotonic() + 600
+    deadline = time.monotonic() + 120
     while not condition():
         if time.monotonic() > deadline:
-            sys.exit("no progress for ten minutes")
+            sys.exit("no progress for two minutes")
         time.sleep(1)
 
 
@@ -90,7 +90,7 @@ def add_site(site, daemons):
     text = pathlib.Path("sfmedir-dev/config/mo-1.toml").read_text()
     for key, value in {"node": f"{site}/mo-1", "listen": address, "join_file": folder / "mo.join",
                        "state_directory": folder / "state"}.items():
-        text = f'{key} = "{value}"\n' + re.sub(rf"(?m)^{key} = .*", "", text)
+        text = f'{key} = "{value}"\n' + re.sub(rf"(?m)^{key} = .*", "", text, count=1)
     (folder / "mo.toml").write_text(re.sub(r"(?m)^metrics\w* = .*", "", text))
     daemon = subprocess.Popen([f"{PROGRAM}-mo", "--config", folder / "mo.toml"],
                               stderr=daemons.enter_context(open(folder / "mo.log", "w")))
