@@ -93,6 +93,7 @@ def add_site(site, daemons):
         text = f'{key} = "{value}"\n' + re.sub(rf"(?m)^{key} = .*", "", text, count=1)
     (folder / "mo.toml").write_text(re.sub(r"(?m)^metrics\w* = .*", "", text))
     daemon = subprocess.Popen([f"{PROGRAM}-mo", "--config", folder / "mo.toml"],
+                              start_new_session=True,
                               stderr=daemons.enter_context(open(folder / "mo.log", "w")))
     daemons.callback(daemon.kill)
     settings = folder / "cli.toml"

@@ -1,5 +1,6 @@
 /// A cross-validation by patient: the share of the query's class among the nearest other patients,
 /// with a head that has not seen the query's patient, and without a head.
+/// The latter is the better one of the fused and the robust ranking.
 public struct HeadValidation: Sendable, Equatable {
   public let queries: Int
   public let precision: Double
@@ -31,6 +32,7 @@ public struct HeadValidation: Sendable, Equatable {
     }
     var set = PictureSample(pictures.map { ($0.embedding, $0.descriptor, $0.patient) })
     var results: [(patient: UInt64, with: Double, without: Double)] = []
+    var robust: [Double] = []
     for fold in 0..<Self.folds {
       let held = pictures.indices.filter { folds[pictures[$0].patient] == fold }
       let rest =
@@ -49,7 +51,11 @@ public struct HeadValidation: Sendable, Equatable {
             }) / Double(count)
         }
         results.append((patient, precision(distances.withHead), precision(distances.fused)))
+        robust.append(precision(distances.descriptors))
       }
+    }
+    if robust.reduce(0, +) > results.reduce(0, { $0 + $1.without }) {
+      for at in results.indices { results[at].without = robust[at] }
     }
     let count = Double(max(1, results.count))
     self.init(
