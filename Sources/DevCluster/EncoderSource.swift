@@ -104,7 +104,7 @@ package enum EncoderSource {
       throw CommandFailure(
         .badInput,
         printable("the weights of \(name) have the SHA-256 \(actual), not \(digest ?? "")"),
-        advice: "the file is damaged or was replaced; fetch it again, or check HF_ENDPOINT")
+        advice: "check --sha256 and HF_ENDPOINT; otherwise the file is damaged or was replaced")
     }
     let texts = try settings.filter { $0 == settings[0] || Files.exists("\(folder)/\($0)") }.map {
       try Files.contents(of: "\(folder)/\($0)", limitBytes: 4 << 20)

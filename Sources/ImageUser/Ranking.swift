@@ -160,9 +160,9 @@ extension ImageUser {
     }
     let obstacle =
       statuses.first { $0.key == header.head }?.obstacle
-      ?? "no embedded picture has this label, or 16 other keys came first"
+      ?? "nothing was learned from this label"
     throw RPCError(
-      .failedPrecondition,
+      .notFound,
       "there is no head for '\(header.head.shortened(toBytes: 64))': \(obstacle)",
       reason: "NoSuchHead")
   }

@@ -2,6 +2,7 @@ import ArgumentParser
 import Base
 import DeepHash
 import HashTraining
+import ImageEncoder
 import Terminal
 
 struct ModelInfoCommand: ToolCommand {
@@ -22,7 +23,19 @@ struct ModelInfoCommand: ToolCommand {
   @OptionGroup var outputOptions: OutputOptions
   @Argument(help: "A model file.", completion: .file(extensions: ["safetensors"])) var model: String
 
+  private func show(_ encoder: EncoderModel, to output: Output) -> ExitStatus {
+    let sizes = encoder.configuration
+    output.emit([
+      "type": "encoder", "path": .string(model), "name": .string(sizes.name),
+      "version": .string(encoder.version), "size_bytes": JSONValue(encoder.file.count),
+    ])
+    output.print("encoder \(sizes.name): \(sizes.layers) layers of width \(sizes.width)")
+    output.print("version \(encoder.version)")
+    return .success
+  }
+
   func execute(_ output: Output) async throws -> ExitStatus {
+    if let encoder = try? EncoderModel(path: model) { return show(encoder, to: output) }
     let (file, bytes) = try ModelFile.read(model)
     let configuration = file.configuration
     let operations = configuration.multiplyAdds(height: file.side, width: file.side)

@@ -158,6 +158,19 @@ extension DescriptorSet {
     #expect(Head.choose(among: [head], for: examples[0].embedding, preferring: "ward") == nil)
   }
 
+  @Test func noneOfManyMeaninglessKeysWins() throws {
+    var pictures = Pictures()
+    let stored = pictures.labelled(60, classes: 1)
+    for _ in 0..<16 {
+      let examples = stored.map {
+        LabelledPicture(
+          embedding: $0.embedding, descriptor: $0.descriptor, patient: $0.patient,
+          label: Int.random(in: 0..<4, using: &pictures.random) / 3)
+      }
+      #expect(try !Head(key: "batch", examples, spread: 1).validation.wins)
+    }
+  }
+
   @Test func tooFewClassesOrPatientsGiveNoHead() {
     var pictures = Pictures()
     let onePatient = pictures.labelled(40, classes: 2).map {

@@ -13,7 +13,9 @@ package struct EmbeddingWait {
   package init(owner: Channel, output: Output) { (self.owner, self.output) = (owner, output) }
 
   package func run() async throws {
-    defer { output.eraseProgress() }
+    let drawsProgress = output.errorIsTerminal && !output.json
+    defer { if drawsProgress { output.eraseProgress() } }
+    var nextRemark = ContinuousClock.now
     var (last, changedAt): (UInt64?, ContinuousClock.Instant) = (nil, .now)
     while .now < changedAt + Self.patience {
       // The daemon or its master may be restarting.
@@ -26,9 +28,14 @@ package struct EmbeddingWait {
         }
         if status.imagesToEmbed == 0 { return }
         let text = "\(Units.count(Int(clamping: status.imagesToEmbed), "image")) to embed"
-        if last == nil { output.remark("waiting: \(text)") }
+
         if status.imagesToEmbed < last ?? .max { (last, changedAt) = (status.imagesToEmbed, .now) }
-        if output.errorIsTerminal, !output.json { output.drawProgress(text) }
+        if drawsProgress {
+          output.drawProgress(text)
+        } else if .now >= nextRemark {
+          output.remark("waiting: \(text)")
+          nextRemark = .now + .seconds(5)
+        }
       }
       try await Task.sleep(for: .milliseconds(300))
     }

@@ -88,8 +88,8 @@ extension HeadStatus {
       classes < 2
         ? ""
         : "\(classes) classes, \(pictures) pictures,"
-          + " precision \(figures[0]) (\(figures[1]) without it)",
-      obstacle.isEmpty ? "in use" : "not used: \(obstacle)",
+          + " precision at 10 \(figures[0]) (\(figures[1]) without it)",
+      obstacle.isEmpty ? "usable" : "not used: \(obstacle)",
     ]
     return parts.filter { !$0.isEmpty }.joined(separator: "; ")
   }

@@ -21,12 +21,14 @@ struct QueryCommand: ToolCommand {
       none. The filters are those of 'sfmedir ls', and apply before the ranking.
 
       Four terms describe the similarity in appearance: same picture, very alike, alike, hardly \
-      alike. --region compares only a part of the picture, such as a finding. --by-code lets the \
-      masters compare hash codes; the distance is then the number of different bits.
+      alike. --region orders the results by a part of the picture, such as a finding; the terms \
+      still describe the whole. --by-code lets the masters compare hash codes; the distance is \
+      then the number of different bits.
 
-      If stored pictures have labels, a head that was learned from them may improve the ranking; \
-      the reply names it. If a query looks manipulated, the command warns and ranks as with \
-      --robust: only by the network that was trained against attacks.
+      The search learns from the labels of stored pictures. What it has learned from one key is a \
+      head; the reply names the one that it has used. If a query looks manipulated, the command \
+      warns and ranks as with --robust: only by the network that was trained against attacks. \
+      --by-code, --robust, --head and --no-head exclude each other, and the first two --region.
 
       --out writes the originals as RANK-sSIMILARITY-ID-NAME (with --by-code as \
       RANK-dDISTANCE-ID-NAME), byte for byte as their owners stored them. It never overwrites \

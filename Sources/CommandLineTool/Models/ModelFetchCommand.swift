@@ -23,7 +23,8 @@ struct ModelFetchCommand: ToolCommand {
 
       JSON: one line {"type":"encoder"} with path, name, version, size_bytes.
 
-      Exit codes: 0 done; 65 wrong digest or invalid model; 69 the download failed.
+      Exit codes: 0 done; 65 wrong digest or invalid model; 66 no such folder; 69 the download \
+      failed.
       """)
 
   @OptionGroup var outputOptions: OutputOptions

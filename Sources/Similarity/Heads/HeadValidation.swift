@@ -7,13 +7,18 @@ public struct HeadValidation: Sendable, Equatable {
   public let precisionWithout: Double
   /// The standard error of their difference, between patients. 0 if it is not known.
   private var error = 0.0
+  /// What always answering with the most frequent class reaches, plus three standard errors. Among
+  /// many meaningless keys, one would often win without it.
+  private var luck = 0.0
 
   private static let folds = 5
   private static let maximumQueries = 500
   private static let leastGain = 0.02
 
   /// A wrong head makes a uniformly wrong list, so its gain must be clear.
-  public var wins: Bool { precision - precisionWithout >= max(Self.leastGain, 1.64 * error) }
+  public var wins: Bool {
+    precision > luck && precision - precisionWithout >= max(Self.leastGain, 1.64 * error)
+  }
 
   public init(queries: Int, precision: Double, precisionWithout: Double) {
     (self.queries, self.precision, self.precisionWithout) = (queries, precision, precisionWithout)
@@ -61,9 +66,15 @@ public struct HeadValidation: Sendable, Equatable {
     self.init(
       queries: results.count, precision: results.reduce(0) { $0 + $1.with } / count,
       precisionWithout: results.reduce(0) { $0 + $1.without } / count)
-    let gain = precision - precisionWithout
-    let deviations = Dictionary(
-      results.map { ($0.patient, $0.with - $0.without - gain) }, uniquingKeysWith: +)
-    error = deviations.values.reduce(0) { $0 + $1 * $1 }.squareRoot() / count
+    func standardError(_ deviations: [Double]) -> Double {
+      Dictionary(zip(results.map(\.patient), deviations), uniquingKeysWith: +).values
+        .reduce(0) { $0 + $1 * $1 }.squareRoot() / count
+    }
+    let (mean, gain) = (precision, precision - precisionWithout)
+    error = standardError(results.map { $0.with - $0.without - gain })
+    let largest = Dictionary(grouping: pictures, by: \.label).values.map(\.count).max() ?? 0
+    luck =
+      Double(largest) / Double(max(1, pictures.count))
+      + 3 * standardError(results.map { $0.with - mean })
   }
 }

@@ -150,6 +150,7 @@ package struct CommandFailure: Error, Equatable, Sendable, CustomStringConvertib
       return "too many slaves are down; 'sfmedir status' lists them. Start them and try again"
     case "ImageTooLarge":
       return "'maximum_image_bytes' in the daemons' configuration sets the limit"
+    case "NoSuchHead": return "'sfmedir status' lists what the search has learned from labels"
     case "PacsFailed":
       return "see the log of the PACS, and its [[pacs]] in the gateway's pacs.toml"
     case "PacsDiffers":
