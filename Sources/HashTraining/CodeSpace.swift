@@ -22,9 +22,6 @@ public enum CodeSpaceError: Error, Sendable, Equatable, CustomStringConvertible 
 public struct CodeSpace: Sendable, Equatable, Codable {
   public struct Class: Sendable, Equatable, Codable {
     public var name: String
-    /// What a picture of the class shows, regardless of the diagnosis. Search results of another
-    /// kind are wrong.
-    public var kind: String
     /// Training pictures of the class, as `SET/CLASS`.
     public var pictures: [String]
   }

@@ -7,9 +7,9 @@ import Testing
 @Suite struct CodeSpaceTests {
   private static let list = """
     {"name": "s-1",  "classes": [
-      {"name": "head: ill", "kind": "MRI", "pictures": ["a/ill", "b/ill"]},
-      {"name": "head: well", "kind": "MRI", "pictures": ["a/well"]},
-      {"name": "belly", "kind": "CT", "pictures": ["b/belly"]}
+      {"name": "head: ill", "pictures": ["a/ill", "b/ill"]},
+      {"name": "head: well", "pictures": ["a/well"]},
+      {"name": "belly", "pictures": ["b/belly"]}
     ]}
     """
 
@@ -31,7 +31,6 @@ import Testing
     let space = try Self.read(Self.list)
     #expect(space.name == "s-1")
     #expect(space.classes.map(\.name) == ["head: ill", "head: well", "belly"])
-    #expect(space.classes.map(\.kind) == ["MRI", "MRI", "CT"])
   }
 
   @Test func readsTheListOfTheProject() throws {
@@ -50,7 +49,7 @@ import Testing
     #expect(try Self.reason("classes", "groups")?.contains("not a list of classes") == true)
     let single = #"{"name": "s",  "classes": [{"name": "a", "#
     #expect(
-      try Self.reason(Self.list, single + #""kind": "k", "pictures": []}]}"#)
+      try Self.reason(Self.list, single + #""pictures": []}]}"#)
         == "it has 1 classes, not 2 to 256")
     #expect(throws: CodeSpaceError.self) { try CodeSpace(path: "/nowhere") }
   }
