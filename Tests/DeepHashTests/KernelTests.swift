@@ -37,7 +37,9 @@ import Testing
     #expect(Deviation(actual, from: expected).largest < 1e-5, "seed \(seed)")
   }
 
-  @Test(arguments: [1, 2, 5, 6, 7, 25, 64], [(1, 1), (3, 17), (16, 16), (40, 33), (700, 5)])
+  @Test(
+    arguments: [1, 2, 5, 6, 7, 25, 64],
+    [(1, 1), (3, 17), (16, 16), (40, 33), (700, 5), (9, 64), (30, 150)])
   func panelProductsMatchPlainLoops(rows: Int, size: (Int, Int)) {
     let (inner, columns) = size
     let seed = UInt64(rows * 1000 + inner)
