@@ -16,10 +16,13 @@ public struct Match: Sendable, Comparable {
   var isPostponed = false
 
   /// Keep the product above 0 if one factor is 0, so that the other one still counts.
-  static let (embeddingOffset, descriptorOffset): (Float, Float) = (1e-5, 20)
+  static var embeddingOffset: Float { 1e-5 }
+  static var descriptorOffset: Float { 20 }
 
   /// (e + h + 1e-5) sqrt(p + 20)
-  package static func fused(_ embeddingAndHead: Float, _ descriptor: Float) -> Float {
+  @inline(__always) package static func fused(_ embeddingAndHead: Float, _ descriptor: Float)
+    -> Float
+  {
     (embeddingAndHead + embeddingOffset) * (descriptor + descriptorOffset).squareRoot()
   }
 

@@ -22,7 +22,8 @@ struct Scan {
 
   /// Marks in the bits above a key. A distance of descriptors is below 3 * 48 * 254^2, but only
   /// smaller ones need an order.
-  private static let (postponed, excluded): (UInt32, UInt32) = (1 << 22, 1 << 23)
+  private static let postponed: UInt32 = 1 << 22
+  private static let excluded: UInt32 = 1 << 23
   private static let copyBelow: UInt32 = 500
 
   init(
@@ -46,18 +47,20 @@ struct Scan {
     }
     guard let encoded else { return }
     let hasOthers = set.embeddedCount < set.count
-    var (embeddings, series, nearest) = (
-      [Float](repeating: .infinity, count: set.count), SeriesSet(), Float.infinity
-    )
-    for (number, chunk) in set.chunks.enumerated() {
-      chunk.embeddings.forEachDistance(to: encoded.embedding) { entry, distance in
-        guard descriptors[number * size + entry] != Self.excluded else { return }
-        embeddings[number * size + entry] = distance
-        nearest = min(nearest, distance)
-        if hasOthers { series.insert(chunk.places[entry].series) }
+    var (series, nearest) = (SeriesSet(), Float.infinity)
+    embeddings = [Float](unsafeUninitializedCapacity: set.count) { [descriptors] all, written in
+      all.initialize(repeating: .infinity)
+      for (number, chunk) in set.chunks.enumerated() {
+        chunk.embeddings.forEachDistance(to: encoded.embedding) { entry, distance in
+          guard descriptors[number * size + entry] != Self.excluded else { return }
+          all[number * size + entry] = distance
+          nearest = min(nearest, distance)
+          if hasOthers { series.insert(chunk.places[entry].series) }
+        }
       }
+      written = set.count
     }
-    (self.embeddings, embeddedSeries, nearestEmbedding) = (embeddings, series, nearest / spread)
+    (embeddedSeries, nearestEmbedding) = (series, nearest / spread)
   }
 
   /// A match by descriptors alone.
@@ -88,25 +91,13 @@ struct Scan {
   /// `pictures`, as far as the scope has them.
   func nearest(_ order: Order, _ limit: Int, _ unit: ResultUnit, pictures: Int = 0) -> [Int] {
     guard limit > 0, order != .withoutEmbedding || set.embeddedCount < set.count else { return [] }
-    let keys = keys(order)
-    let shift: UInt32 = 8
-    var counts = [Int](repeating: 0, count: Int(Self.excluded >> shift) + 1)
-    for key in keys { counts[Int(key >> shift)] += 1 }
     // A patient may have thousands of pictures that are closer than those of any other patient.
     var wanted = max(pictures, unit == .picture ? limit : 16 * limit)
     while true {
-      var sum = 0
-      let last = counts.dropLast().firstIndex { count in
-        sum += count
-        return sum >= wanted
-      }
-      let radius = last.map { UInt32($0 + 1) << shift } ?? Self.excluded
-      var found: [Int] = []
-      for (position, key) in keys.enumerated() where key < radius { found.append(position) }
-      let (kept, units) = thinned(
-        found.sorted { (keys[$0], $0) < (keys[$1], $1) }, unit, limit, pictures)
-      if units >= limit || last == nil { return kept }
-      wanted *= 8
+      let found = least(wanted, order)
+      let (kept, units) = thinned(found, unit, limit, pictures)
+      if units >= limit || found.count < wanted { return kept }
+      wanted = 8 * found.count
     }
   }
 
@@ -130,37 +121,55 @@ struct Scan {
     return (kept, seen.count)
   }
 
-  /// Integers in the order of the distances.
-  private func keys(_ order: Order) -> [UInt32] {
-    var keys: [UInt32]
-    switch order {
-    case .descriptors: keys = descriptors
+  /// The positions of the least keys in their order, with all that equal the last one.
+  private func least(_ wanted: Int, _ order: Order) -> [Int] {
+    // Key and position. Invariant: it has all keys so far that are below the radius.
+    var (found, radius, room): ([UInt64], UInt32, Int) = ([], Self.excluded, 2 * wanted)
+    func narrow() {
+      found.sort()
+      guard found.count >= wanted else { return }
+      radius = UInt32(found[wanted - 1] >> 32) + 1
+      while let last = found.last, last >> 32 >= radius { found.removeLast() }
+      room = 2 * found.count
+    }
+    var at = next(from: 0, below: radius, order)
+    while let (position, key) = at {
+      if case let key = demoted(key, at: position, order), key < radius {
+        found.append(UInt64(key) << 32 | UInt64(position))
+        if found.count >= room { narrow() }
+      }
+      at = next(from: position + 1, below: radius, order)
+    }
+    narrow()
+    return found.map { Int(UInt32(truncatingIfNeeded: $0)) }
+  }
+
+  /// The next picture whose key is below the radius. Keys are in the order of the distances.
+  private func next(from start: Int, below radius: UInt32, _ order: Order) -> (Int, UInt32)? {
+    let (p, e) = (descriptors.span, embeddings.span)
+    @inline(__always) func first(_ key: (Int) -> UInt32) -> (Int, UInt32)? {
+      for at in start..<p.count where key(at) < radius { return (at, key(at)) }
+      return nil
+    }
+    return switch order {
+    case .descriptors: first { p[$0] }
+    // The bits of a positive number rise with it.
     case .fused:
-      // The bits of a positive number rise with it.
-      keys = zip(embeddings, descriptors).map {
-        $0.isFinite ? Match.fused($0, Float($1)).bitPattern >> 9 : Self.excluded
-      }
-    case .embeddedByDescriptors:
-      keys = zip(embeddings, descriptors).map { $0.isFinite ? $1 : Self.excluded }
-    case .withoutEmbedding:
-      keys = zip(embeddings, descriptors).map { $0.isFinite ? Self.excluded : $1 }
+      first { e[$0] < .infinity ? Match.fused(e[$0], Float(p[$0])).bitPattern >> 9 : Self.excluded }
+    case .embeddedByDescriptors: first { e[$0] < .infinity ? p[$0] : Self.excluded }
+    case .withoutEmbedding: first { e[$0] < .infinity ? Self.excluded : p[$0] }
     }
-    guard scope.hasDoubts || order == .withoutEmbedding else { return keys }
-    for (number, chunk) in set.chunks.enumerated() {
-      for (entry, place) in chunk.places.enumerated() {
-        let at = number * DescriptorSet.Chunk.entryCount + entry
-        if keys[at] == Self.excluded { continue }
-        if order == .withoutEmbedding, keys[at] >= Self.copyBelow,
-          embeddedSeries.contains(place.series)
-        {
-          keys[at] = Self.excluded
-        } else if scope.postpones(
-          place, descriptors[at], embeddings: order == .fused ? embeddings[at] / spread : nil)
-        {
-          keys[at] |= Self.postponed
-        }
-      }
+  }
+
+  /// Applies the rules that postpone or exclude a picture.
+  private func demoted(_ key: UInt32, at position: Int, _ order: Order) -> UInt32 {
+    guard scope.hasDoubts || order == .withoutEmbedding else { return key }
+    let size = DescriptorSet.Chunk.entryCount
+    let place = set.chunks[position / size].places[position % size]
+    if order == .withoutEmbedding, key >= Self.copyBelow, embeddedSeries.contains(place.series) {
+      return Self.excluded
     }
-    return keys
+    let e = order == .fused ? embeddings[position] / spread : nil
+    return scope.postpones(place, descriptors[position], embeddings: e) ? key | Self.postponed : key
   }
 }
