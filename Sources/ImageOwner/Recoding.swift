@@ -120,11 +120,29 @@ extension ImageOwner {
       bytes += image.encoded().count
     }
     var done = 0
-    for batch in batches {
-      let reply = try await ask(MasterCloudMethods.setCodes, batch, .background())
-      done += max(0, batch.images.count - Int(reply.skipped))
-    }
+    for batch in batches { done += try await send(batch.images) }
     return done
+  }
+
+  /// The masters refuse a call for one bad image. Halving finds it, so that it blocks no others.
+  private func send(_ images: [RecodedImage]) async throws -> Int {
+    do {
+      let reply = try await ask(
+        MasterCloudMethods.setCodes, SetCodesRequest(images: images), .background())
+      return max(0, images.count - Int(reply.skipped))
+    } catch let error as RPCError
+      where error.code == .invalidArgument
+      || ["UnknownCodeSpace", "UnknownKeyVersion"].contains(error.reason)
+    {
+      guard images.count > 1 else {
+        logger.warning(
+          "the masters refuse the new codes of an image",
+          metadata: ["image": "\(images[0].imageID.hex.prefix(32))", "reason": "\(error)"])
+        return 0
+      }
+      let half = images.count / 2
+      return try await send(Array(images[..<half])) + send(Array(images[half...]))
+    }
   }
 
   private func recoded(_ record: ImageRecord, to set: ModelSet) async throws -> RecodedImage {

@@ -42,7 +42,9 @@ import Testing
     let revision = damaged.revision
     damaged.pictures[0].sealedEmbedding[99] ^= 1
     let change = RecodedImage(imageID: ids[0], previousDigest: revision, pictures: damaged.pictures)
-    #expect(try await second.owner.setCodes([change]) == 1)
+    // The masters refuse a call that has one malformed image. The others must not wait for it.
+    let malformed = RecodedImage(imageID: [1], previousDigest: revision, pictures: damaged.pictures)
+    #expect(try await second.owner.setCodes([malformed, change]) == 1)
     second.owner.models.replace(with: set)
     #expect(try await second.owner.recode(to: set) == (3, 1))
     #expect(try await second.owner.recode(to: set) == (1, 0))
