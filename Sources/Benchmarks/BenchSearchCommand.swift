@@ -26,13 +26,13 @@ struct BenchSearchCommand: ToolCommand {
         sfmedir bench search --data pictures/
         sfmedir bench search --data tumours/ --attacks 100 --cache embeddings/
 
-      JSON: a line {"type":"set"} for each set with name, pictures, queries, head (wins, \
+      JSON: a line {"type":"set"} for each set with name, pictures, queries, head (verdict, \
       precision, precision_without), and the figures that apply: chance, by_code, robust, \
       no_labels, labels, other_set, self_first, changed, cropped, mirrored, region, \
       region_without_box, nothing_alike, unknown_noticed, unknown_auroc, alarms, \
       alarms_with_labels, attack_robust_clean, attack_robust, attack_clean, attack_unguarded, \
-      attack_guarded, attack_alarms; then one line {"type":"search"} with model, encoder, \
-      encode_ms, query_ms_1m, robust_ms_1m, open_seconds_1m, memory_mib_1m.
+      attack_guarded, attack_no_labels, attack_alarms; then one line {"type":"search"} with \
+      model, encoder, encode_ms, query_ms_1m, robust_ms_1m, open_seconds_1m, memory_mib_1m.
 
       Exit codes: 0 done; 65 invalid manifest or model; 66 no such folder.
       """)
@@ -71,7 +71,8 @@ struct BenchSearchCommand: ToolCommand {
     .attackRobustClean: "attack: P@10 with --robust before",
     .attackRobust: "attack: P@10 with --robust after",
     .attackClean: "attack: P@10 before", .attackUnguarded: "attack: P@10 after, without the guard",
-    .attackGuarded: "attack: P@10 after", .attackAlarms: "attack: alarms at its last step",
+    .attackGuarded: "attack: P@10 after", .attackWithoutLabels: "the same without labels",
+    .attackAlarms: "attack: alarms at its last step",
   ]
 
   func validate() throws { try (0...1000).check(attacks, of: "--attacks") }
@@ -121,7 +122,7 @@ struct BenchSearchCommand: ToolCommand {
       table.add([name] + sets.map { $0.figures[figure].map { Units.fixed($0, digits: 3) } ?? "-" })
     }
     table.add(
-      ["head"] + sets.map { $0.head.map { $0.validation.wins ? "used" : "not used" } ?? "none" })
+      ["the labels recommend"] + sets.map { $0.head?.validation.verdict.rawValue ?? "-" })
     output.print(table)
     output.print()
     for set in sets {
@@ -134,7 +135,7 @@ struct BenchSearchCommand: ToolCommand {
       }
       line["head"] = (set.head?.validation).map {
         .object([
-          "wins": .bool($0.wins), "precision": JSONValue($0.precision),
+          "verdict": .string($0.verdict.rawValue), "precision": JSONValue($0.precision),
           "precision_without": JSONValue($0.precisionWithout),
         ])
       }

@@ -2707,7 +2707,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_own_images_reply__descriptor 
   (ProtobufCMessageInit) sfmedir__v1__list_own_images_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__head_status__field_descriptors[7] =
+static const ProtobufCFieldDescriptor sfmedir__v1__head_status__field_descriptors[8] =
 {
   {
     "key",
@@ -2793,8 +2793,21 @@ static const ProtobufCFieldDescriptor sfmedir__v1__head_status__field_descriptor
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "by_descriptors",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HeadStatus, by_descriptors),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__head_status__field_indices_by_name[] = {
+  7,   /* field[7] = by_descriptors */
   6,   /* field[6] = campaign */
   1,   /* field[1] = classes */
   0,   /* field[0] = key */
@@ -2806,7 +2819,7 @@ static const unsigned sfmedir__v1__head_status__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__head_status__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__head_status__descriptor =
 {
@@ -2816,7 +2829,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__head_status__descriptor =
   "Sfmedir__V1__HeadStatus",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__HeadStatus),
-  7,
+  8,
   sfmedir__v1__head_status__field_descriptors,
   sfmedir__v1__head_status__field_indices_by_name,
   1,  sfmedir__v1__head_status__number_ranges,

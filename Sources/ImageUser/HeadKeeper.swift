@@ -101,7 +101,7 @@ extension HeadStatus {
       key: head.key, classes: UInt32(head.weights.classes), pictures: UInt64(head.pictures),
       precision: UInt32(1e6 * figures.precision),
       precisionWithout: UInt32(1e6 * figures.precisionWithout),
-      obstacle: figures.wins ? "" : "it does not clearly improve the search",
-      campaign: head.campaign ?? "")
+      obstacle: head.isUsable ? "" : "it does not clearly improve the search",
+      campaign: head.campaign ?? "", byDescriptors: head.ranksByDescriptors)
   }
 }

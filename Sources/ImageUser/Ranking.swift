@@ -104,7 +104,7 @@ extension ImageUser {
     let head = try await head(for: analysed, header, snapshot)
     let encoded = analysed.embedding.flatMap { embedding in
       encoder.map {
-        Search.Encoded(embedding, spread: $0.configuration.spread, head: head?.weights)
+        Search.Encoded(embedding, spread: $0.configuration.spread, head: head)
       }
     }
     let (count, search) = (
@@ -155,7 +155,7 @@ extension ImageUser {
         Head.choose(among: heads, for: embedding, preferring: Label.diagnosis)
       }
     }
-    if let named = heads.first(where: { $0.key == header.head && $0.validation.wins }) {
+    if let named = heads.first(where: { $0.key == header.head && $0.isUsable }) {
       return named
     }
     let obstacle =

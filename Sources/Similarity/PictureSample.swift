@@ -4,6 +4,7 @@ struct PictureSample {
   /// From one picture to all pictures.
   struct Distances {
     let descriptors: [Float]
+    let embeddings: [Float]
     let fused: [Float]
     /// Equals `fused` without a head.
     let withHead: [Float]
@@ -49,7 +50,7 @@ struct PictureSample {
       visit(
         query,
         Distances(
-          descriptors: p, fused: zip(e, p).map(Match.fused),
+          descriptors: p, embeddings: e, fused: zip(e, p).map(Match.fused),
           withHead: p.indices.map { Match.fused(e[$0] + h[$0], p[$0]) }))
     }
   }

@@ -4,9 +4,9 @@ public struct Search: Sendable {
   public struct Encoded: Sendable {
     let embedding: Embedding
     let spread: Float
-    let head: HeadWeights?
+    let head: Head?
 
-    public init(_ embedding: Embedding, spread: Double, head: HeadWeights? = nil) {
+    public init(_ embedding: Embedding, spread: Double, head: Head? = nil) {
       (self.embedding, self.spread, self.head) = (embedding, Float(spread), head)
     }
   }
@@ -62,9 +62,9 @@ public struct Search: Sendable {
     }
     if entries.isEmpty { return robust() }
     var sample = PictureSample(entries.map { ($0.embedding, $0.descriptor, $0.match.patient) })
-    sample.use(encoded.head)
     var matches = entries.map(\.match)
-    if let head = encoded.head {
+    if let head = encoded.head?.weights, encoded.head?.ranksByDescriptors == false {
+      sample.use(head)
       let copyBelow = Self.copyLimit(matches.map(\.distance), in: sample)
       let distances = sample.headDistances(from: head.outputs(encoded.embedding.unit)[...])
       for (at, h) in distances.enumerated() where matches[at].distance >= copyBelow {
@@ -78,6 +78,7 @@ public struct Search: Sendable {
       result = robust()
       result.mayBeManipulated = true
     } else {
+      if encoded.head?.ranksByDescriptors == true { Self.rankByDescriptors(&matches, in: sample) }
       result = Result(
         matches: unit.first(limit, of: Self.merged(others, into: matches)), usesEmbeddings: true)
     }
@@ -94,6 +95,19 @@ public struct Search: Sendable {
   private static func copyLimit(_ distances: [Float], in sample: PictureSample) -> Float {
     let nearest = sample.nearest(10, by: distances).map { distances[$0] }
     return nearest.count < 10 ? 0 : min(nearest[2], max(0.85 * nearest[1], 0.65 * nearest[9]))
+  }
+
+  /// The encoder finds copies that the descriptors miss, so the two nearest patients stay first. An
+  /// attack on the encoder can choose no other patient.
+  private static func rankByDescriptors(_ matches: inout [Match], in sample: PictureSample) {
+    let third =
+      sample.nearest(3, by: matches.map(\.distance)).last.map { matches[$0].distance } ?? 0
+    for (at, match) in matches.enumerated() {
+      matches[at].distance =
+        match.distance < third
+        ? match.distance / third * Match.descriptorOffset
+        : Float(match.descriptorDistance) + Match.descriptorOffset
+    }
   }
 
   /// A picture without an embedding gets the rank that its descriptor has among the embedded ones.

@@ -120,7 +120,7 @@ extension DescriptorSet {
     var pictures = Pictures()
     let examples = pictures.labelled(120, classes: 6)
     let head = try Head(key: "diagnosis", examples, spread: 1)
-    #expect(head.validation.wins && head.validation.precision > 0.95)
+    #expect(head.validation.verdict == .head && head.validation.precision > 0.95)
     #expect(head.validation.precisionWithout < 0.6)
     var set = DescriptorSet()
     for example in examples {
@@ -129,7 +129,7 @@ extension DescriptorSet {
           image: RandomDescriptors.image(set.count), frame: 0, descriptor: example.descriptor,
           patient: example.patient, embedding: example.embedding))
     }
-    let query = Search.Encoded(pictures.embedding(at: 0.3, label: 4), spread: 1, head: head.weights)
+    let query = Search.Encoded(pictures.embedding(at: 0.3, label: 4), spread: 1, head: head)
     let matches = Search([(set, DescriptorQuery(Pictures.descriptor(at: 0)))])
       .nearest(10, oneFor: .patient, encoded: query).matches
     #expect(matches.map { $0.patient % 6 } == Array(repeating: 4, count: 10))
@@ -138,10 +138,47 @@ extension DescriptorSet {
     values.swapAt(1 + 1, 1 + 4)
     set[7].descriptor = Pictures.descriptor(at: 0.1)
     let copy = Search.Encoded(
-      try #require(Embedding(values: values)), spread: 1, head: head.weights)
+      try #require(Embedding(values: values)), spread: 1, head: head)
     let found = Search([(set, DescriptorQuery(Pictures.descriptor(at: 0.06)))])
       .nearest(10, oneFor: .patient, encoded: copy, isGuarded: false).matches
     #expect(found.first?.patient == 7)
+  }
+
+  @Test func classesThatOnlyTheHashNetworkKnowsAreRankedByDescriptors() throws {
+    var pictures = Pictures()
+    // The classes lie on the two sides of the place 0.
+    func examples(embeddingKnows: Bool) -> [LabelledPicture] {
+      (0..<120).map { number in
+        let (label, place) = (number % 2, Double(number % 2 == 0 ? number : -number) / 600)
+        return LabelledPicture(
+          embedding: pictures.embedding(
+            at: pictures.random.uniform(-0.1...0.1), kind: embeddingKnows ? label : 0),
+          descriptor: Pictures.descriptor(at: place + 0.1 - 0.2 * Double(label)),
+          patient: UInt64(number), label: label)
+      }
+    }
+    #expect(try !Head(key: "modality", examples(embeddingKnows: true), spread: 1).isUsable)
+    let stored = examples(embeddingKnows: false)
+    let head = try Head(key: "diagnosis", stored, spread: 1)
+    #expect(head.ranksByDescriptors && head.validation.precision == 1)
+    var set = DescriptorSet()
+    for example in stored {
+      set.append(
+        .init(
+          image: RandomDescriptors.image(set.count), frame: 0, descriptor: example.descriptor,
+          patient: example.patient, embedding: example.embedding))
+    }
+    // The embedding leads to five pictures of the other class. It can choose only two results.
+    let forged = pictures.embedding(at: 0, kind: 2)
+    for number in [1, 3, 5, 7, 9] { set[number].embedding = pictures.embedding(at: 0, kind: 2) }
+    set[5].embedding = forged
+    let search = Search([(set, DescriptorQuery(Pictures.descriptor(at: 0.1)))])
+    func wrong(_ head: Head?) -> [UInt64] {
+      search.nearest(
+        10, oneFor: .patient, encoded: .init(forged, spread: 1, head: head), isGuarded: false
+      ).matches.map(\.patient).filter { $0 % 2 == 1 }
+    }
+    #expect(wrong(nil).count == 5 && wrong(head).count == 2 && wrong(head).first == 5)
   }
 
   /// A head can learn any labels by heart, and copies of a patient's picture would reward it.
@@ -154,7 +191,7 @@ extension DescriptorSet {
           label: Int($0.patient % 3)), count: 4)
     }
     let head = try Head(key: "ward", examples.shuffled(using: &pictures.random), spread: 1)
-    #expect(!head.validation.wins && head.validation.precision < 0.5)
+    #expect(!head.isUsable && head.validation.precision < 0.5)
     #expect(Head.choose(among: [head], for: examples[0].embedding, preferring: "ward") == nil)
   }
 
@@ -167,7 +204,7 @@ extension DescriptorSet {
           embedding: $0.embedding, descriptor: $0.descriptor, patient: $0.patient,
           label: Int.random(in: 0..<4, using: &pictures.random) / 3)
       }
-      #expect(try !Head(key: "batch", examples, spread: 1).validation.wins)
+      #expect(try !Head(key: "batch", examples, spread: 1).isUsable)
     }
   }
 

@@ -46,11 +46,11 @@ typedef enum _Sfmedir__V1__PictureRemark {
    */
   SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_MAY_BE_MANIPULATED = 3,
   /*
-   * The user's daemon has no encoder, so only descriptors were compared.
+   * The user's daemon has no encoder, or it has failed, so only descriptors were compared.
    */
   SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_NO_ENCODER = 4,
   /*
-   * Without embeddings the whole picture was compared, not the region.
+   * The ranking has used no embeddings, so the whole picture was compared, not the region.
    */
   SFMEDIR__V1__PICTURE_REMARK__PICTURE_REMARK_REGION_IGNORED = 5
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__PICTURE_REMARK)

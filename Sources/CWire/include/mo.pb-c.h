@@ -490,10 +490,15 @@ struct  Sfmedir__V1__HeadStatus
    * Not empty: the campaign of several sites that has made it.
    */
   char *campaign;
+  /*
+   * The labels show that descriptors alone are as good as both networks, so they rank. `precision`
+   * is then theirs.
+   */
+  protobuf_c_boolean by_descriptors;
 };
 #define SFMEDIR__V1__HEAD_STATUS__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__head_status__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
+    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0 }
 
 
 struct  Sfmedir__V1__NodeStatusReply

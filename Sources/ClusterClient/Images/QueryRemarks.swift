@@ -75,8 +75,10 @@ package enum QueryRemarks {
   /// How to interpret the results.
   package static func note(_ summary: QuerySummary) -> String {
     guard let head = summary.head else { return appearanceOnly }
-    return appearanceOnly
-      + " Ranked with what was learned from the label \(printable(head.key)); --no-head omits it."
+    let how =
+      head.byDescriptors
+      ? "mainly by the hash network, which knows" : "with what was learned from"
+    return "\(appearanceOnly) Ranked \(how) the label \(printable(head.key)); --no-head omits this."
   }
 }
 
@@ -89,7 +91,8 @@ extension HeadStatus {
         ? ""
         : "\(classes) classes, \(pictures) pictures,"
           + " precision at 10 \(figures[0]) (\(figures[1]) without it)",
-      obstacle.isEmpty ? "usable" : "not used: \(obstacle)",
+      !obstacle.isEmpty
+        ? "not used: \(obstacle)" : byDescriptors ? "the hash network ranks this kind" : "usable",
     ]
     return parts.filter { !$0.isEmpty }.joined(separator: "; ")
   }
@@ -100,6 +103,7 @@ extension HeadStatus {
       "precision": JSONValue(Double(precision) / 1e6),
       "precision_without": JSONValue(Double(precisionWithout) / 1e6),
       "obstacle": .string(obstacle), "campaign": .string(campaign),
+      "by_descriptors": .bool(byDescriptors),
     ]
   }
 }

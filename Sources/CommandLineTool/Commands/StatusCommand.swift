@@ -17,8 +17,9 @@ struct StatusCommand: ToolCommand {
       problem), node, version, master, model_version, image_key_version, index_key_version, \
       certificate_expires_milliseconds, problem, for owners and users encoder, \
       encoder_version, images_to_embed and heads (key, classes, pictures, precision, \
-      precision_without, obstacle, campaign), and for masters and the witness leads, leader, \
-      term, commit_index, applied_index, log_bytes; a line {"type":"slave"} for each slave with \
+      precision_without, obstacle, campaign, by_descriptors), and for masters and the \
+      witness leads, leader, term, commit_index, applied_index, log_bytes; \
+      a line {"type":"slave"} for each slave with \
       node, address, state (ok, full, bad shadows, distrusted, read-only, draining, drained, \
       unreachable, given up, lost), reachable, shadows, stored_bytes, free_bytes, reserve_bytes, \
       read_only, corrupt_shadows, bad_shadows, placed_shadows, unknown_shadows, garbage_shadows, \

@@ -30,14 +30,14 @@ struct HeadCampaign {
       queries: Int(UInt32(clamping: closing.clean?.queries ?? 0)),
       precision: closing.clean?.value ?? 0,
       precisionWithout: closing.attacked?.value ?? 0)
-    guard validation.wins else {
+    guard validation.verdict == .head else {
       let figures = [validation.precision, validation.precisionWithout].map {
         Units.fixed($0, digits: 3)
       }
       throw CommandFailure(
         .someFailed,
         "the head does not improve the members' searches:"
-          + " precision  \(figures[0]), and \(figures[1]) without it"
+          + " precision \(figures[0]), and \(figures[1]) without it"
       )
     }
     do {

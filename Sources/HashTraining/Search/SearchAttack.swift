@@ -66,7 +66,9 @@ struct SearchAttack: Sendable {
     for step in 1...Self.jointSteps {
       let (descriptors, weights) = objective.descriptorGradient(
         at: values, contentWeight: best == 2 ? 30 : 1)
-      let head = database.head(for: attempts[attempts.count - 1].query)?.weights
+      let head = database.head(for: attempts[attempts.count - 1].query).flatMap {
+        $0.ranksByDescriptors ? nil : $0.weights
+      }
       let encoder = objective.encoderGradient(at: values, weights, head: head, transformer)
       let gradient = zip(descriptors.normalized, encoder.normalized).map(+)
       sfmedir_projected_step(
@@ -80,6 +82,7 @@ struct SearchAttack: Sendable {
       .attackClean: guarded[0].0, .attackRobustClean: robust[0], .attackRobust: robust[best],
       .attackUnguarded: attempts.map { precision($0.query, .withLabels, isGuarded: false).0 }.min()
         ?? 0,
+      .attackWithoutLabels: attempts.map { precision($0.query, .withoutLabels).0 }.min() ?? 0,
       .attackGuarded: guarded.map(\.0).min() ?? 0, .attackAlarms: guarded[guarded.count - 1].alarm,
     ]
   }

@@ -91,7 +91,7 @@ struct SearchDatabase: Sendable {
   ) -> Search.Result {
     let encoded = (ranking == .robust ? nil : query.embedding).map {
       Search.Encoded(
-        $0, spread: networks.spread, head: ranking == .withLabels ? head(for: query)?.weights : nil)
+        $0, spread: networks.spread, head: ranking == .withLabels ? head(for: query) : nil)
     }
     return Search([(pictures, query.query)], in: scope).nearest(
       count, oneFor: unit, encoded: encoded, isGuarded: isGuarded)

@@ -21,6 +21,7 @@ package struct SearchEvaluation: Sendable {
     case attackRobust = "attack_robust"
     case attackUnguarded = "attack_unguarded"
     case attackGuarded = "attack_guarded"
+    case attackWithoutLabels = "attack_no_labels"
     case attackAlarms = "attack_alarms"
   }
 

@@ -599,11 +599,13 @@ public struct HeadStatus: WireMessage, Equatable {
   public var precisionWithout: UInt32 = 0
   public var obstacle: String = ""
   public var campaign: String = ""
+  public var byDescriptors: Bool = false
 
   public init() {}
   public init(
     key: String = "", classes: UInt32 = 0, pictures: UInt64 = 0, precision: UInt32 = 0,
-    precisionWithout: UInt32 = 0, obstacle: String = "", campaign: String = ""
+    precisionWithout: UInt32 = 0, obstacle: String = "", campaign: String = "",
+    byDescriptors: Bool = false
   ) {
     self.key = key
     self.classes = classes
@@ -612,6 +614,7 @@ public struct HeadStatus: WireMessage, Equatable {
     self.precisionWithout = precisionWithout
     self.obstacle = obstacle
     self.campaign = campaign
+    self.byDescriptors = byDescriptors
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__HeadStatus>) { sfmedir__v1__head_status__init(c) }
@@ -623,6 +626,7 @@ public struct HeadStatus: WireMessage, Equatable {
     try a.copy(&precisionWithout, &c.precision_without)
     try a.copy(&obstacle, &c.obstacle)
     try a.copy(&campaign, &c.campaign)
+    try a.copy(&byDescriptors, &c.by_descriptors)
   }
 }
 

@@ -19,6 +19,9 @@ public struct Head: Sendable {
   /// The head is for queries within this squared distance of an anchor.
   let reach: Float
 
+  public var isUsable: Bool { validation.verdict != .nothing }
+  public var ranksByDescriptors: Bool { validation.verdict == .descriptors }
+
   /// These limits bound the time of a fit and of a query. The most frequent classes count.
   public static let (maximumClasses, maximumPictures) = (100, 10_000)
   private static let maximumAnchors = 1024
@@ -52,7 +55,8 @@ extension Head {
     guard let weights = sums.solve() else { throw TooFewLabels() }
     self.init(
       key: key, weights: weights, pictures: examples.count,
-      validation: HeadValidation(examples, of: sums, containsThem: true), campaign: nil,
+      validation: HeadValidation(
+        examples, of: sums, containsThem: true, mayChooseDescriptors: true), campaign: nil,
       anchors: examples.prefix(Self.maximumAnchors).flatMap(\.embedding.unit),
       reach: 1.5 * Likeness.nothingAlikeFrom * Float(spread))
   }
@@ -64,7 +68,7 @@ extension Head {
     -> Head?
   {
     let unit = query.unit
-    let distances = heads.filter(\.validation.wins).map { head in
+    let distances = heads.filter(\.isUsable).map { head in
       let nearest = stride(from: 0, to: head.anchors.count, by: Embedding.count).map {
         Matrix.squaredDistance(head.anchors[$0..<$0 + Embedding.count], unit[...])
       }.min()

@@ -1,33 +1,76 @@
 /// A cross-validation by patient: the share of the query's class among the nearest other patients,
 /// with a head that has not seen the query's patient, and without a head.
-/// The latter is the better one of the fused and the robust ranking.
 public struct HeadValidation: Sendable, Equatable {
+  /// What the labels recommend for pictures of their kind.
+  public enum Verdict: String, Sendable {
+    /// A wrong head makes a uniformly wrong list, so its gain must be clear.
+    case head
+    /// The hash network knows these classes better than the encoder, and resists attacks.
+    case descriptors
+    case nothing
+  }
+
   public let queries: Int
+  /// With the head, or by descriptors if that is the verdict.
   public let precision: Double
+  /// By the fused ranking, or by descriptors if these are better and are not the verdict.
   public let precisionWithout: Double
-  /// The standard error of their difference, between patients. 0 if it is not known.
-  private var error = 0.0
-  /// What always answering with the most frequent class reaches, plus three standard errors. Among
-  /// many meaningless keys, one would often win without it.
-  private var luck = 0.0
+  public let verdict: Verdict
 
   private static let folds = 5
   private static let maximumQueries = 500
+  /// Smaller differences of the precision do not matter.
   private static let leastGain = 0.02
 
-  /// A wrong head makes a uniformly wrong list, so its gain must be clear.
-  public var wins: Bool {
-    precision > luck && precision - precisionWithout >= max(Self.leastGain, 1.64 * error)
-  }
-
+  /// The figures of a campaign, whose errors are not known.
   public init(queries: Int, precision: Double, precisionWithout: Double) {
     (self.queries, self.precision, self.precisionWithout) = (queries, precision, precisionWithout)
+    verdict = precision - precisionWithout >= Self.leastGain ? .head : .nothing
   }
 
   /// - Parameters:
   ///   - pictures: in random order. They are both the queries and the stored pictures.
   ///   - containsThem: whether the sums include these pictures, which each fold must take out.
-  public init(_ pictures: [LabelledPicture], of sums: HeadSums, containsThem: Bool) {
+  ///   - mayChooseDescriptors: false if only the head's figures are wanted.
+  public init(
+    _ pictures: [LabelledPicture], of sums: HeadSums, containsThem: Bool,
+    mayChooseDescriptors: Bool = false
+  ) {
+    let trials = Self.trials(pictures, sums, containsThem)
+    func estimate(_ value: (Trial) -> Double) -> Estimate {
+      Estimate(trials.map { ($0.patient, value($0)) })
+    }
+    let (head, fused, robust) = (estimate(\.head), estimate(\.fused), estimate(\.descriptors))
+    let gain = estimate { $0.head - (robust.mean > fused.mean ? $0.descriptors : $0.fused) }
+    // Always answering with the most frequent class reaches this. Among many meaningless keys, one
+    // would often win without that test.
+    let largest = Dictionary(grouping: pictures, by: \.label).values.map(\.count).max() ?? 0
+    let luck = Double(largest) / Double(max(1, pictures.count))
+    if head.exceeds(luck, by: 3), gain.mean >= Self.leastGain, gain.exceeds(0, by: 1.64) {
+      verdict = .head
+    } else if mayChooseDescriptors, robust.exceeds(luck, by: 3),
+      estimate({ $0.descriptors - $0.fused }).exceeds(-Self.leastGain, by: 1.64),
+      // Both networks know a key such as the modality. It says nothing about the encoder's worth.
+      estimate({ $0.descriptors - $0.embeddings }).exceeds(Self.leastGain, by: 1.64)
+    {
+      verdict = .descriptors
+    } else {
+      verdict = .nothing
+    }
+    queries = trials.count
+    (precision, precisionWithout) =
+      verdict == .descriptors ? (robust.mean, fused.mean) : (head.mean, head.mean - gain.mean)
+  }
+
+  /// The precision of one query by each ranking.
+  private struct Trial {
+    let patient: UInt64
+    let (head, fused, descriptors, embeddings): (Double, Double, Double, Double)
+  }
+
+  private static func trials(_ pictures: [LabelledPicture], _ sums: HeadSums, _ containsThem: Bool)
+    -> [Trial]
+  {
     var folds: [UInt64: Int] = [:]
     for picture in pictures where folds[picture.patient] == nil {
       folds[picture.patient] = folds.count % Self.folds
@@ -36,8 +79,7 @@ public struct HeadValidation: Sendable, Equatable {
       Set($0.map(\.patient)).count
     }
     var set = PictureSample(pictures.map { ($0.embedding, $0.descriptor, $0.patient) })
-    var results: [(patient: UInt64, with: Double, without: Double)] = []
-    var robust: [Double] = []
+    var trials: [Trial] = []
     for fold in 0..<Self.folds {
       let held = pictures.indices.filter { folds[pictures[$0].patient] == fold }
       let rest =
@@ -45,36 +87,36 @@ public struct HeadValidation: Sendable, Equatable {
         ? sums.subtracting(HeadSums(held.map { pictures[$0] }, classes: sums.counts.count)) : sums
       // Without a solution the head gains nothing in this fold.
       set.use(rest.solve())
-      set.compare(Array(held.prefix(Self.maximumQueries / Self.folds))) { query, distances in
+      set.compare(Array(held.prefix(maximumQueries / Self.folds))) { query, distances in
         let (label, patient) = (pictures[query].label, pictures[query].patient)
         // A rare class cannot fill ten results.
         let count = max(1, min(10, (patients[label] ?? 0) - 1))
         func precision(_ distances: [Float]) -> Double {
-          Double(
-            set.nearest(count, by: distances, besides: patient).count {
-              pictures[$0].label == label
-            }) / Double(count)
+          let nearest = set.nearest(count, by: distances, besides: patient)
+          return Double(nearest.count { pictures[$0].label == label }) / Double(count)
         }
-        results.append((patient, precision(distances.withHead), precision(distances.fused)))
-        robust.append(precision(distances.descriptors))
+        trials.append(
+          Trial(
+            patient: patient, head: precision(distances.withHead),
+            fused: precision(distances.fused), descriptors: precision(distances.descriptors),
+            embeddings: precision(distances.embeddings)))
       }
     }
-    if robust.reduce(0, +) > results.reduce(0, { $0 + $1.without }) {
-      for at in results.indices { results[at].without = robust[at] }
-    }
-    let count = Double(max(1, results.count))
-    self.init(
-      queries: results.count, precision: results.reduce(0) { $0 + $1.with } / count,
-      precisionWithout: results.reduce(0) { $0 + $1.without } / count)
-    func standardError(_ deviations: [Double]) -> Double {
-      Dictionary(zip(results.map(\.patient), deviations), uniquingKeysWith: +).values
-        .reduce(0) { $0 + $1 * $1 }.squareRoot() / count
-    }
-    let (mean, gain) = (precision, precision - precisionWithout)
-    error = standardError(results.map { $0.with - $0.without - gain })
-    let largest = Dictionary(grouping: pictures, by: \.label).values.map(\.count).max() ?? 0
-    luck =
-      Double(largest) / Double(max(1, pictures.count))
-      + 3 * standardError(results.map { $0.with - mean })
+    return trials
   }
+}
+
+/// A mean, and its standard error between patients.
+private struct Estimate {
+  let mean: Double
+  private let error: Double
+
+  init(_ values: [(patient: UInt64, value: Double)]) {
+    let count = Double(max(1, values.count))
+    let mean = values.reduce(0) { $0 + $1.value } / count
+    let deviations = Dictionary(values.map { ($0, $1 - mean) }, uniquingKeysWith: +).values
+    (self.mean, error) = (mean, deviations.reduce(0) { $0 + $1 * $1 }.squareRoot() / count)
+  }
+
+  func exceeds(_ limit: Double, by errors: Double) -> Bool { mean > limit + errors * error }
 }
