@@ -6,12 +6,8 @@
   machines-ci machines-ec2 check-versions check-pacs check-reader check-trust check-federation \
   documentation paper paper-data check-paper clean
 
-# The main file of each daemon is Daemon.swift, in a folder with the daemon's name.
-DAEMONS = $(notdir $(patsubst %/Daemon.swift,%,$(wildcard Sources/*/Daemon.swift)))
-# Chaos tests run the programs of SFMEDIR_BIN, or build them.
-CHAOS_PROGRAMS = [ -n "$$SFMEDIR_BIN" ] || \
-  for product in sfmedir sfmedir-simulate sfmedir-trainer sfmedir-reader $(DAEMONS); do \
-  swift build -c release --product $$product || exit; done
+# Checks with real daemons run the programs of SFMEDIR_BIN, or build them.
+CHAOS_PROGRAMS = [ -n "$$SFMEDIR_BIN" ] || swift build -c release
 
 # Calls between daemons have deadlines. Simulations and arithmetic take all cores, so they run apart
 # from the tests that make such calls, and of those only a few run at the same time.
@@ -30,7 +26,7 @@ help: ## list the targets
 
 demo: ## run a whole cluster on this machine; IMAGES=DIR uses your images
 	@cluster/install-dependencies.sh
-	@cluster/demo.sh
+	@BUILD_OPTIONS='$(BUILD_OPTIONS)' cluster/demo.sh
 
 test: ## run all tests
 	@cluster/install-dependencies.sh $(TEST_PACKAGES)
@@ -71,9 +67,9 @@ lint: ## check the format of Swift files, and shell scripts
 	else echo 'lint: shellcheck is missing; shell scripts are not checked'; fi
 
 bench: build ## measure cipher and shadows on one core; IMAGES=DIR adds a whole cluster
-	@bin=$$(swift build -c release --show-bin-path) && $$bin/sfmedir bench cipher --json \
-	  && $$bin/sfmedir bench shadows --json \
-	  && if [ -n "$(IMAGES)" ]; then $$bin/sfmedir bench e2e --images "$(IMAGES)" --json; fi
+	@bin=$$(swift build -c release --show-bin-path) && $$bin/sfmedir-lab bench cipher --json \
+	  && $$bin/sfmedir-lab bench shadows --json \
+	  && if [ -n "$(IMAGES)" ]; then $$bin/sfmedir-lab bench e2e --images "$(IMAGES)" --json; fi
 
 bench-rpc: ## compare the RPC with gRPC C++ and gRPC Swift 2; ARGUMENTS='--rounds 9'
 	@cluster/install-dependencies.sh
@@ -86,10 +82,10 @@ bench-shadows: build ## compare both shadow schemes with zfec, ISA-L and numpy; 
 	@cluster/bench/shadows/run.py $(ARGUMENTS)
 
 bench-segments: build ## compare segment files with the raw disk; DIR=folder on that disk
-	@bin=$$(swift build -c release --show-bin-path) && $$bin/sfmedir bench segments --dir "$(or $(DIR),$(CURDIR))" --json
+	@bin=$$(swift build -c release --show-bin-path) && $$bin/sfmedir-lab bench segments --dir "$(or $(DIR),$(CURDIR))" --json
 
 bench-repair: build ## measure repair and queries while slaves fail; ARGUMENTS='--images 500'
-	@bin=$$(swift build -c release --show-bin-path) && $$bin/sfmedir bench repair --json $(ARGUMENTS)
+	@bin=$$(swift build -c release --show-bin-path) && $$bin/sfmedir-lab bench repair --json $(ARGUMENTS)
 
 bench-metadata: build ## compare the masters' reads and writes with etcd; ARGUMENTS='--rounds 5'
 	@cluster/bench/masters/setup.sh
@@ -130,15 +126,15 @@ check-paper: ## test the programs of 'make paper'; installs PyTorch (6 GB)
 	@cluster/python-environment.sh $(PEERS)/.build-python $(PEERS)/requirements.txt
 	@$(PEERS)/.build-python/bin/python -m unittest discover --buffer -s cluster/eval/tests
 
+SIMULATE = $(or $(SFMEDIR_BIN),.build/release)/sfmedir-lab simulate
 sim: ## simulate faults of consensus and federation; SEEDS=2000 ARGUMENTS='--from 4711'
 	@cluster/install-dependencies.sh
-	SFMEDIR_PART=simulator swift build -c release --scratch-path .build-simulator \
-	  --product sfmedir-simulate
-	@.build-simulator/release/sfmedir-simulate --seeds $(or $(SEEDS),2000) $(ARGUMENTS)
-	@.build-simulator/release/sfmedir-simulate --mutants --seeds $(shell echo $$(( $(or $(SEEDS),2000) / 10 > 100 ? $(or $(SEEDS),2000) / 10 : 100 ))) $(ARGUMENTS)
-	@.build-simulator/release/sfmedir-simulate sum --seeds $(or $(SEEDS),10000)
-	@.build-simulator/release/sfmedir-simulate sum --mutants
-	@.build-simulator/release/sfmedir-simulate sum-cost
+	@$(CHAOS_PROGRAMS)
+	@$(SIMULATE) --seeds $(or $(SEEDS),2000) $(ARGUMENTS)
+	@$(SIMULATE) --mutants --seeds $(shell echo $$(( $(or $(SEEDS),2000) / 10 > 100 ? $(or $(SEEDS),2000) / 10 : 100 ))) $(ARGUMENTS)
+	@$(SIMULATE) sum --seeds $(or $(SEEDS),10000)
+	@$(SIMULATE) sum --mutants
+	@$(SIMULATE) sum-cost
 
 chaos: ## break network, processes and disks of a cluster; SCENARIO=name ARGUMENTS=--random
 	@cluster/install-dependencies.sh iproute2 nftables
@@ -230,6 +226,6 @@ machines-ec2: deb ## run the user data for EC2 with cloud-init on booted machine
 
 clean: ## delete all builds
 	rm -rf .build .build-asan .build-containers .build-coverage .build-deb .build-deb-debug \
-	  .build-fuzz .build-machines .build-simulator .build-tsan .build-versions .build-docs \
+	  .build-fuzz .build-machines .build-tsan .build-versions .build-docs \
 	  .build-federation cluster/bench/masters/.build-etcd-load $(PEERS)/.build-* \
 	  cluster/bench/rpc/.build-grpc-cpp cluster/bench/rpc/grpc-swift/.build cluster/ec2/.build-tools

@@ -250,29 +250,19 @@ let package = Package(
       dependencies: [
         "Base", "CSandbox", "Campaigns", "HashTraining", "ModelCommands", argumentParser,
       ], swiftSettings: cold),
+    .target(name: "SearchBench", dependencies: ["Base", "DevCluster", "HashTraining", "ImageCipher", "ImageEncoder", "ModelCommands", "Processes", "Similarity", "Terminal", argumentParser]),
     .target(
-      name: "Benchmarks",
-      dependencies: [
-        "Base", "CKernels", "Catalogue", "ClusterClient", "DeepHash", "DevCluster", "Enrollment",
-        "Federation", "HashTraining", "ImageCipher", "ImageEncoder", "ImagePipeline", "Imaging",
-        "Messages", "ModelCommands", "Processes", "RPC", "SegmentStore", "Shadows", "Similarity",
-        "Terminal", argumentParser, histogram,
-      ]),
+      name: "Benchmarks", dependencies: ["Base", "CKernels", "Catalogue", "ClusterClient", "DeepHash", "DevCluster", "Enrollment", "Federation", "HashTraining", "ImageCipher", "ImagePipeline", "Imaging", "Messages", "ModelCommands", "RPC", "SearchBench", "SegmentStore", "Shadows", "Similarity", "Terminal", argumentParser, histogram]),
     .target(
-      name: "CommandLineTool",
-      dependencies: [
-        "Audit", "Base", "Benchmarks", "Campaigns", "ClusterClient", "DevCluster", "Dicom",
-        "Enrollment", "ImagePipeline", "Imaging", "Messages", "ModelCommands", "ModelRollout",
-        "Processes", "RPC", "SegmentStore", "Similarity", "Terminal", argumentParser, logging,
-      ], swiftSettings: cold),
+      name: "CommandLineTool", dependencies: ["Audit", "Base", "Campaigns", "ClusterClient", "DevCluster", "Dicom", "Enrollment", "ImagePipeline", "Imaging", "Messages", "ModelCommands", "ModelRollout", "Processes", "RPC", "SearchBench", "SegmentStore", "Similarity", "Terminal", argumentParser, logging], swiftSettings: cold),
     .executableTarget(name: "sfmedir", dependencies: ["CommandLineTool", "DaemonSupport"]),
 
     .target(
       name: "Simulator",
       dependencies: ["Base", "Federation", "Raft", "Replication", "SegmentStore"],
       swiftSettings: fast),
-    .executableTarget(
-      name: "sfmedir-simulate", dependencies: ["Base", "Simulator", argumentParser]),
+    .target(name: "ModelStudies", dependencies: ["Base", "DeepHash", "HashTraining", "Imaging", "ModelCommands", "Similarity", "Terminal", argumentParser], swiftSettings: cold),
+    .executableTarget(name: "sfmedir-lab", dependencies: ["Base", "Benchmarks", "ModelStudies", "Simulator", argumentParser]),
     .executableTarget(
       name: "sfmedir-rpc-bench",
       dependencies: ["Base", "CAllocationCount", "Messages", "RPC", argumentParser, logging],
@@ -420,12 +410,8 @@ let package = Package(
         "Replication", "SQLite", "SegmentStore", "Shadows", "SlaveCloud", "TestSupport", logging,
       ]),
     .testTarget(
-      name: "CommandLineToolTests",
-      dependencies: [
-        "Base", "Benchmarks", "Campaigns", "ClusterClient", "CommandLineTool", "DaemonSupport",
-        "DeepHash", "DevCluster", "HashTraining", "Messages", "ModelCommands",
-        "RPC", "Terminal", "TestSupport", argumentParser, logging,
-      ]),
+      name: "CommandLineToolTests", dependencies: ["Base", "Campaigns", "ClusterClient", "CommandLineTool", "DaemonSupport", "DeepHash", "DevCluster", "HashTraining", "Messages", "ModelCommands", "RPC", "Terminal", "TestSupport", argumentParser, logging]),
+    .testTarget(name: "LabTests", dependencies: ["Base", "Benchmarks", "DeepHash", "HashTraining", "ModelCommands", "ModelStudies", "Terminal", "TestSupport", argumentParser]),
     .testTarget(
       name: "ClusterTests",
       dependencies: [
@@ -443,8 +429,10 @@ for target in package.targets where target.swiftSettings == nil {
   if !isC { target.swiftSettings = house }
 }
 
-// SFMEDIR_PART keeps what one part and its tests need: sanitizer and fuzz builds take minutes less.
+// SFMEDIR_PART keeps only what one part needs. The demo, and sanitizer and fuzz builds, take minutes
+// less.
 let parts = [
+  "demo": ["sfmedir"] + ["kce", "mcs", "scs", "mo", "mu", "pacs", "reader"].map { "sfmedir-\($0)" },
   "rpc": [
     "InteropTests", "MessagesTests", "MonitoringTests", "RPCTests", "TransportTests", "wiregen",
   ],
@@ -456,7 +444,7 @@ let parts = [
   "pictures": ["DicomTests", "ImagingTests"],
   "raft": ["RaftTests"],
   "simulator": [
-    "RaftTests", "ReplicationTests", "SegmentStoreTests", "SimulatorTests", "sfmedir-simulate",
+    "RaftTests", "ReplicationTests", "SegmentStoreTests", "SimulatorTests",
   ],
 ]
 if let part = Context.environment["SFMEDIR_PART"], var pending = parts[part] {

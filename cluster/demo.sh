@@ -4,7 +4,8 @@
 #
 # Usage: cluster/demo.sh             with synthetic pictures
 #        IMAGES=DIR cluster/demo.sh  with the images in DIR
-# SFMEDIR_BIN is a folder with built programs. Without it the script makes a release build.
+# SFMEDIR_BIN is a folder with built programs. Without it the script builds them, as 'make test'
+# does, with BUILD_OPTIONS.
 # The results stay in a folder demo-... in the current folder. All daemons are stopped at the end.
 set -euo pipefail
 
@@ -51,21 +52,35 @@ trap 'exit 143' TERM
 text() { sed -n 's/.*"'"$1"'":"\([^"\\]*\)".*/\1/p'; }
 number() { sed -n 's/.*"'"$1"'":\([0-9]*\)[,}].*/\1/p'; }
 
+# Show the latest step of a build: in one line on a terminal, otherwise once a minute.
+show_progress() {
+  local line next=$((SECONDS + 60))
+  while IFS= read -r line; do
+    if [ -t 1 ]; then
+      printf '\r\e[K%.78s' "$line"
+    elif [ "$SECONDS" -ge "$next" ]; then
+      printf '%.78s\n' "$line"
+      next=$((SECONDS + 60))
+    fi
+  done
+  if [ -t 1 ]; then printf '\r\e[K'; fi
+}
+
 build() {
   if [ -n "${SFMEDIR_BIN:-}" ]; then
     sfmedir=$(cd "$SFMEDIR_BIN" && pwd)/sfmedir
   else
-    step 'Building (release)'
-    swift build --package-path "$root" -c release --product sfmedir
-    swift build --package-path "$root" -c release --product sfmedir-trainer
-    swift build --package-path "$root" -c release --product sfmedir-reader
-    local daemon
-    # The main file of each daemon is Daemon.swift, in a folder with the daemon's name.
-    for daemon in "$root"/Sources/*/Daemon.swift; do
-      daemon=$(basename "$(dirname "$daemon")")
-      swift build --package-path "$root" -c release --product "$daemon"
-    done
-    sfmedir=$(swift build --package-path "$root" -c release --show-bin-path)/sfmedir
+    step 'Building; the first time takes some minutes'
+    local log=$root/.build/demo.log options
+    read -ra options <<<"${BUILD_OPTIONS:-}"
+    mkdir -p "$root/.build"
+    if ! SFMEDIR_PART=demo swift build --package-path "$root" "${options[@]}" 2>&1 |
+      tee "$log" | show_progress; then
+      grep -m 20 'error' "$log" >&2 || true
+      fail "the build failed; see $log"
+    fi
+    printf 'built in %d min %02d s\n' $((SECONDS / 60)) $((SECONDS % 60))
+    sfmedir=$root/.build/debug/sfmedir
   fi
   [ -x "$sfmedir" ] || fail "cannot run $sfmedir"
 }
@@ -206,9 +221,10 @@ remove_one() {
   local id status=0
   id=$(stored_files | head -n 1 | text image_id)
   "$sfmedir" rm "$id"
-  "$sfmedir" get "$id" -o removed || status=$?
+  "$sfmedir" get "$id" -o removed 2>/dev/null || status=$?
   [ "$status" -eq 66 ] || fail "the removed image can still be fetched (exit code $status)"
   if "$sfmedir" ls --json | grep -q "$id"; then fail 'the removed image is still listed'; fi
+  printf 'it can no longer be fetched or listed\n'
   # The audit and the erasure need all nodes.
   "$sfmedir" dev restart --dir "$work/cluster" "$victim"
   "$sfmedir" audit --image "$id"

@@ -4,6 +4,7 @@ import ClusterClient
 import DevCluster
 import Messages
 import RPC
+import SearchBench
 import Terminal
 
 struct BenchAuditCommand: ToolCommand {
@@ -15,7 +16,7 @@ struct BenchAuditCommand: ToolCommand {
       images in both. Then sends rounds of 40 queries for 10 results to them in turn, 4 at a time.
 
       EXAMPLE
-        sfmedir bench audit --images scans/ --originals
+        sfmedir-lab bench audit --images scans/ --originals
 
       JSON: one line with queries_per_second_with, queries_per_second_without, ratio (median of \
       the rounds), ratio_p25, ratio_p75, rounds, build, version, date, machine.

@@ -2,6 +2,7 @@ import ArgumentParser
 import Base
 import Catalogue
 import Messages
+import SearchBench
 import Terminal
 
 struct BenchCatalogueCommand: ToolCommand {
@@ -14,7 +15,7 @@ struct BenchCatalogueCommand: ToolCommand {
       of 100 series and for the selection before a ranking.
 
       EXAMPLE
-        sfmedir bench catalogue --series 500000 --json
+        sfmedir-lab bench catalogue --series 500000 --json
 
       JSON: one line {"type":"catalogue"} with series, files, start_seconds, memory_mib, \
       slowest_page_ms, slowest_words_ms, and filters with name, rows, page_ms, selection_ms.

@@ -2,6 +2,7 @@ import ArgumentParser
 import Base
 import ClusterClient
 import ImageCipher
+import SearchBench
 import Terminal
 
 /// A typical image, and one that is larger than all caches.
@@ -15,7 +16,7 @@ struct BenchCipherCommand: ToolCommand {
     abstract: "Measure the image cipher on one core.",
     discussion: """
       EXAMPLE
-        sfmedir bench cipher --json
+        sfmedir-lab bench cipher --json
 
       JSON: one line with mb_per_second_1_core (the slower of the two directions at 64 MiB), \
       encrypt_mb_per_second, decrypt_mb_per_second (at 64 MiB), sizes (for each size bytes, \

@@ -13,13 +13,13 @@ package struct BenchCommand: AsyncParsableCommand {
       Each result names the measured build. Figures of a debug build are meaningless.
 
       EXAMPLE
-        sfmedir bench e2e --images scans/ --json
+        sfmedir-lab bench e2e --images scans/ --json
       """,
     subcommands: [
       BenchEndToEndCommand.self, BenchRepairCommand.self, BenchCipherCommand.self,
       BenchShadowsCommand.self,
       BenchSegmentsCommand.self, BenchMetadataCommand.self, BenchFailoverCommand.self,
-      BenchModelCommand.self, BenchSearchCommand.self, BenchCatalogueCommand.self,
+      BenchModelCommand.self, BenchCatalogueCommand.self,
       BenchAuditCommand.self,
       BenchTheoremsCommand.self,
     ])
@@ -47,58 +47,6 @@ struct BenchClusterOptions: ParsableArguments, Sendable {
     settings.model = model
     settings.encoder = try EncoderSource.chosenPath(option: encoder ?? EncoderSource.none)
     return try await DevCluster.temporarily(settings, output: output, verbose: verbose, body)
-  }
-}
-
-/// The figures of a benchmark: all of them in a JSON line, and those with a name in a table.
-struct BenchReport {
-  private var figures = JSONObject()
-  var table = Table([.init("figure"), .init("value", .right), .init("unit")])
-
-  /// The figures with the build, date and machine.
-  var line: JSONObject { BenchContext.added(to: figures) }
-
-  mutating func add(
-    _ key: String, _ value: Double, _ name: String? = nil, digits: Int = 1, _ unit: String = ""
-  ) {
-    add(key, JSONValue(value))
-    if let name { table.add([name, Units.fixed(value, digits: digits), unit]) }
-  }
-
-  mutating func add(_ key: String, _ count: some BinaryInteger, _ name: String? = nil) {
-    add(key, JSONValue(count))
-    if let name { table.add([name, "\(count)", ""]) }
-  }
-
-  mutating func add(_ key: String, _ value: JSONValue) { figures[key] = value }
-
-  /// - Parameter summary: What was measured, for the last line of the text.
-  func show(_ summary: String, to output: Output) {
-    output.emit(line)
-    output.print(table)
-    output.print("\(summary), \(BenchContext.text)")
-  }
-}
-
-/// The build, date and machine of benchmark results.
-enum BenchContext {
-  static func added(to figures: JSONObject) -> JSONObject {
-    var line = figures
-    line["build"] = .string(Build.kind)
-    line["version"] = .string(Build.version)
-    line["date"] = .string(Units.time(milliseconds: SystemClock().wallMilliseconds()))
-    line["machine"] = .string(machine())
-    return line
-  }
-
-  static var text: String { "\(Build.kind) build, \(machine())" }
-
-  /// "AMD EPYC ..., 2 cores"
-  private static func machine() -> String {
-    let lines = ((try? ProcessTable.text("/proc/cpuinfo")) ?? "").split(separator: "\n")
-    let cores = ProcessTable.processorCount
-    let name = lines.first { $0.hasPrefix("model name") }?.split(separator: ":").last ?? "unknown"
-    return "\(name.drop { $0 == " " }), \(Units.count(cores, "core"))"
   }
 }
 

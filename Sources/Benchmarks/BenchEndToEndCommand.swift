@@ -14,7 +14,7 @@ struct BenchEndToEndCommand: ToolCommand {
       200), one after another, for 5 results with their originals.
 
       EXAMPLE
-        sfmedir bench e2e --images scans/ --json
+        sfmedir-lab bench e2e --images scans/ --json
 
       JSON: one line with upload_images_per_second, cpu_ms_per_image (processor time of all \
       daemons during the uploads), query_ms_p50, query_ms_p99, first_result_ms_p50 (until the \

@@ -17,7 +17,7 @@ struct BenchFailoverCommand: ToolCommand {
       'make bench-failover' measures etcd in the same run.
 
       EXAMPLE
-        sfmedir bench failover --json
+        sfmedir-lab bench failover --json
 
       JSON: one line with first_write_ms_p50, first_write_ms_p99, first_write_ms_max (from the \
       kill until the first acknowledgement of a write that began after it), first_write_ms (all of \

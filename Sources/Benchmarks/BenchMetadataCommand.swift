@@ -2,6 +2,7 @@ import ArgumentParser
 import Base
 import DevCluster
 import Messages
+import SearchBench
 import Terminal
 
 struct BenchMetadataCommand: ToolCommand {
@@ -19,7 +20,7 @@ struct BenchMetadataCommand: ToolCommand {
       'make bench-metadata' measures etcd in the same run.
 
       EXAMPLE
-        sfmedir bench metadata --json
+        sfmedir-lab bench metadata --json
 
       JSON: one line with puts and reads, lists of {callers, calls_per_s, p50_us, p99_us, errors}, \
       then seconds, build, version, date, machine.

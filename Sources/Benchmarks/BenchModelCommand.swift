@@ -2,6 +2,7 @@ import ArgumentParser
 import Base
 import DeepHash
 import HashTraining
+import SearchBench
 import Terminal
 
 struct BenchModelCommand: ToolCommand {
@@ -15,7 +16,7 @@ struct BenchModelCommand: ToolCommand {
       run.
 
       EXAMPLE
-        sfmedir bench model --net atto40 --size 128 --threads 1 --json
+        sfmedir-lab bench model --net atto40 --size 128 --threads 1 --json
 
       JSON: one line with latency_1_ms (median), latency_1_p99_ms, infer_images_per_s, \
       train_images_per_s, attack_ms (one PGD step on a batch), mega_multiply_adds (per picture), \

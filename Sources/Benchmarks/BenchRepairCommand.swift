@@ -17,7 +17,7 @@ struct BenchRepairCommand: ToolCommand {
       compared, and every original must be readable.
 
       EXAMPLE
-        sfmedir bench repair --json
+        sfmedir-lab bench repair --json
 
       JSON: one line with images, slaves, sharing, repair_seconds (from the first kill until the \
       end of the repair), detection_seconds (of those, until the slaves were given up), \

@@ -1,6 +1,7 @@
 import ArgumentParser
 import Base
 import Glibc
+import SearchBench
 import SegmentStore
 import Terminal
 
@@ -17,7 +18,7 @@ struct BenchSegmentsCommand: ToolCommand {
       nine of ten records were deleted, without a rate limit.
 
       EXAMPLE
-        sfmedir bench segments --dir /srv/sfmedir --json
+        sfmedir-lab bench segments --dir /srv/sfmedir --json
 
       JSON: one line with appends (for each number of writers: writers, mbps, raw_mbps, ratio, \
       batch_records), vs_raw_disk_64, read_us_p50, read_us_p99, records, open_seconds_1m (scaled \

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Base
+import SearchBench
 import Shadows
 import Terminal
 
@@ -13,9 +14,9 @@ struct BenchShadowsCommand: ToolCommand {
       shadows, which need the most computation. Repairs restore the first shadow from the last r.
 
       EXAMPLES
-        sfmedir bench shadows --json
-        sfmedir bench shadows --scheme krawczyk -r 3 -s 5 --bytes 524288 --seconds 0.5
-        sfmedir bench shadows --stream --dir /var/tmp --scheme bai -r 6 -s 10 --bytes 1073741824
+        sfmedir-lab bench shadows --json
+        sfmedir-lab bench shadows --scheme krawczyk -r 3 -s 5 --bytes 524288 --seconds 0.5
+        sfmedir-lab bench shadows --stream --dir /var/tmp --scheme bai -r 6 -s 10 --bytes 1073741824
 
       Splits and repairs read memory and discard each piece. --stream works through files \
       instead, once and without synchronizing them, and reports the peak memory usage: it splits \

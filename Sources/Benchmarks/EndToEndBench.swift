@@ -4,6 +4,7 @@ import DevCluster
 import Histogram
 import Messages
 import RPC
+import SearchBench
 import Terminal
 
 struct EndToEndFigures: Sendable {

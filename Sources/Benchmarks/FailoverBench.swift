@@ -4,6 +4,7 @@ import DevCluster
 import Glibc
 import Messages
 import RPC
+import SearchBench
 import Terminal
 
 struct FailoverFigures: Sendable {

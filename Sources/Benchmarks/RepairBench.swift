@@ -5,6 +5,7 @@ import Histogram
 import Imaging
 import Messages
 import RPC
+import SearchBench
 import Terminal
 
 struct RepairFigures: Sendable {

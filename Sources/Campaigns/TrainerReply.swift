@@ -117,7 +117,7 @@ public struct SiteFigures: Codable, Sendable, Equatable {
   public var database = 0
   public var clean = 0.0
   public var attackedQueries = 0
-  /// Under the targeted attack of `sfmedir model eval`.
+  /// Under the targeted attack of `sfmedir-lab model eval`.
   public var attacked = 0.0
   /// With shuffled codes.
   public var chance = 0.0

@@ -2,8 +2,8 @@ import Foundation
 import Terminal
 
 /// A line chart as SVG 1.1 with axes, grid and legend. It needs no particular font.
-struct Chart: Sendable {
-  enum Style: Sendable {
+package struct Chart: Sendable {
+  package enum Style: Sendable {
     case solid
     /// Same colour as the solid line before it.
     case dashed
@@ -20,8 +20,8 @@ struct Chart: Sendable {
   let title: String
   let horizontal: String
   let vertical: String
-  var horizontalRange: ClosedRange<Double>?
-  var verticalRange: ClosedRange<Double>?
+  package var horizontalRange: ClosedRange<Double>?
+  package var verticalRange: ClosedRange<Double>?
   private(set) var series: [Series] = []
 
   /// Distinguishable with colour blindness (Okabe and Ito, 2008).
@@ -32,8 +32,12 @@ struct Chart: Sendable {
   private static let (left, right, top, axis) = (64.0, 16.0, 40.0, 44.0)
   private static let legendLine = 18.0
 
+  package init(title: String, horizontal: String, vertical: String) {
+    (self.title, self.horizontal, self.vertical) = (title, horizontal, vertical)
+  }
+
   /// Leaves out points that are not finite.
-  mutating func add(
+  package mutating func add(
     _ name: String, _ points: [(Double, Double)], as style: Style = .solid
   ) {
     let known = points.filter { $0.0.isFinite && $0.1.isFinite }.map { (x: $0.0, y: $0.1) }
@@ -45,7 +49,7 @@ struct Chart: Sendable {
   }
 
   /// Stacks the charts vertically.
-  static func page(_ charts: [Chart]) -> String {
+  package static func page(_ charts: [Chart]) -> String {
     let height = charts.reduce(0) { $0 + $1.height }
     var text =
       "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"\(number(width))\" "

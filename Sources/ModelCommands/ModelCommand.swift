@@ -9,15 +9,12 @@ import Terminal
 /// The subcommands of `sfmedir model` that need no cluster.
 package enum LocalModelCommands {
   package static var all: [any ParsableCommand.Type] {
-    [
-      ModelTrainCommand.self, ModelEvalCommand.self, ModelInfoCommand.self,
-      ModelAttackCommand.self, ModelCompactCommand.self, ModelFitMapCommand.self,
-    ]
+    [ModelTrainCommand.self, ModelInfoCommand.self, ModelCompactCommand.self]
   }
 }
 
 package enum NetworkThreads {
-  static let accepted = 1...64
+  package static let accepted = 1...64
   /// - Parameter asked: Nil for one thread per core.
   package static func count(_ asked: Int? = nil) -> Int {
     asked ?? min(accepted.upperBound, max(1, sysconf(Int32(_SC_NPROCESSORS_ONLN))))
@@ -35,7 +32,7 @@ extension ToolCommand {
 
 extension ModelFile {
   /// Reads a model and the bytes of its file. Errors contain its path.
-  static func read(_ path: String) throws -> (model: ModelFile, bytes: [UInt8]) {
+  package static func read(_ path: String) throws -> (model: ModelFile, bytes: [UInt8]) {
     let bytes = try Files.contents(of: path, limitBytes: maximumBytes)
     do { return (try ModelFile(safetensors: bytes), bytes) } catch {
       throw CommandFailure(.badInput, "\(path): \(error)")
@@ -55,7 +52,7 @@ extension ModelFile {
   }
 
   /// The head with this code length.
-  func only(bits: Int, _ path: String) throws -> ModelFile {
+  package func only(bits: Int, _ path: String) throws -> ModelFile {
     guard let head = try head(bits: bits) else {
       throw CommandFailure(
         .badInput, "\(path) makes no codes with \(bits) bits", advice: "its codes have \(lengths)")
@@ -64,7 +61,7 @@ extension ModelFile {
   }
 
   /// The code lengths, for messages.
-  var lengths: String { heads.map { "\($0)" }.joined(separator: ", ") + " bits" }
+  package var lengths: String { heads.map { "\($0)" }.joined(separator: ", ") + " bits" }
 }
 
 extension CommandFailure {

@@ -2,6 +2,9 @@ import ArgumentParser
 import DeepHash
 import HashTraining
 
+/// The steps and radii that an attack accepts, in 255ths.
+package let pixelChanges = 0.001...255.0
+
 struct LearningOptions: ParsableArguments, Sendable {
   @Option(help: "Pictures in a batch.") var batch = 32
   @Option(help: "Optimizer: adamw or sgd.") var optimizer = Optimizer.Kind.adamW
@@ -73,16 +76,13 @@ struct LossOptions: ParsableArguments, Sendable {
   @Option(help: ArgumentHelp("Largest change of a pixel value.", valueName: "255ths"))
   var attackRadius = 8.0
 
-  /// The allowed changes of a pixel value, in 255ths.
-  static let pixelChanges = 0.001...255.0
-
   func validate() throws {
     guard [lambda, phi, chi].allSatisfy((0...1e6).contains), (0...1_000_000).contains(warmEpochs)
     else {
       throw ValidationError("--lambda, --phi, --chi and --warm-epochs must be 0 or more")
     }
-    guard (1...1000).contains(attackSteps), Self.pixelChanges.contains(attackStepSize),
-      Self.pixelChanges.contains(attackRadius)
+    guard (1...1000).contains(attackSteps), pixelChanges.contains(attackStepSize),
+      pixelChanges.contains(attackRadius)
     else {
       throw ValidationError(
         "--attack-steps must be 1 to 1000, --attack-step-size and --attack-radius 0.001 to 255")

@@ -1,6 +1,7 @@
 import Base
 import DeepHash
 import HashTraining
+import ModelCommands
 import Terminal
 
 /// Formats evaluations of models as the paper's tables, and as JSON.

@@ -3,6 +3,7 @@ import Base
 import DeepHash
 import HashTraining
 import Imaging
+import ModelCommands
 import Terminal
 
 struct ModelAttackCommand: ToolCommand {
@@ -16,7 +17,7 @@ struct ModelAttackCommand: ToolCommand {
       --label, or the class in --data, or else the picture's own code.
 
       EXAMPLE
-        sfmedir model attack case.png --model run/adversarial-16.safetensors --data tmri/ \
+        sfmedir-lab model attack case.png --model run/adversarial-16.safetensors --data tmri/ \
       --towards glioma --montage attack.png
 
       JSON: one line {"type":"attack"} with model, image, towards, code, attacked_code, \
@@ -58,7 +59,7 @@ struct ModelAttackCommand: ToolCommand {
       throw ValidationError("--label and --towards exclude each other")
     }
     guard (1...50).contains(k), (1...10_000).contains(steps),
-      LossOptions.pixelChanges.contains(radius)
+      pixelChanges.contains(radius)
     else {
       throw ValidationError("-k must be 1 to 50, --steps 1 to 10000, --radius 0.001 to 255")
     }

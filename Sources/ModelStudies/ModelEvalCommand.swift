@@ -2,6 +2,7 @@ import ArgumentParser
 import Base
 import DeepHash
 import HashTraining
+import ModelCommands
 import Terminal
 
 struct ModelEvalCommand: ToolCommand {
@@ -19,9 +20,9 @@ struct ModelEvalCommand: ToolCommand {
       figure is shown with a baseline that compares pixels and learns nothing.
 
       EXAMPLE
-        sfmedir model eval Models/tmri-random-*.safetensors --data tmri/ --bits 16 --markdown \
+        sfmedir-lab model eval Models/tmri-random-*.safetensors --data tmri/ --bits 16 --markdown \
       results.md
-        sfmedir model eval run/clean-16.safetensors --data tmri/ --json
+        sfmedir-lab model eval run/clean-16.safetensors --data tmri/ --json
 
       JSON: a line {"type":"evaluation"} for each model and code length with model, dataset, \
       protocol, stage, bits, database, queries (how many), model_sha256, map_at_100, map_at_1000, \

@@ -1,6 +1,7 @@
 import ArgumentParser
 import Base
 import HashTraining
+import ModelCommands
 import Similarity
 import Terminal
 
@@ -14,7 +15,7 @@ struct ModelFitMapCommand: ToolCommand {
       of DIR and writes it as a source file.
 
       EXAMPLE
-        sfmedir model fit-map --data pictures/ --out Sources/Similarity/FormatMap.swift
+        sfmedir-lab model fit-map --data pictures/ --out Sources/Similarity/FormatMap.swift
 
       JSON: one line {"type":"map"} with path, pictures, dimensions, step, eigenvalues.
 

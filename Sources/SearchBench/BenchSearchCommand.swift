@@ -8,8 +8,8 @@ import Processes
 import Similarity
 import Terminal
 
-struct BenchSearchCommand: ToolCommand {
-  static let configuration = CommandConfiguration(
+package struct BenchSearchCommand: ToolCommand {
+  package static let configuration = CommandConfiguration(
     commandName: "search",
     abstract: "Measure the quality and speed of the search on your pictures, without a cluster.",
     discussion: """
@@ -37,7 +37,7 @@ struct BenchSearchCommand: ToolCommand {
       Exit codes: 0 done; 65 invalid manifest or model; 66 no such folder.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
+  @OptionGroup package var outputOptions: OutputOptions
 
   @Option(
     help: ArgumentHelp("A folder with a manifest; repeatable.", valueName: "dir"),
@@ -75,9 +75,11 @@ struct BenchSearchCommand: ToolCommand {
     .attackAlarms: "attack: alarms at its last step",
   ]
 
-  func validate() throws { try (0...1000).check(attacks, of: "--attacks") }
+  package init() {}
 
-  func execute(_ output: Output) async throws -> ExitStatus {
+  package func validate() throws { try (0...1000).check(attacks, of: "--attacks") }
+
+  package func execute(_ output: Output) async throws -> ExitStatus {
     output.warnOfDebugBuild()
     var encoderPath = try EncoderSource.chosenPath(option: encoder)
     if encoderPath == nil {

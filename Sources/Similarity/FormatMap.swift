@@ -1,4 +1,4 @@
-/// Made by `sfmedir model fit-map`; see ``ThumbnailMap/encoded``.
+/// Made by `sfmedir-lab model fit-map`; see ``ThumbnailMap/encoded``.
 enum FormatMap {
   static let hexadecimal = """
     45d782bd2dcc63bd052d58bd07324bbdea993bbda08c2abd0ef516bd245909bd3d2007bd2e9215bdefc22cbdfa38\

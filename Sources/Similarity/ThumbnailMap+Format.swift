@@ -4,7 +4,7 @@ extension ThumbnailMap {
   /// The map for all stored descriptors. It is a constant of the format, because descriptors of
   /// different maps cannot be compared.
   ///
-  /// `sfmedir model fit-map` creates it.
+  /// `sfmedir-lab model fit-map` creates it.
   public static let format: ThumbnailMap = {
     guard let bytes = [UInt8](hex: FormatMap.hexadecimal), let map = ThumbnailMap(encoded: bytes)
     else { preconditionFailure("the map of the descriptor format cannot be read") }
@@ -53,7 +53,7 @@ extension ThumbnailMap {
       "    " + String(decoding: Array(digits.utf8.dropFirst(start).prefix(width)), as: UTF8.self)
     }
     return """
-      /// Made by `sfmedir model fit-map`; see ``ThumbnailMap/encoded``.
+      /// Made by `sfmedir-lab model fit-map`; see ``ThumbnailMap/encoded``.
       enum FormatMap {
         static let hexadecimal = \"\"\"
       \(lines.joined(separator: "\\\n"))

@@ -73,7 +73,7 @@ public struct Campaign: Sendable {
   public static func replay(
     _ violation: Simulation.Violation, mutant: SimulationMutant? = nil
   ) -> String {
-    "sfmedir-simulate --from \(violation.seed) --seeds 1 --verbose"
+    "sfmedir-lab simulate --from \(violation.seed) --seeds 1 --verbose"
       + (mutant.map { " --mutant \($0.rawValue)" } ?? "")
   }
 

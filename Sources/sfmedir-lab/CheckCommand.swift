@@ -12,7 +12,7 @@ struct CheckCommand: ParsableCommand {
       invoked and completed (nanoseconds). Each image is checked separately.
 
       Example:
-        sfmedir-simulate check history.jsonl --json
+        sfmedir-lab simulate check history.jsonl --json
 
       JSON: one line for each image with image, operations, unknown (operations with an unknown \
       outcome), verdict (linearizable, violated, undecided), unplaced (for a violation: the lines \
@@ -40,7 +40,7 @@ struct CheckCommand: ParsableCommand {
     do {
       history = try PresenceHistory(parsing: String(contentsOfFile: file, encoding: .utf8))
     } catch {
-      FileHandle.standardError.write(Data("sfmedir-simulate: \(file): \(error)\n".utf8))
+      FileHandle.standardError.write(Data("sfmedir-lab: \(file): \(error)\n".utf8))
       throw ExitCode(65)
     }
     let findings = history.check(repeats: repeats, maximumSteps: steps)

@@ -1,10 +1,9 @@
 import ArgumentParser
 import Simulator
 
-@main
-struct Root: AsyncParsableCommand {
+struct SimulationCommands: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
-    commandName: "sfmedir-simulate",
+    commandName: "simulate",
     abstract: "Simulate the masters' consensus or a federation, or check a cluster's history.",
     subcommands: [SimulateCommand.self, CheckCommand.self, SumCommand.self, SumCostCommand.self],
     defaultSubcommand: SimulateCommand.self)
@@ -22,10 +21,10 @@ struct SimulateCommand: AsyncParsableCommand {
       followers are as recent as they claim, and all nodes agree once the faults stop.
 
       Example:
-        sfmedir-simulate --seeds 2000
-        sfmedir-simulate --from 4711 --seeds 1 --verbose
-        sfmedir-simulate --mutants --seeds 200
-        sfmedir-simulate --mutants --mutant forgetsVote
+        sfmedir-lab simulate --seeds 2000
+        sfmedir-lab simulate --from 4711 --seeds 1 --verbose
+        sfmedir-lab simulate --mutants --seeds 200
+        sfmedir-lab simulate --mutants --mutant forgetsVote
 
       JSON: one line with seeds, seeds_per_second, operations, unknown_operations (with unknown \
       outcome), committed (entries), elections, crashes, cuts, snapshots, replacements, \

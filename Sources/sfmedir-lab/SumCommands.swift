@@ -12,9 +12,9 @@ struct SumCommand: ParsableCommand {
       to M5 and C1 to C4 of docs/design/federation.md.
 
       EXAMPLE
-        sfmedir-simulate sum --seeds 10000
-        sfmedir-simulate sum --from 4711 --seeds 1 --verbose
-        sfmedir-simulate sum --mutants
+        sfmedir-lab simulate sum --seeds 10000
+        sfmedir-lab simulate sum --from 4711 --seeds 1 --verbose
+        sfmedir-lab simulate sum --mutants
 
       JSON: one line with seeds, counts (of outcomes and faults), violations (a list with seed, \
       kind, text). With --mutants one line for each bug with mutant, seeds, expected_by (the \
@@ -61,7 +61,7 @@ struct SumCommand: ParsableCommand {
       for violation in report.violations.prefix(10) {
         print("  \(violation)")
         print(
-          "    again: sfmedir-simulate sum --from \(violation.seed) --seeds 1 --verbose"
+          "    again: sfmedir-lab simulate sum --from \(violation.seed) --seeds 1 --verbose"
             + (mutant.map { " --mutant \($0.rawValue)" } ?? ""))
       }
     }
@@ -91,7 +91,7 @@ struct SumCostCommand: ParsableCommand {
       include the serialization of their states, but no disk and no network.
 
       EXAMPLE
-        sfmedir-simulate sum-cost --members 10
+        sfmedir-lab simulate sum-cost --members 10
 
       JSON: one line with members, parameters, coordinator_milliseconds, and the maximum over the \
       members of member_milliseconds, sent_bytes, received_bytes (without the model); build.

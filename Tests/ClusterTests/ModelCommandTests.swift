@@ -29,8 +29,9 @@ import Testing
   private func run(
     _ arguments: [String], status: Set<Int32> = [0]
   ) async throws -> TestCluster.Outcome {
+    let program = ["eval", "attack"].contains(arguments[0]) ? sfmedir + "-lab" : sfmedir
     let outcome = TestCluster.Outcome(
-      try await runProgram(sfmedir, ["model"] + arguments + ["--json"]))
+      try await runProgram(program, ["model"] + arguments + ["--json"]))
     #expect(status.contains(outcome.status), "\(arguments): \(outcome.errors)")
     return outcome
   }

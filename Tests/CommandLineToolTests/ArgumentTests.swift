@@ -4,7 +4,6 @@ import HashTraining
 import RPC
 import Testing
 
-@testable import Benchmarks
 @testable import ClusterClient
 @testable import CommandLineTool
 @testable import DevCluster
@@ -146,9 +145,6 @@ import Testing
     #expect(try parse("keys rotate index", KeysRotateCommand.self).kind == .index)
     #expect(try parse("keys", KeysListCommand.self).outputOptions.json == false)
     #expect(try parse("phantom --out p --seed 9", PhantomCommand.self).seed == 9)
-    #expect(try parse("bench e2e --images d --slaves 6", BenchEndToEndCommand.self).slaves == 6)
-    #expect(try parse("bench cipher --json", BenchCipherCommand.self).outputOptions.json)
-    #expect(try parse("bench cipher --bytes 9000", BenchCipherCommand.self).bytes == 9000)
     _ = try parse("status --json", StatusCommand.self)
     _ = try parse("version", VersionCommand.self)
   }
@@ -176,14 +172,13 @@ import Testing
     "rpc list --node a --address h:1 --role mcs", "rpc list --address h:1", "rpc list --role mcs",
     "rpc list --address h --role mcs", "rpc list --address h:1 --role operator",
     "rpc list --address h:1 --role boss", "rpc list --node A", "phantom --out p --count 0",
-    "phantom", "bench e2e", "model train --data d --out o --bits 12",
+    "phantom", "model train --data d --out o --bits 12",
     "model train --data d --out o --epochs 0 --adversarial-epochs 0", "model train --data d",
     "model train --data d --out o --clients 0", "model train --data d --out o --fraction 0.5",
     "model train --data d --out o --local-epochs 2", "model train --data d --out o --unweighted",
     "model train --data d --out o --label-skew 0.5", "model train --data d --out o --proximity 0.1",
     "model compact m --data d", "audit --image 12", "audit --since 2026-02-30",
-    "model eval --data d", "model attack i --data d",
-    "bench theorems 6", "bench theorems 1", "bench model --net tiny", "dev logs mcs-1 -n 0",
+    "dev logs mcs-1 -n 0",
   ]) func usageErrorsExitWith64(_ line: String) { #expect(exitCode(line) == 64) }
 
   @Test(arguments: [
@@ -208,7 +203,7 @@ import Testing
 
   @Test func allCommandsHaveJSONAndAnExample() {
     let all = commands(below: SFMedIR.self)
-    #expect(all.count == 109)
+    #expect(all.count == 95)
     for command in all {
       let help = command.helpMessage(columns: 100)
       #expect(help.contains("--json"), "\(command)")

@@ -7,6 +7,7 @@ import TestSupport
 import Testing
 
 @testable import ModelCommands
+@testable import ModelStudies
 @testable import Terminal
 
 /// The tables of `model eval`, with untrained networks.

@@ -248,7 +248,7 @@ import Testing
   /// Splits a large secret, made as it is read, through files. No piece is ever larger than the
   /// window.
   ///
-  /// `sfmedir bench shadows --stream` measures the memory of a whole process.
+  /// `sfmedir-lab bench shadows --stream` measures the memory of a whole process.
   @Test(arguments: names) func constantMemory(name: String) throws {
     let scheme = try scheme(name)
     let byteCount = 12 << 20 | 5

@@ -42,7 +42,7 @@ import Testing
     let violation = try #require(campaign.violations.first)
     #expect(
       Campaign.replay(violation, mutant: .votesWithoutLogCheck)
-        == "sfmedir-simulate --from \(violation.seed) --seeds 1 --verbose --mutant "
+        == "sfmedir-lab simulate --from \(violation.seed) --seeds 1 --verbose --mutant "
         + "votesWithoutLogCheck"
     )
     let again = #expect(throws: Simulation.Violation.self) {

@@ -136,7 +136,7 @@ def check(checker, path):
 
     def run(*options):
         done = subprocess.run(
-            [checker, "check", path, "--json", *options],
+            [checker, "simulate", "check", path, "--json", *options],
             capture_output=True,
             text=True,
             check=False,

@@ -298,9 +298,7 @@ def main():
     if arguments.seed is None:
         arguments.seed = random.randrange(1 << 31) if arguments.random else 7
     folder = pathlib.Path(os.environ.get("SFMEDIR_BIN") or ROOT / ".build/release").resolve()
-    checker = folder / "sfmedir-simulate"
-    if not checker.exists():
-        checker = ROOT / ".build-simulator/release/sfmedir-simulate"
+    checker = folder / "sfmedir-lab"
     try:
         programs = Programs(
             folder, checker, os.environ.get("SFMEDIR_MODEL") or ROOT / "Models/default.safetensors"

@@ -283,7 +283,7 @@ def read_results(path):
             return rows
     except ValueError:
         pass
-    raise SystemExit(f"{path} has no results of 'sfmedir model eval'")
+    raise SystemExit(f"{path} has no results of 'sfmedir-lab model eval'")
 
 
 def main():

@@ -9,7 +9,7 @@ set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)
 root=$(cd "$here/../.." && pwd)
-program=${SFMEDIR_BIN:-$root/.build/release}/sfmedir
+program=${SFMEDIR_BIN:-$root/.build/release}/sfmedir-lab
 data=${1:-} out=${2:-eval}
 
 say() { printf 'eval: %s\n' "$*" >&2; }
@@ -23,7 +23,7 @@ temporary=$(mktemp -d)
 trap 'rm -rf "$temporary"' EXIT
 
 if ! compgen -G "$root/Models/[tak]*-*.safetensors" >/dev/null; then
-  say "Models/ has no models of tmri, amri or kct; use 'sfmedir model eval FILE --data DIR'"
+  say "Models/ has no models of tmri, amri or kct; use 'sfmedir-lab model eval FILE --data DIR'"
   exit 64
 fi
 found=0 failed=0

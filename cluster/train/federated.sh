@@ -46,7 +46,7 @@ done
 # If one fails, the exit trap stops the other one.
 wait -n || exit 1
 wait -n || exit 1
-run "$out/eval.txt" "$program" model eval \
+run "$out/eval.txt" "$program-lab" model eval \
   "$out"/{pooled,clients}/{clean,adversarial}-16.safetensors --data "$data" \
   --figures "$out/federated.json" || {
   report_failure "the evaluation" "$out/eval.txt"

@@ -14,9 +14,7 @@ if [ $# -lt 2 ] || [ ! -d "$1" ]; then
 fi
 if [ -z "${SFMEDIR_BIN:-}" ]; then
   "$root/cluster/install-dependencies.sh"
-  for product in sfmedir sfmedir-{kce,mcs,scs,mo,mu,reader,trainer}; do
-    swift build --package-path "$root" -c release --product "$product" >&2
-  done
+  swift build --package-path "$root" -c release >&2
 fi
 export OPENBLAS_NUM_THREADS=1 PYTHONPATH=$root/cluster/chaos:$root/cluster/pacs
 exec python3 "$here/federation/main.py" "$@"

@@ -1,6 +1,7 @@
 import ArgumentParser
 import Base
 import ModelCommands
+import SearchBench
 import Terminal
 
 struct BenchTheoremsCommand: ToolCommand {
@@ -15,7 +16,7 @@ struct BenchTheoremsCommand: ToolCommand {
       5  Hamming distances with and without an attack (needs --data)
 
       EXAMPLE
-        sfmedir bench theorems 2 3
+        sfmedir-lab bench theorems 2 3
 
       JSON: one line for each theorem with theorem, title, claim, verdict, method, tables \
       (caption, header, rows), curves (caption, panels; or null), picture (caption, path; or \

@@ -1,4 +1,5 @@
 import Base
+import SearchBench
 import Terminal
 
 /// What an experiment shows about one theorem of the paper.

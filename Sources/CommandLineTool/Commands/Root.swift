@@ -1,7 +1,5 @@
 import ArgumentParser
 import Base
-import Benchmarks
-import ModelCommands
 import Terminal
 
 /// The command `sfmedir`.

@@ -10,7 +10,7 @@ import Terminal
 struct ModelCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "model",
-    abstract: "Fetch, train, evaluate and roll out the networks of the search.",
+    abstract: "Fetch, train and roll out the networks of the search.",
     discussion: """
       An officer publishes and activates a model. The daemons of a site use it only after the \
       site has accepted it.
@@ -18,7 +18,6 @@ struct ModelCommand: AsyncParsableCommand {
       EXAMPLE
         sfmedir model fetch
         sfmedir model train --data tmri/ --split group --bits 16 --out run/
-        sfmedir model eval run/adversarial-16.safetensors --data tmri/
         sfmedir model publish run/adversarial-16.safetensors --data tmri/
       """,
     subcommands: [ModelFetchCommand.self] + LocalModelCommands.all + [

@@ -96,7 +96,7 @@ extension SiteRound {
 }
 
 extension SitePictures {
-  /// Measures a model as `sfmedir model eval` does.
+  /// Measures a model as `sfmedir-lab model eval` does.
   func figures(of model: ModelFile, lanes: Int, control: JobControl) throws -> SiteFigures {
     guard let (queries, database) = sample(queries: 4096, database: 16384) else {
       throw SiteError.nothingToMeasure

@@ -31,7 +31,7 @@ def add_options(parser):
     parser.add_argument(
         "--program",
         default=str(HERE.parents[2] / ".build/release/sfmedir"),
-        help="the sfmedir program",
+        help="the program sfmedir, with sfmedir-lab beside it",
     )
     parser.add_argument(
         "--dir",
@@ -59,7 +59,7 @@ def ours(program, arguments, folder, seconds):
         try:
             # A process group of its own, so that all its daemons can be killed.
             process = subprocess.Popen(
-                [program, *arguments],
+                [f"{program}-lab", *arguments],
                 stdin=subprocess.DEVNULL,
                 stdout=out,
                 stderr=err,

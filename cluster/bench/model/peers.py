@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures PyTorch and ONNX Runtime with the network of `sfmedir bench model`.
+"""Measures PyTorch and ONNX Runtime with the network of `sfmedir-lab bench model`.
 
 Both run on the CPU in single precision with default settings. PyTorch uses the channels-last
 format, which is faster here. Prints a JSON object."""

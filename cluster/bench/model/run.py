@@ -70,8 +70,8 @@ def parse_options():
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    program = str(HERE.parents[2] / ".build/release/sfmedir")
-    parser.add_argument("--program", default=program, help="the sfmedir program")
+    program = str(HERE.parents[2] / ".build/release/sfmedir-lab")
+    parser.add_argument("--program", default=program, help="the program sfmedir-lab")
     parser.add_argument("--net", default="atto40", choices=["atto40", "small32"])
     parser.add_argument(
         "--size", type=int, default=128, help="side of the pictures in pixels; default 128"

@@ -94,8 +94,8 @@ def parse_options():
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    program = str(HERE.parents[2] / ".build/release/sfmedir")
-    parser.add_argument("--program", default=program, help="the sfmedir program")
+    program = str(HERE.parents[2] / ".build/release/sfmedir-lab")
+    parser.add_argument("--program", default=program, help="the program sfmedir-lab")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument(
         "--seconds", type=float, default=0.5, help="minimum duration of each measurement"

@@ -330,7 +330,7 @@ def _attacked_blocks(result):
         f" most {_largest_error(rows, 'attacked'):.3f}."
     )
     evaluations = [
-        ("`sfmedir model eval`", control["product"], control["product_source"]),
+        ("`sfmedir-lab model eval`", control["product"], control["product_source"]),
         ("the peers' code, with its shorter attack", control["peers"], result["source"]),
     ]
     lines = [Row([name, *(f"{v:.3f}" for v in maps)], source) for name, maps, source in evaluations]

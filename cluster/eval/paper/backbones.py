@@ -55,7 +55,7 @@ def committed_rows():
 
 
 def read_models(folder):
-    """Reads the tables that `sfmedir model eval --markdown` wrote for each set."""
+    """Reads the tables that `sfmedir-lab model eval --markdown` wrote for each set."""
     figures = {}
     for name in SETS:
         figures |= parse_evaluation((folder / f"{name}.md").read_text())
@@ -131,7 +131,8 @@ def _train_models(run, work):
     _call("the training of the models", [run.root / "cluster/train/models.sh", sets, work])
     shutil.copytree(work / "Models", models, dirs_exist_ok=True)
     for name in SETS:
-        command = [run.bin / "sfmedir", "model", "eval", *models.glob(f"{name}-*.safetensors")]
+        command = [run.bin / "sfmedir-lab", "model", "eval"]
+        command += [*models.glob(f"{name}-*.safetensors")]
         command += ["--data", sets / name, "--markdown", models / f"{name}.md"]
         _call(f"the evaluation of {name}", command)
     source = running.source("make paper DATA=DIR ONLY=backbones TRAIN=models")

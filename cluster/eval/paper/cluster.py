@@ -61,11 +61,11 @@ class Cluster:
         return Connection(
             (host, int(port)), tls_context(*files), self.schemas, settings["cluster"], "mu")
 
-    def sfmedir(self, *words, check=True, environment=None):
-        name = f"sfmedir {words[0]} {words[1]}"
+    def sfmedir(self, *words, check=True, environment=None, program="sfmedir"):
+        name = f"{program} {words[0]} {words[1]}"
         try:
             done = subprocess.run(
-                [self._program, *map(str, words), "--json"], stdin=subprocess.DEVNULL,
+                [self._program.with_name(program), *map(str, words), "--json"], stdin=subprocess.DEVNULL,
                 capture_output=True, text=True, timeout=COMMAND_SECONDS, check=False,
                 env=os.environ | self._environment | (environment or {}))
         except (OSError, subprocess.TimeoutExpired) as problem:

@@ -47,7 +47,8 @@ class CostMeter:
         size = sum(len(file) for answer in answers for file in answer.files) / len(queries)
         if costs["sent_bytes"] < size or not costs["tls_ms"]:
             raise Failure("transport_meter.c missed traffic; adapt it to Sources/COpenSSL/tls.c")
-        [cipher] = self._cluster.sfmedir("bench", "cipher", "--bytes", round(size / RESULTS))
+        [cipher] = self._cluster.sfmedir(
+            "bench", "cipher", "--bytes", round(size / RESULTS), program="sfmedir-lab")
         costs["decryption_ms"] = size / cipher["decrypt_mb_per_second"] / 1000
         costs["picture_bytes"] = size
         costs["p50_ms"] = timing(answers)["p50_ms"]

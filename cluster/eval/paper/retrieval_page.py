@@ -217,7 +217,7 @@ def _costs(result):
         "daemons_ms": ("all daemons", "their processor time in /proc"),
         "network_ms": ("of this, network", "inside `send` and `recv`, on loopback"),
         "tls_ms": ("of this, TLS", "inside OpenSSL's read and write, without the network"),
-        "decryption_ms": ("of this, decryption", "`sfmedir bench cipher` at the results' size"),
+        "decryption_ms": ("of this, decryption", "`sfmedir-lab bench cipher` at the results' size"),
         "client_ms": ("in addition, the client", "Python, with its own network and TLS"),
     }
     total = _median(rounds, "daemons_ms")

@@ -1,4 +1,4 @@
-"""Theorems 1 to 5: the findings of `sfmedir bench theorems`."""
+"""Theorems 1 to 5: the findings of `sfmedir-lab bench theorems`."""
 
 import json
 import os
@@ -24,9 +24,9 @@ def sections(result):
 
 def _finding(run, number):
     run.say(f"testing theorem {number}")
-    name = f"sfmedir bench theorems {number}"
+    name = f"sfmedir-lab bench theorems {number}"
     command = [
-        run.bin / "sfmedir", "bench", "theorems", str(number), "--json",
+        run.bin / "sfmedir-lab", "bench", "theorems", str(number), "--json",
         "--data", run.data, "--pictures", run.out, "--models", ROOT / "Models/tmri",
         "--model", ROOT / "Models/default.safetensors",
     ]

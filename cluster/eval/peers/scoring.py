@@ -1,4 +1,4 @@
-"""Retrieval scores of a network, with and without attack, as in `sfmedir model eval`."""
+"""Retrieval scores of a network, with and without attack, as in `sfmedir-lab model eval`."""
 
 import torch
 

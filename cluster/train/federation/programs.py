@@ -27,9 +27,9 @@ def say(text):
     print(f"[{time.monotonic() - BEGAN:4.0f} s] {text}", file=sys.stderr, flush=True)
 
 
-def sfmedir(*words, check=True, limit=900):
+def sfmedir(*words, check=True, limit=900, program="sfmedir"):
     """Runs a command, and returns its lines of JSON."""
-    output = run(PROGRAMS / "sfmedir", *words, "--json", check=check, limit=limit).stdout
+    output = run(PROGRAMS / program, *words, "--json", check=check, limit=limit).stdout
     return [json.loads(line) for line in output.splitlines()]
 
 
@@ -48,7 +48,7 @@ def train(data, out, *options, check=True):
 def evaluate(data, *models, attacks=False):
     options = [] if attacks else ["--attack-steps", 0]
     return sfmedir("model", "eval", *models, "--data", data, "--split", "random", *options,
-                   limit=DAY_SECONDS)
+                   limit=DAY_SECONDS, program="sfmedir-lab")
 
 
 def read_model(path):

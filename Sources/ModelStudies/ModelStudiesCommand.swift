@@ -1,0 +1,9 @@
+import ArgumentParser
+
+package struct ModelStudiesCommand: AsyncParsableCommand {
+  package static let configuration = CommandConfiguration(
+    commandName: "model", abstract: "Evaluate and attack hash networks, as the paper does.",
+    subcommands: [ModelEvalCommand.self, ModelAttackCommand.self, ModelFitMapCommand.self])
+
+  package init() {}
+}
