@@ -95,7 +95,9 @@ let package = Package(
       swiftSettings: fast),
 
     // Level 3
-    .target(name: "Federation", dependencies: ["Base", "Shadows", crypto], swiftSettings: fast),
+    .target(
+      name: "Federation", dependencies: ["Base", "Messages", "Shadows", crypto], swiftSettings: fast
+    ),
     .target(
       name: "DicomNetwork", dependencies: ["Base", "Dicom", "Transport"], swiftSettings: onLoops),
     .target(
@@ -184,7 +186,8 @@ let package = Package(
     .target(
       name: "Gateway",
       dependencies: [
-        "Base", "DaemonSupport", "Dicom", "DicomNetwork", "Messages", "Monitoring", "RPC", logging,
+        "Base", "DaemonSupport", "Dicom", "DicomNetwork", "Enrollment", "Messages", "Monitoring",
+        "RPC", logging,
       ]),
 
     // Level 5: daemons and the command line
@@ -222,9 +225,9 @@ let package = Package(
       dependencies: ["Base", "CSandbox", "CSystem", "PictureReading", argumentParser]),
     .executableTarget(
       name: "sfmedir-pacs",
-      dependencies: ["Base", "DaemonSupport", "Gateway", "RPC", argumentParser]),
+      dependencies: ["Base", "DaemonSupport", "Gateway", "Messages", "RPC", argumentParser]),
     .target(
-      name: "Terminal", dependencies: ["Base", "Imaging", "RPC", argumentParser],
+      name: "Terminal", dependencies: ["Base", "Imaging", "Messages", "RPC", argumentParser],
       swiftSettings: cold),
     .target(
       name: "ClusterClient",
@@ -250,19 +253,42 @@ let package = Package(
       dependencies: [
         "Base", "CSandbox", "Campaigns", "HashTraining", "ModelCommands", argumentParser,
       ], swiftSettings: cold),
-    .target(name: "SearchBench", dependencies: ["Base", "DevCluster", "HashTraining", "ImageCipher", "ImageEncoder", "ModelCommands", "Processes", "Similarity", "Terminal", argumentParser]),
     .target(
-      name: "Benchmarks", dependencies: ["Base", "CKernels", "Catalogue", "ClusterClient", "DeepHash", "DevCluster", "Enrollment", "Federation", "HashTraining", "ImageCipher", "ImagePipeline", "Imaging", "Messages", "ModelCommands", "RPC", "SearchBench", "SegmentStore", "Shadows", "Similarity", "Terminal", argumentParser, histogram]),
+      name: "SearchBench",
+      dependencies: [
+        "Base", "DevCluster", "HashTraining", "ImageCipher", "ImageEncoder", "ModelCommands",
+        "Processes", "Similarity", "Terminal", argumentParser,
+      ]),
     .target(
-      name: "CommandLineTool", dependencies: ["Audit", "Base", "Campaigns", "ClusterClient", "DevCluster", "Dicom", "Enrollment", "ImagePipeline", "Imaging", "Messages", "ModelCommands", "ModelRollout", "Processes", "RPC", "SearchBench", "SegmentStore", "Similarity", "Terminal", argumentParser, logging], swiftSettings: cold),
+      name: "Benchmarks",
+      dependencies: [
+        "Base", "CKernels", "Catalogue", "ClusterClient", "DeepHash", "DevCluster", "Enrollment",
+        "Federation", "HashTraining", "ImageCipher", "ImagePipeline", "Imaging", "Messages",
+        "ModelCommands", "RPC", "SearchBench", "SegmentStore", "Shadows", "Similarity", "Terminal",
+        argumentParser, histogram,
+      ]),
+    .target(
+      name: "CommandLineTool",
+      dependencies: [
+        "Audit", "Base", "Campaigns", "ClusterClient", "DevCluster", "Dicom", "Enrollment",
+        "ImagePipeline", "Imaging", "Messages", "ModelCommands", "ModelRollout", "Processes", "RPC",
+        "SearchBench", "SegmentStore", "Similarity", "Terminal", argumentParser, logging,
+      ], swiftSettings: cold),
     .executableTarget(name: "sfmedir", dependencies: ["CommandLineTool", "DaemonSupport"]),
 
     .target(
       name: "Simulator",
       dependencies: ["Base", "Federation", "Raft", "Replication", "SegmentStore"],
       swiftSettings: fast),
-    .target(name: "ModelStudies", dependencies: ["Base", "DeepHash", "HashTraining", "Imaging", "ModelCommands", "Similarity", "Terminal", argumentParser], swiftSettings: cold),
-    .executableTarget(name: "sfmedir-lab", dependencies: ["Base", "Benchmarks", "ModelStudies", "Simulator", argumentParser]),
+    .target(
+      name: "ModelStudies",
+      dependencies: [
+        "Base", "DeepHash", "HashTraining", "Imaging", "ModelCommands", "Similarity", "Terminal",
+        argumentParser,
+      ], swiftSettings: cold),
+    .executableTarget(
+      name: "sfmedir-lab",
+      dependencies: ["Base", "Benchmarks", "ModelStudies", "Simulator", argumentParser]),
     .executableTarget(
       name: "sfmedir-rpc-bench",
       dependencies: ["Base", "CAllocationCount", "Messages", "RPC", argumentParser, logging],
@@ -320,7 +346,8 @@ let package = Package(
       dependencies: ["Base", "Raft", "Replication", "SegmentStore", "Simulator"]),
     .testTarget(name: "SimulatorTests", dependencies: ["Base", "Raft", "Simulator"]),
     .testTarget(
-      name: "FederationTests", dependencies: ["Base", "Federation", "Shadows", "Simulator"],
+      name: "FederationTests",
+      dependencies: ["Base", "Federation", "Messages", "Shadows", "Simulator"],
       exclude: ["Reference"], resources: [.copy("Resources")]),
     .testTarget(
       name: "ShadowsTests", dependencies: ["Base", "CISAL", "CKernels", "Shadows"],
@@ -410,8 +437,18 @@ let package = Package(
         "Replication", "SQLite", "SegmentStore", "Shadows", "SlaveCloud", "TestSupport", logging,
       ]),
     .testTarget(
-      name: "CommandLineToolTests", dependencies: ["Base", "Campaigns", "ClusterClient", "CommandLineTool", "DaemonSupport", "DeepHash", "DevCluster", "HashTraining", "Messages", "ModelCommands", "RPC", "Terminal", "TestSupport", argumentParser, logging]),
-    .testTarget(name: "LabTests", dependencies: ["Base", "Benchmarks", "DeepHash", "HashTraining", "ModelCommands", "ModelStudies", "Terminal", "TestSupport", argumentParser]),
+      name: "CommandLineToolTests",
+      dependencies: [
+        "Base", "Campaigns", "ClusterClient", "CommandLineTool", "DaemonSupport", "DeepHash",
+        "DevCluster", "HashTraining", "Messages", "ModelCommands", "RPC", "Terminal", "TestSupport",
+        argumentParser, logging,
+      ]),
+    .testTarget(
+      name: "LabTests",
+      dependencies: [
+        "Base", "Benchmarks", "DeepHash", "HashTraining", "ModelCommands", "ModelStudies",
+        "Terminal", "TestSupport", argumentParser,
+      ]),
     .testTarget(
       name: "ClusterTests",
       dependencies: [
@@ -432,7 +469,8 @@ for target in package.targets where target.swiftSettings == nil {
 // SFMEDIR_PART keeps only what one part needs. The demo, and sanitizer and fuzz builds, take minutes
 // less.
 let parts = [
-  "demo": ["sfmedir"] + ["kce", "mcs", "scs", "mo", "mu", "pacs", "reader"].map { "sfmedir-\($0)" },
+  "demo": ["sfmedir"]
+    + ["kce", "mcs", "scs", "mo", "mu", "pacs", "reader"].map { "sfmedir-\($0)" },
   "rpc": [
     "InteropTests", "MessagesTests", "MonitoringTests", "RPCTests", "TransportTests", "wiregen",
   ],

@@ -94,5 +94,6 @@ for name in "${files[@]}"; do mv "$wire/$name.pb-c.h" "$wire/include/"; done
 # wiregen reads the descriptors that are linked into it, so it is built from the new C files.
 if [ "$out" = "$root" ]; then
   swift build --package-path "$root" --product wiregen >&2
-  "$(swift build --package-path "$root" --show-bin-path)/wiregen" "$out/Sources/Messages/Generated"
+  "$(swift build --package-path "$root" --show-bin-path)/wiregen" "$root/Protos/reasons.md" \
+    "$out/Sources/Messages/Generated"
 fi

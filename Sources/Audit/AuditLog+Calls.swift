@@ -9,10 +9,9 @@ extension AuditLog: CallAuditor {
   public func admit(_ context: CallContext) async throws(RPCError) {
     if AuditPolicy.exempt.contains(context.method) { return }
     guard takeCall(context) else {
-      throw RPCError(
-        .resourceExhausted, "this caller fills the audit journal too fast; slow down",
-        reason: "AuditBudget"
-      ).retry(afterMilliseconds: 100).asRefusal
+      throw RPCError(.auditBudget, "this caller fills the audit journal too fast; slow down").retry(
+        afterMilliseconds: 100
+      ).asRefusal
     }
     guard settings.isRequired else { return }
     guard journal.status.problem == nil else { throw Self.unavailable.asRefusal }

@@ -17,8 +17,7 @@ public final class AuditLog: AuditTrail {
   private let tasks = Locked<[Task<Void, Never>]>([])
 
   static let unavailable = RPCError(
-    .unavailable, "the audit journal cannot be written; check the daemon's disk and its log",
-    reason: "AuditUnavailable")
+    .auditUnavailable, "the audit journal cannot be written; check the daemon's disk and its log")
 
   public init(
     _ folder: AuditFolder, node: Identity, settings: AuditSettings, logger: Logger,

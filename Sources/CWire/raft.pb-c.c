@@ -3823,12 +3823,12 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_outcome__field_descriptor
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "reason",
+    "reason_name",
     3,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__LogOutcome, reason),
+    offsetof(Sfmedir__V1__LogOutcome, reason_name),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
@@ -3875,7 +3875,7 @@ static const unsigned sfmedir__v1__log_outcome__field_indices_by_name[] = {
   4,   /* field[4] = epoch */
   3,   /* field[3] = existed */
   1,   /* field[1] = message */
-  2,   /* field[2] = reason */
+  2,   /* field[2] = reason_name */
   5,   /* field[5] = skipped */
   0,   /* field[0] = status */
 };

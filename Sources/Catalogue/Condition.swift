@@ -94,7 +94,7 @@ package struct Condition: Sendable {
   /// - Parameter site: admits only the series of this site's owners.
   package init(_ filter: SeriesFilter, site: String? = nil) throws(RPCError) {
     func require(_ holds: Bool, _ rule: String) throws(RPCError) {
-      guard holds else { throw RPCError(.invalidArgument, rule, reason: "UnusableFilter") }
+      guard holds else { throw RPCError(.unusableFilter, rule) }
     }
     try require(
       filter.encoded().count <= Self.maximumBytes, "a filter may have \(Self.maximumBytes) bytes")

@@ -87,10 +87,9 @@ public struct ConsensusService<Machine: ReplicatedStateMachine>: Sendable {
     guard request.to.isEmpty ? !data.isEmpty : data.contains(where: { $0.id.name == request.to })
     else {
       throw RPCError(
-        .notFound,
+        .noSuchMaster,
         request.to.isEmpty
-          ? "there is no other master" : "there is no other master '\(request.to)'",
-        reason: "NoSuchMaster")
+          ? "there is no other master" : "there is no other master '\(request.to)'")
     }
     driver.transfer(to: request.to.isEmpty ? nil : NodeID(request.to))
     let deadline = min(context.remaining, .seconds(5))
@@ -167,12 +166,10 @@ public struct ConsensusService<Machine: ReplicatedStateMachine>: Sendable {
     _ from: String, _ to: String, _ context: CallContext
   ) throws(RPCError) -> NodeID {
     guard from == context.identity.node else {
-      throw RPCError(
-        .permissionDenied, "\(context.identity.node) sends messages as \(from)", reason: "NotYou")
+      throw RPCError(.notYou, "\(context.identity.node) sends messages as \(from)")
     }
     guard to == driver.node.name else {
-      throw RPCError(
-        .failedPrecondition, "this is \(driver.node), not \(to)", reason: "WrongNode")
+      throw RPCError(.wrongNode, "this is \(driver.node), not \(to)")
     }
     return NodeID(from)
   }
@@ -189,14 +186,13 @@ public struct ConsensusService<Machine: ReplicatedStateMachine>: Sendable {
         .permissionDenied,
         "\(node) and \(driver.node) have different logs: one of them is from before a recovery; "
           + "see the runbook voter-restored",
-        reason: RPCError.otherLog)
+        reason: .otherLog)
     }
     guard status.membership.admits(node, configured: status.configured) else {
       throw RPCError(
-        .permissionDenied,
+        .notAMember,
         "\(node) is not a member: it was removed, or is not in the configuration of "
-          + "\(driver.node)",
-        reason: "NotAMember")
+          + "\(driver.node)")
     }
     return log != 0 && status.membership.announcedLogIdentity != 0
   }
@@ -215,7 +211,7 @@ public struct ConsensusService<Machine: ReplicatedStateMachine>: Sendable {
       return !isReceiving
     }
     guard isFree else {
-      throw RPCError(.resourceExhausted, "another snapshot is being received", reason: "Overloaded")
+      throw RPCError(.overloaded, "another snapshot is being received")
     }
     defer { isReceiving.withLock { $0 = false } }
     let path = "\(directory)/snapshot.incoming"
@@ -229,7 +225,6 @@ public struct ConsensusService<Machine: ReplicatedStateMachine>: Sendable {
 
 extension RPCError {
   /// The reason of a refusal between voters of different logs.
-  static let otherLog = "OtherLog"
 }
 
 extension ConsensusFailure {
@@ -242,46 +237,37 @@ extension ConsensusFailure {
       return .notLeader(node: hint?.id.name ?? "", address: hint?.address ?? "", term: term)
     case .refused(.logFull):
       return RPCError(
-        .unavailable,
+        .logFull,
         "a master is unavailable and the witness's log is full: nothing can be stored until the "
-          + "master is back or replaced", reason: "LogFull"
+          + "master is back or replaced"
       ).asRefusal
     case .refused(.overloaded):
-      return RPCError(.resourceExhausted, "too many changes are waiting", reason: "Overloaded")
+      return RPCError(.overloaded, "too many changes are waiting")
         .asRefusal
     case .refused(.badChange):
-      return RPCError(
-        .failedPrecondition,
-        "the voters have changed meanwhile", reason: "BadChange")
+      return RPCError(.badChange, "the voters have changed meanwhile")
     case .refused(.changeLosesQuorum):
       return RPCError(
-        .failedPrecondition,
-        "too few of the remaining voters answer: start them, or remove the silent ones first",
-        reason: "BadChange")
+        .badChange,
+        "too few of the remaining voters answer: start them, or remove the silent ones first")
     case .refused(.notLeader(let leadership)):
       return .notLeader(term: leadership.term)
     case .refused(.transferring), .refused(.notReady):
-      return RPCError(.unavailable, "leadership is changing", reason: "LeadershipChanges")
+      return RPCError(.leadershipChanges, "leadership is changing")
         .retry(afterMilliseconds: 20).asRefusal
     case .superseded:
       return RPCError(
-        .unavailable, "another leader's entry replaced the command, which had no effect",
-        reason: "Superseded"
+        .superseded, "another leader's entry replaced the command, which had no effect"
       )
       .asRefusal
     case .unknown:
       return RPCError(
-        .unavailable, "leadership was lost; the command may have taken effect or not",
-        reason: "OutcomeUnknown")
+        .outcomeUnknown, "leadership was lost; the command may have taken effect or not")
     case .tooStale:
-      return RPCError(
-        .unavailable, "the state of this master is older than requested", reason: "TooStale"
-      )
-      .asRefusal
+      return RPCError(.tooStale, "the state of this master is older than requested")
+        .asRefusal
     case .halted(let reason):
-      return RPCError(
-        .unavailable, "this node has halted: \(reason)", reason: "LogFailed"
-      ).asRefusal
+      return RPCError(.logFailed, "this node has halted: \(reason)").asRefusal
     }
   }
 }

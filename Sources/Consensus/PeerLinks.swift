@@ -258,7 +258,7 @@ private final class PeerLink: Sendable {
       } catch {
         openCall.withLock { $0 = nil }
         if error.code == .unavailable { lost(member.id) }
-        if error.reason == RPCError.otherLog { logOtherLog(error) }
+        if error.reason == .otherLog { logOtherLog(error) }
         logger.debug(
           "messages dropped", metadata: ["to": "\(member.id)", "reason": "\(error)"])
         try? await Task.sleep(for: Self.pauseAfterFailure)

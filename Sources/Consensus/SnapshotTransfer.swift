@@ -93,9 +93,7 @@ struct SnapshotReceiver {
         size += UInt64(bytes.count)
       }
       guard size == header.sizeBytes, digest.finalize() == header.digest else {
-        throw RPCError(
-          .dataLoss, "the snapshot does not match its announced size and digest",
-          reason: "DigestMismatch")
+        throw RPCError(.digestMismatch, "the snapshot does not match its announced size and digest")
       }
       try await offload { try file.synchronize() }
     } catch {

@@ -2,6 +2,7 @@ import Base
 import ClusterClient
 import Glibc
 import Logging
+import Messages
 import Processes
 import RPC
 import Terminal

@@ -1,5 +1,6 @@
 import Base
 import Enrollment
+import Messages
 import RPC
 
 package struct DevNode: Sendable, Equatable {

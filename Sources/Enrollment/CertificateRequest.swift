@@ -26,9 +26,9 @@ public enum CertificateRequestError: Error, Equatable, Sendable, CustomStringCon
 
   public var rpcError: RPCError {
     if case .wrongIdentity = self {
-      return RPCError(.permissionDenied, description, reason: "WrongIdentity")
+      return RPCError(.wrongIdentity, description)
     }
-    return RPCError(.invalidArgument, description, reason: "BadCertificateRequest")
+    return RPCError(.badCertificateRequest, description)
   }
 }
 

@@ -1,4 +1,5 @@
 import Base
+import Messages
 import RPC
 
 /// A file with which a member joins: its identity, a one-time token and the authority to trust.

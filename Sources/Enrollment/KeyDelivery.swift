@@ -115,9 +115,7 @@ public enum KeyDelivery {
       throw .refused(
         operation: "deliver the keys",
         RPCError(
-          .unavailable,
-          "its key store is an older copy; nodes are returning the missing keys",
-          reason: "KeyStoreBehind"))
+          .keyStoreBehind, "its key store is an older copy; nodes are returning the missing keys"))
     }
     return try open(reply, recipient, identity)
   }

@@ -104,7 +104,7 @@ public final class KeySource: Sendable {
     let fetched: KeyRing
     do { fetched = try await fetch(ring.knowing(inventory)) } catch {
       let refusal = RPCError(answering: error)
-      if ["KeyStoreBehind", "OtherKey"].contains(refusal.reason) {
+      if [.keyStoreBehind, .otherKey].contains(refusal.reason) {
         state.withLock { state in
           guard number > max(state.applied, state.refused) else { return }
           (state.refused, state.storeProblem) = (number, refusal.message)
@@ -160,8 +160,7 @@ public final class KeySource: Sendable {
       case .absent: return known
       case .tooSoon:
         throw RPCError(
-          .unavailable, "the keys were refreshed a moment ago; try again in a few seconds",
-          reason: "KeysNotFresh")
+          .keysNotFresh, "the keys were refreshed a moment ago; try again in a few seconds")
       case .wait(let refresh): if let error = await refresh.value { throw error }
       }
     }
@@ -186,9 +185,7 @@ public final class KeySource: Sendable {
       try await refresh()
     } catch {
       failure = RPCError(
-        .unavailable,
-        "cannot refresh the keys: \(RPCError(answering: error).message)",
-        reason: "KeyControlUnreachable")
+        .keyControlUnreachable, "cannot refresh the keys: \(RPCError(answering: error).message)")
     }
     let next = clock.monotonicNanoseconds() + Self.minimumRefreshInterval.wholeNanoseconds
     state.withLock { [failure] state in

@@ -44,8 +44,7 @@ extension ModelCatalog {
       throw RPCError(.invalidArgument, "give more digits of the model's version, at least 8")
     }
     guard let model = found.first else {
-      throw RPCError(
-        .notFound, "no such model is published; see 'sfmedir model status'", reason: "UnknownModel")
+      throw RPCError(.unknownModel, "no such model is published; see 'sfmedir model status'")
     }
     return model
   }

@@ -1,36 +1,8 @@
 import Base
+import Messages
 
 /// A refusal by a member or by the coordinator, or the reason why a round failed.
 public struct FederationError: MalformedBytesError, Equatable, Sendable, CustomStringConvertible {
-  /// The raw values are the names in docs/design/federation.md.
-  public enum Reason: String, Sendable {
-    case unknownMember = "UnknownMember"
-    case tooFewMembers = "TooFewMembers"
-    case tooFewAgree = "TooFewAgree"
-    case tooFewShares = "TooFewShares"
-    case otherOrder = "OtherOrder"
-    case otherSet = "OtherSet"
-    case otherUpload = "OtherUpload"
-    case badOrder = "BadOrder"
-    case badRoster = "BadRoster"
-    case badKey = "BadKey"
-    case badSignature = "BadSignature"
-    case badShares = "BadShares"
-    case badRiders = "BadRiders"
-    case badLength = "BadLength"
-    case badState = "BadState"
-    case missingShares = "MissingShares"
-    case sharesDoNotFit = "SharesDoNotFit"
-    case staleSession = "StaleSession"
-    case updateSpent = "UpdateSpent"
-    case tooLate = "TooLate"
-    case wrongStage = "WrongStage"
-    case notInRoster = "NotInRoster"
-    case notFinite = "NotFinite"
-    case emptySum = "EmptySum"
-    case sumOutOfBounds = "SumOutOfBounds"
-  }
-
   public let reason: Reason
   public let text: String
 
@@ -45,7 +17,7 @@ public struct FederationError: MalformedBytesError, Equatable, Sendable, CustomS
 }
 
 func require(
-  _ condition: Bool, _ reason: FederationError.Reason, _ text: @autoclosure () -> String
+  _ condition: Bool, _ reason: Reason, _ text: @autoclosure () -> String
 ) throws(FederationError) {
   if !condition { throw FederationError(reason, text()) }
 }
@@ -53,7 +25,7 @@ func require(
 /// A member that did not follow the protocol.
 public struct Fault: Equatable, Sendable {
   public let member: String
-  public let reason: FederationError.Reason
+  public let reason: Reason
   /// The member that claims the fault; it may lie. Nil if the coordinator saw the fault itself.
   public var reporter: String?
 }

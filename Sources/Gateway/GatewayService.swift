@@ -2,6 +2,7 @@ import Base
 import DaemonSupport
 import Dicom
 import DicomNetwork
+import Enrollment
 import Logging
 import Messages
 import Monitoring
@@ -164,20 +165,16 @@ package final class GatewayService: NodeService {
     guard let archive = title.isEmpty ? settings.archives.first : settings.archive(titled: title)
     else {
       throw RPCError(
-        .failedPrecondition,
-        "the gateway has no such [[pacs]]; it has \(settings.archives.map(\.title))",
-        reason: "PacsFailed")
+        .pacsFailed, "the gateway has no such [[pacs]]; it has \(settings.archives.map(\.title))")
     }
     call.audit(detail: archive.title)
     do { try await body(archive) } catch {
       let text = "\(archive.title) at \(archive.address): \(error)"
       switch error as? AssociationError {
       case .status(.unknownDestination):
-        throw RPCError(
-          .failedPrecondition, "\(text); add the destination \(settings.title) there",
-          reason: "PacsFailed")
-      case .status, .unsupported: throw RPCError(.aborted, text, reason: "PacsFailed")
-      case .some: throw RPCError(.unavailable, text, reason: "PacsFailed")
+        throw RPCError(.pacsFailed, "\(text); add the destination \(settings.title) there")
+      case .status, .unsupported: throw RPCError(.aborted, text, reason: .pacsFailed)
+      case .some: throw RPCError(.unavailable, text, reason: .pacsFailed)
       case nil where error is DicomError: throw RPCError(.invalidArgument, "\(error)")
       case nil where error is DiskError: throw RPCError(.unavailable, "spool: \(error)")
       case nil: throw error

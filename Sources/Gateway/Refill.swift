@@ -69,7 +69,7 @@ final class Refill: Sendable {
     }
     guard case .arrived(let copy) = copies.withLock({ $0[key] }) else {
       throw RPCError(
-        .dataLoss, "the PACS took the object, but does not return it", reason: "PacsFailed")
+        .dataLoss, "the PACS took the object, but does not return it", reason: .pacsFailed)
     }
     if try await offload({ try file.hasSameBytes(as: copy.content) }) {
       return SendInstanceReply(sameBytes: true)
@@ -78,8 +78,7 @@ final class Refill: Sendable {
       try await offload { try file.hasSameValues(as: copy.content) }
     }
     guard isSame else {
-      throw RPCError(
-        .dataLoss, "the PACS returns this instance with other content", reason: "PacsDiffers")
+      throw RPCError(.pacsDiffers, "the PACS returns this instance with other content")
     }
     return SendInstanceReply()
   }

@@ -66,7 +66,7 @@ struct SiteDaemons: Site {
 
 extension RPCError {
   /// The object itself is refused, so a retry cannot succeed.
-  var refusesObject: Bool { code == .invalidArgument || reason == "ImageTooLarge" }
+  var refusesObject: Bool { code == .invalidArgument || reason == .imageTooLarge }
 }
 
 /// Repeats work with exponential backoff, for as long as an outage lasts.

@@ -106,7 +106,7 @@ struct EmbeddingPass: Sendable {
   }
 
   private func note(_ error: any Error, _ record: ImageRecord) {
-    if Task.isCancelled || RPCError(answering: error).reason == "NoSuchImage" { return }
+    if Task.isCancelled || RPCError(answering: error).reason == .noSuchImage { return }
     owner.logger.warning(
       "an image cannot be embedded",
       metadata: ["image": "\(record.imageID.hex.prefix(32))", "reason": "\(error)"])

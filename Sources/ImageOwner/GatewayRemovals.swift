@@ -35,6 +35,6 @@ extension ImageOwner {
       gatewayRemovals.withLock { $0.hasRaisedAlarm = true }
     }
     // With this code the gateway keeps the object until a person decides.
-    throw RPCError(.invalidArgument, problem, reason: "TooManyRemovals")
+    throw RPCError(.tooManyRemovals, problem)
   }
 }

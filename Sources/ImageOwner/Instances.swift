@@ -49,17 +49,16 @@ extension ImageOwner {
       old.tags?.width == 0 && !old.lossy && before?.studyUid == after?.studyUid
     guard isWorse || isSameDocument || before?.patientID == after?.patientID else {
       throw RPCError(
-        .invalidArgument,
+        .instanceConflict,
         "image \(stored.imageID.hex) has the same instance UID, but other pixels and another"
-          + " patient; correct the UID, or remove that image first", reason: "InstanceConflict")
+          + " patient; correct the UID, or remove that image first")
     }
     guard isWorse, isCorrected else { return !isWorse }
     // Either choice would lose something, so a person must decide.
     throw RPCError(
-      .invalidArgument,
+      .lossyCorrection,
       "this lossy or damaged copy changes the description of image \(stored.imageID.hex);"
-        + " send a lossless copy, or remove that image first",
-      reason: "LossyCorrection")
+        + " send a lossless copy, or remove that image first")
   }
 
   /// Removes the instances of its own study that a note rejects. Returns their ids.

@@ -107,9 +107,7 @@ struct Labelling: Sendable {
       guard let patient = patients.first else { continue }
       guard patients.count == 1 else {
         let name = group.attribute == .accession ? "accession number" : "UID"
-        throw RPCError(
-          .invalidArgument, "\(patients.count) patients have this \(name)",
-          reason: "SeveralPatients")
+        throw RPCError(.severalPatients, "\(patients.count) patients have this \(name)")
       }
       guard request.patientIDs.isEmpty || request.patientIDs.contains(patient) else { break }
       return try await spread(request.labels.marked(ofStudy: group.isStudy), over: token) {

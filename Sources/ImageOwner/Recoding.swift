@@ -102,7 +102,7 @@ extension ImageOwner {
       do {
         images.append(try await recoded(record, to: set))
       } catch {
-        if RPCError(answering: error).reason == "NoSuchImage" { continue }
+        if RPCError(answering: error).reason == .noSuchImage { continue }
         if error is Unreadable { unreadable.withLock { _ = $0.insert(record.imageID) } }
         failure = ["image": "\(record.imageID.hex.prefix(32))", "reason": "\(error)"]
       }

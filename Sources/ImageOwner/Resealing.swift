@@ -16,12 +16,10 @@ extension ImageOwner {
     try await update(record(request.imageID, context), context) { record in
       if record.collection == request.collection { return nil }
       guard !record.withheld else {
-        throw RPCError(
-          .permissionDenied, "the patient's images are withheld", reason: "PatientWithheld")
+        throw RPCError(.patientWithheld, "the patient's images are withheld")
       }
       if let reason = rules.objection(to: try await opened(record).tags, in: request.collection) {
-        throw RPCError(
-          .invalidArgument, "the image stays at this site: \(reason)", reason: "StaysAtSite")
+        throw RPCError(.staysAtSite, "the image stays at this site: \(reason)")
       }
       return try await resealed(record, into: request.collection)
     }
@@ -106,7 +104,7 @@ extension ImageOwner {
     guard Identity.isName(name), case let ring = try await keys.ring(meeting: [need]),
       ring.meets(need)
     else {
-      throw RPCError(.notFound, "there is no collection \(collection)", reason: "NoSuchCollection")
+      throw RPCError(.noSuchCollection, "there is no collection \(collection)")
     }
     return ring
   }
@@ -131,7 +129,7 @@ extension ImageOwner {
     ).records
     // A master must not get another image moved into a shared collection.
     guard let record = records.first, record.imageID == id else {
-      throw RPCError(.notFound, "this owner has no such image", reason: "NoSuchImage")
+      throw RPCError(.noSuchImage, "this owner has no such image")
     }
     return record
   }
@@ -153,10 +151,10 @@ extension ImageOwner {
         return
       } catch let refusal as RPCError {
         switch refusal.reason {
-        case "KeyClosed": try await keys.refresh()
-        case "RecordChanged": stored = try await record(stored.imageID, context)
+        case .keyClosed: try await keys.refresh()
+        case .recordChanged: stored = try await record(stored.imageID, context)
         // The call that withheld the patient was interrupted.
-        case "PatientWithheld": stored.withheld = true
+        case .patientWithheld: stored.withheld = true
         default: throw refusal
         }
       }
@@ -181,7 +179,7 @@ extension ImageOwner {
             group.addTask { try await self.update(record, context, change) }
           }
           while let result = await group.nextResult() {
-            if case .failure(let error) = result, RPCError(answering: error).reason != "NoSuchImage"
+            if case .failure(let error) = result, RPCError(answering: error).reason != .noSuchImage
             {
               failure = error
             }

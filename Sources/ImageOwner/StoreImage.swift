@@ -33,7 +33,7 @@ extension ImageOwner {
     } catch {
       // A PACS would keep a refused object in its queue for ever.
       let refusal = RPCError(answering: error)
-      guard ["OwnAnswer", "InstanceRejected", "InstanceErased"].contains(refusal.reason) else {
+      guard [.ownAnswer, .instanceRejected, .instanceErased].contains(refusal.reason) else {
         throw error
       }
       call.context.audit(detail: "dropped: \(refusal.message)")
@@ -122,11 +122,11 @@ extension ImageOwner {
       } catch let refusal as RPCError {
         var collection = image.record.collection
         switch refusal.reason {
-        case "KeyClosed": try await keys.refresh()
-        case "PatientWithheld": image.record.withheld = true
+        case .keyClosed: try await keys.refresh()
+        case .patientWithheld: image.record.withheld = true
         // An upload that names itself overrides an erasure.
-        case "InstanceErased" where !context.isFromGateway: replaced = image.record.imageID
-        case "InstanceExists":
+        case .instanceErased where !context.isFromGateway: replaced = image.record.imageID
+        case .instanceExists:
           guard let present = try await instance(image.record.tokens?.instance ?? [], context)
           else { continue }
           guard try await supersedes(image.record, present) else {
@@ -159,7 +159,7 @@ extension ImageOwner {
       let answer = try await put(image, replacing: replaced, context)
       context.audit(detail: answer.existed ? "was stored already" : "in \(image.record.collection)")
       return answer
-    } catch let refusal as RPCError where refusal.reason == "ImageRemoved" {
+    } catch let refusal as RPCError where refusal.reason == .imageRemoved {
       try await restore(as: image.record, replacing: replaced, context)
       return PutImageReply()
     }

@@ -55,19 +55,19 @@ extension PipelineError: RPCErrorConvertible {
   public var rpcError: RPCError {
     switch self {
     case .undecodable(let verdict): verdict.rpcError
-    case .imageTooLarge: RPCError(.resourceExhausted, description, reason: "ImageTooLarge")
-    case .unusableLabels: RPCError(.invalidArgument, description, reason: "UnusableLabels")
-    case .otherKey: RPCError(.failedPrecondition, description, reason: "OtherKey")
-    case .keyMissing: RPCError(.failedPrecondition, description, reason: "KeyMissing")
-    case .sealBroken: RPCError(.dataLoss, description, reason: "SealBroken")
-    case .malformedRecord: RPCError(.dataLoss, description, reason: "MalformedRecord")
-    case .foreignRecord: RPCError(.dataLoss, description, reason: "ForeignRecord")
-    case .ownAnswer: RPCError(.invalidArgument, description, reason: "OwnAnswer")
-    case .digestMismatch: RPCError(.dataLoss, description, reason: "DigestMismatch")
+    case .imageTooLarge: RPCError(.imageTooLarge, description)
+    case .unusableLabels: RPCError(.unusableLabels, description)
+    case .otherKey: RPCError(.otherKey, description)
+    case .keyMissing: RPCError(.keyMissing, description)
+    case .sealBroken: RPCError(.sealBroken, description)
+    case .malformedRecord: RPCError(.malformedRecord, description)
+    case .foreignRecord: RPCError(.foreignRecord, description)
+    case .ownAnswer: RPCError(.ownAnswer, description)
+    case .digestMismatch: RPCError(.digestMismatch, description)
     }
   }
 }
 
 extension HashModelError: RPCErrorConvertible {
-  public var rpcError: RPCError { RPCError(.failedPrecondition, description, reason: "NoModel") }
+  public var rpcError: RPCError { RPCError(.noModel, description) }
 }

@@ -36,9 +36,8 @@ extension ImageUser {
     let series = "\(owner) \(dicom.studyUid) \(dicom.seriesUid)"
     if headSlices.withLock({ $0.take(image, frames: frames, series: series) }) { return }
     throw RPCError(
-      .failedPrecondition,
+      .headOfOtherSite,
       "this series of another site may show a face, so this site gets at most "
-        + "\(HeadSlices.maximumSlices) of its slices; 'sfmedir query --open' shows the found ones",
-      reason: "HeadOfOtherSite")
+        + "\(HeadSlices.maximumSlices) of its slices; 'sfmedir query --open' shows the found ones")
   }
 }

@@ -89,9 +89,8 @@ extension Query {
     let own = series.first { Identity.site(of: $0.owner) == user.site }
     guard let id = ImageID((own ?? series.first)?.imageID ?? []) else {
       throw RPCError(
-        .notFound,
-        rows.isEmpty ? "no stored series has this UID" : "this UID names a study, not a series",
-        reason: "NoSuchSeries")
+        .noSuchSeries,
+        rows.isEmpty ? "no stored series has this UID" : "this UID names a study, not a series")
     }
     return id
   }

@@ -129,10 +129,9 @@ extension RegionQuery.Area {
       x: Int(region.x), y: Int(region.y), width: Int(region.width), height: Int(region.height))
     guard fits(picture) else {
       throw RPCError(
-        .invalidArgument,
+        .noSuchRegion,
         "the region \(region.x),\(region.y),\(region.width),\(region.height) is not inside the "
-          + "picture of \(picture.width) x \(picture.height) pixels",
-        reason: "NoSuchRegion")
+          + "picture of \(picture.width) x \(picture.height) pixels")
     }
   }
 }

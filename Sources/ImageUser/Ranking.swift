@@ -162,9 +162,7 @@ extension ImageUser {
       statuses.first { $0.key == header.head }?.obstacle
       ?? "nothing was learned from this label"
     throw RPCError(
-      .notFound,
-      "there is no head for '\(header.head.shortened(toBytes: 64))': \(obstacle)",
-      reason: "NoSuchHead")
+      .noSuchHead, "there is no head for '\(header.head.shortened(toBytes: 64))': \(obstacle)")
   }
 
   /// The search of the paper: the masters compare masked codes.

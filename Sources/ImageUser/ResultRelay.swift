@@ -42,7 +42,7 @@ struct ResultRelay: Sendable {
       opened?.file = []
       result.preview = nil
       (result.fileBytes, result.imageStatus) = (0, error.code.rawValue)
-      result.problem = error.reason.isEmpty ? error.message : "\(error.message) (\(error.reason))"
+      result.problem = error.reason.map { "\(error.message) (\($0))" } ?? error.message
     }
   }
 
@@ -188,8 +188,8 @@ struct ResultRelay: Sendable {
   }
 
   /// Reasons of UNAVAILABLE errors that concern one image, not the masters as a whole.
-  private static let imageReasons: Set = [
-    "NotEnoughShadows", "KeyControlUnreachable", "KeysNotFresh",
+  private static let imageReasons: Set<Reason?> = [
+    .notEnoughShadows, .keyControlUnreachable, .keysNotFresh,
   ]
 
   static func endsQuery(_ error: RPCError) -> Bool {

@@ -33,9 +33,9 @@ struct SeriesListing {
       if age == 0 { snapshot = await user.index.current(timeout: catchUpTimeout) }
       guard snapshot.isComplete, age > 0 || snapshot.problem.isEmpty else {
         throw RPCError(
-          .unavailable,
+          .catalogueBehind,
           "the catalogue is not up to date (\(snapshot.images) of \(snapshot.storedImages) "
-            + "images): \(snapshot.problem)", reason: "CatalogueBehind")
+            + "images): \(snapshot.problem)")
       }
     }
     var listing = SeriesListing(call: call)

@@ -1,3 +1,4 @@
+import Base
 import Campaigns
 import Enrollment
 import Messages
@@ -36,8 +37,7 @@ extension ModelFollower {
       }
       guard let figures else {
         throw RPCError(
-          .failedPrecondition, "the daemon has no [training]; name pictures with --data DIR",
-          reason: "NoSitePictures")
+          .noSitePictures, "the daemon has no [training]; name pictures with --data DIR")
       }
       func millionths(_ value: Double) -> UInt32 { value > 0 ? UInt32(min(value, 1) * 1e6) : 0 }
       return SiteModelFigures(
@@ -70,8 +70,7 @@ extension ModelFollower {
   private func offer(_ digits: String) async throws -> ModelRecord {
     let entry = try catalog.model(startingWith: digits)
     guard catalog.live.contains(entry) else {
-      throw RPCError(
-        .failedPrecondition, "the model's code space is retired", reason: "SpaceRetired")
+      throw RPCError(.spaceRetired, "the model's code space is retired")
     }
     return try await folder.obtain(entry).record
   }

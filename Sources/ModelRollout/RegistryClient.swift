@@ -57,8 +57,6 @@ extension Channel {
 
 extension RPCError {
   static func invalidModel(_ version: String, _ why: String) -> RPCError {
-    RPCError(
-      .failedPrecondition, "the model \(version.shortVersion) is refused: \(why)",
-      reason: "InvalidModel")
+    RPCError(.invalidModel, "the model \(version.shortVersion) is refused: \(why)")
   }
 }

@@ -146,9 +146,9 @@ public final class ReaderPool: Sendable {
       note(loss.isCrash ? .crash : .lost, loss.cause, file, caller)
       guard loss.isCrash else {
         throw RPCError(
-          .internalError,
+          .readerLost,
           "two readers were lost with this file (\(loss.cause)); check the memory and the load of "
-            + "the daemon's machine, and try again", reason: "ReaderLost")
+            + "the daemon's machine, and try again")
       }
       verdict = .crashed
     }

@@ -59,7 +59,7 @@ final class ReaderProcess: @unchecked Sendable {
   }
 
   static func unusable(_ reason: String) -> RPCError {
-    RPCError(.failedPrecondition, "sfmedir-reader does not work: \(reason)", reason: "NoReader")
+    RPCError(.noReader, "sfmedir-reader does not work: \(reason)")
   }
 
   /// Kills the process unless it has ended already.

@@ -104,9 +104,8 @@ public enum Unreadable: Error, Equatable, Sendable, CustomStringConvertible {
 extension Unreadable: RPCErrorConvertible {
   public var rpcError: RPCError {
     let text = "this file cannot be stored or searched: \(self)"
-    if case .noPicture = self { return RPCError(.invalidArgument, text, reason: "NotAnImage") }
-    return RPCError(
-      .invalidArgument, "\(text); export it again, without compression", reason: "UndecodableImage")
+    if case .noPicture = self { return RPCError(.notAnImage, text) }
+    return RPCError(.undecodableImage, "\(text); export it again, without compression")
   }
 }
 

@@ -35,9 +35,7 @@ public final class DeletionGate: ServerInterceptor {
       return true
     }
     guard isAllowed else {
-      throw RPCError(
-        .resourceExhausted, "\(node): more deletions than deletions_per_second allows",
-        reason: "TooManyDeletions")
+      throw RPCError(.tooManyDeletions, "\(node): more deletions than deletions_per_second allows")
     }
   }
 
@@ -49,9 +47,7 @@ public final class DeletionGate: ServerInterceptor {
     let known = voters.withLock { $0 }
     if known.contains(context.identity.node) || (known.isEmpty && !isDeletion) { return }
     throw RPCError(
-      .permissionDenied,
-      "\(node) does not know \(context.identity.node) as a member of the masters' log",
-      reason: "NotAVoter")
+      .notAVoter, "\(node) does not know \(context.identity.node) as a member of the masters' log")
   }
 
   public func ended(_ context: CallContext, _ record: CallRecord) {}

@@ -77,8 +77,7 @@ public final class KnownMasters: ServerInterceptor {
       state.withLock({ $0.replaced.contains(caller.node) })
     else { return }
     throw RPCError(
-      .permissionDenied, "\(node) refuses calls from \(caller.node): that master was replaced",
-      reason: "MasterReplaced")
+      .masterReplaced, "\(node) refuses calls from \(caller.node): that master was replaced")
   }
 
   public func ended(_ context: CallContext, _ record: CallRecord) {}

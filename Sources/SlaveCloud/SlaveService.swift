@@ -85,9 +85,7 @@ public final class SlaveService: Sendable {
     router.unary(SlaveCloudMethods.listBadShadows) { request, _ in self.listBadShadows(request) }
     router.unary(SlaveCloudMethods.startScrub) { _, _ in
       guard self.maintenance.configuration.scrubBytesPerSecond > 0 else {
-        throw RPCError(
-          .failedPrecondition, "\(self.node): scrubbing is off (scrub_mib_per_second = 0)",
-          reason: "ScrubOff")
+        throw RPCError(.scrubOff, "\(self.node): scrubbing is off (scrub_mib_per_second = 0)")
       }
       self.segments.scrub.withLock { $0.isRequested = true }
       self.maintenance.wake()
@@ -116,7 +114,7 @@ public final class SlaveService: Sendable {
         // Names are random and used once. The same bytes are a repeated call; other bytes are an
         // error.
         guard try await isStored(body, as: header.name) else {
-          throw RPCError(.alreadyExists, "another shadow has this name", reason: "NameTaken")
+          throw RPCError(.shadowNameTaken, "another shadow has this name")
         }
         reply.existed = true
       } else {
@@ -145,7 +143,7 @@ public final class SlaveService: Sendable {
     try check(name)
     do {
       guard let stream = try await store.stream(key: name) else {
-        throw RPCError(.notFound, "\(node) has no such shadow", reason: "NoSuchShadow")
+        throw RPCError(.noSuchShadow, "\(node) has no such shadow")
       }
       try await call.send(GetShadowHeader(bodyBytes: UInt64(stream.payloadSizeBytes)))
       while let piece = try await stream.next() { try await call.send(bulk: piece) }
@@ -224,9 +222,8 @@ public final class SlaveService: Sendable {
     let (needed, overflow) = bytes.addingReportingOverflow(reserveBytes / 2)
     guard let free = await freeSpaceBytes(), overflow || free < needed else { return }
     throw RPCError(
-      .resourceExhausted,
-      "\(node): disk is nearly full (\(free) bytes free, \(reserveBytes / 2) reserved)",
-      reason: "DiskNearlyFull")
+      .diskNearlyFull,
+      "\(node): disk is nearly full (\(free) bytes free, \(reserveBytes / 2) reserved)")
   }
 
   /// Returns nil if the disk does not tell. The call may block, so it must not run on the event
@@ -246,12 +243,12 @@ extension SegmentStoreError {
   /// Tells the master whether to use another slave, to retry later, or to give the shadow up.
   func rpcError(_ node: String) -> RPCError {
     switch self {
-    case .damaged: RPCError(.dataLoss, "\(node): \(self)", reason: "DamagedRecord")
-    case .readOnly: RPCError(.failedPrecondition, "\(node): \(self)", reason: "ReadOnly")
-    case .overloaded: RPCError(.resourceExhausted, "\(node): \(self)", reason: "Overloaded")
+    case .damaged: RPCError(.damagedRecord, "\(node): \(self)")
+    case .readOnly: RPCError(.readOnly, "\(node): \(self)")
+    case .overloaded: RPCError(.overloaded, "\(node): \(self)")
     case .payloadTooLarge, .invalidKeySize:
-      RPCError(.invalidArgument, "\(node): \(self)", reason: "InvalidShadow")
-    default: RPCError(.unavailable, "\(node): \(self)", reason: "StorageFailed")
+      RPCError(.invalidShadow, "\(node): \(self)")
+    default: RPCError(.storageFailed, "\(node): \(self)")
     }
   }
 }

@@ -41,7 +41,7 @@ extension MasterSettings {
   }
 
   private static func halted(_ reason: String) -> RPCError {
-    RPCError(.dataLoss, reason, reason: "Halted")
+    RPCError(.halted, reason)
   }
 
   /// Detects dead connections to other voters quickly. After a network partition heals, an old

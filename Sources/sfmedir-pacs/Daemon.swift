@@ -2,6 +2,7 @@ import ArgumentParser
 import Base
 import DaemonSupport
 import Gateway
+import Messages
 import RPC
 
 @main

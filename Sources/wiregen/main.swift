@@ -1,5 +1,5 @@
 // Reads the protobuf-c descriptors in CWire and writes one Swift file for each schema. Usage:
-// wiregen OUTPUT_FOLDER
+// wiregen Protos/reasons.md OUTPUT_FOLDER
 import CWire
 import Glibc
 
@@ -98,6 +98,14 @@ func write(_ text: String, to path: String) throws {
   guard fputs(text, file) >= 0 else { throw SchemaError(description: "cannot write \(path)") }
 }
 
+func contents(of path: String) throws -> String {
+  guard let file = fopen(path, "r") else {
+    throw SchemaError(description: "cannot read \(path): \(String(cString: strerror(errno)))")
+  }
+  defer { fclose(file) }
+  return String(decoding: Array(AnyIterator { UInt8(exactly: fgetc(file)) }), as: UTF8.self)
+}
+
 func fail(_ message: String, status: Int32) -> Never {
   let line = message + "\n"
   _ = Glibc.write(STDERR_FILENO, line, line.utf8.count)
@@ -151,11 +159,14 @@ func registryText(_ types: [String]) -> String {
   """
 }
 
-guard CommandLine.arguments.count == 2 else {
-  fail("usage: wiregen OUTPUT_FOLDER", status: 64)
+guard CommandLine.arguments.count == 3 else {
+  fail("usage: wiregen Protos/reasons.md OUTPUT_FOLDER", status: 64)
 }
 do {
-  try generate(into: CommandLine.arguments[1])
+  let folder = CommandLine.arguments[2]
+  try generate(into: folder)
+  let reasons = try ReasonGenerator(page: contents(of: CommandLine.arguments[1]))
+  try write(reasons.text, to: "\(folder)/Reason.swift")
 } catch {
   fail("wiregen: \(error)", status: 1)
 }

@@ -101,8 +101,8 @@ import Testing
     let server = try await AuditedServer { $0.isRequired = true }
     let channel = server.channel(alice)
     server.disk.isFull = true
-    if readsFirst { #expect(await channel.ask(read)?.reason == "AuditUnavailable") }
-    #expect(await channel.ask(change)?.reason == "AuditUnavailable")
+    if readsFirst { #expect(await channel.ask(read)?.reason == .auditUnavailable) }
+    #expect(await channel.ask(change)?.reason == .auditUnavailable)
     #expect(server.removals.withLock { $0 } == 0)
     server.disk.isFull = false
     await eventually { server.log.journal.status.problem == nil }

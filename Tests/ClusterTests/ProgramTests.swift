@@ -1,6 +1,7 @@
 import Enrollment
 import Foundation
 import KeyControl
+import Messages
 import RPC
 import TestSupport
 import Testing

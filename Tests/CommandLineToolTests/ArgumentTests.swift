@@ -1,6 +1,7 @@
 import ArgumentParser
 import DeepHash
 import HashTraining
+import Messages
 import RPC
 import Testing
 

@@ -49,7 +49,7 @@ import Testing
       return reply
     }
     router.unary(KeyControlMethods.rotateKeys) { request, _ in
-      throw RPCError(.failedPrecondition, "kind \(request.kind.rawValue)", reason: "Testing")
+      throw RPCError(.failedPrecondition, "kind \(request.kind.rawValue)", reason: .noModel)
     }
     // Counts the messages and bytes of the request in any order.
     router.streaming(SlaveCloudMethods.putShadow) { call in
@@ -172,7 +172,7 @@ import Testing
   @Test func errorsOfTheMethodAreReported() async throws {
     let refused = await failure("RotateKeys", #"{"kind":"KEY_KIND_IMAGE"}"#)
     #expect(refused?.code == "FAILED_PRECONDITION")
-    #expect(refused?.reason == "Testing")
+    #expect(refused?.reason == .noModel)
     // The server ends the call while raw bytes are still being sent.
     let aborted = await failure(
       "PutShadow", #"{"bodyBytes":666}"#, bulk: [UInt8](repeating: 0, count: 8 << 20))

@@ -50,6 +50,6 @@ import Testing
   @Test func queriesThatAreNotImagesAreNotSent() async throws {
     try folder.write("setup.exe", text: "MZ a program")
     let error = try await failure(["query", "\(folder.path)/setup.exe"])
-    #expect(error.status == .badInput && error.reason == "NotAnImage")
+    #expect(error.status == .badInput && error.reason == .notAnImage)
   }
 }

@@ -1,5 +1,6 @@
 import Base
 import Foundation
+import Messages
 import RPC
 import Testing
 
@@ -28,7 +29,7 @@ import Testing
       #expect(!failure.advice.isEmpty, "\(code)")
       #expect(failure.code == code.description)
     }
-    let shadows = RPCError(.unavailable, "2 of 3", reason: "NotEnoughShadows")
+    let shadows = RPCError(.notEnoughShadows, "2 of 3")
     #expect(CommandFailure.advice(for: shadows).contains("slaves"))
   }
 

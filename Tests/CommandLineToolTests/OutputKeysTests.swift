@@ -59,7 +59,7 @@ import Testing
     #expect(keys(.duplicate(of: "b")) == common + ["duplicate_of"])
     #expect(keys(.notTried) == common)
     let failure = CommandFailure(
-      RPCError(.invalidArgument, "no picture", reason: "UndecodableImage"), during: "storing")
+      RPCError(.undecodableImage, "no picture"), during: "storing")
     #expect(failure.isUndecodableImage)
     #expect(keys(.failed(failure)) == common + ["error", "advice", "code", "reason"])
   }

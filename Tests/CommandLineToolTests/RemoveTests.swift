@@ -1,4 +1,5 @@
 import Base
+import Messages
 import RPC
 import Testing
 

@@ -99,10 +99,10 @@ private final class FakeOwner: UploadTarget {
     let owner = FakeOwner(failures: [
       "a": [
         RPCError(.unavailable, "starting"),
-        RPCError(.resourceExhausted, "busy", reason: "QueueFull"),
+        RPCError(.queueFull, "busy"),
       ],
-      "b": [RPCError(.invalidArgument, "not a picture", reason: "UndecodableImage")],
-      "d": [RPCError(.resourceExhausted, "too large", reason: "ImageTooLarge")],
+      "b": [RPCError(.undecodableImage, "not a picture")],
+      "d": [RPCError(.imageTooLarge, "too large")],
     ])
     let progress = Locked(ProgressState())
     let uploader = Uploader(
@@ -141,7 +141,7 @@ private final class FakeOwner: UploadTarget {
   /// The first name may be refused, but the second may be valid.
   @Test func copiesOfRefusedFilesAreSent() async throws {
     let items = try items(["a": "1", "b": "1", "c": "1", "d": "2"])
-    let refusal = RPCError(.invalidArgument, "a name with a line break", reason: "UnusableLabels")
+    let refusal = RPCError(.unusableLabels, "a name with a line break")
     let outcomes = await uploader(FakeOwner(failures: ["a": [refusal]]), concurrency: 2).run(items)
     #expect(statuses(outcomes) == ["failed", "stored", "duplicate", "stored"])
     guard case .duplicate(let path) = outcomes[2].result else { return }
@@ -160,13 +160,13 @@ private final class FakeOwner: UploadTarget {
     // A file that the user named must be an image.
     let named = await uploader.run([UploadItem(path: items[1].path, sizeBytes: 1)])
     let failure = UploadReport(outcomes: named, unreadable: [], seconds: 1).onlyFailure
-    #expect(failure?.status == .badInput && failure?.reason == "NotAnImage")
+    #expect(failure?.status == .badInput && failure?.reason == .notAnImage)
   }
 
   /// Studies contain reports and presentation states, which must not make a nightly upload fail.
   @Test func dicomFilesWithoutAPictureAreNotFailures() async throws {
     let items = try items(["image.dcm": "1", "report.dcm": "2"])
-    let refusal = RPCError(.invalidArgument, "the file holds no picture", reason: "NotAnImage")
+    let refusal = RPCError(.notAnImage, "the file holds no picture")
     let uploader = uploader(FakeOwner(failures: ["report.dcm": [refusal, refusal]]))
     let outcomes = await uploader.run(items)
     #expect(statuses(outcomes) == ["stored", "not_an_image"])
@@ -174,7 +174,7 @@ private final class FakeOwner: UploadTarget {
     // If the user named the file, it should have been stored.
     let named = await uploader.run([UploadItem(path: items[1].path, sizeBytes: 1)])
     let failure = UploadReport(outcomes: named, unreadable: [], seconds: 1).onlyFailure
-    #expect(failure?.status == .badInput && failure?.reason == "NotAnImage")
+    #expect(failure?.status == .badInput && failure?.reason == .notAnImage)
   }
 
   @Test func invalidNamesAreNotSent() async throws {

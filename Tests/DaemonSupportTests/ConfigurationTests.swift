@@ -3,6 +3,7 @@ import DaemonSupport
 import Enrollment
 import Foundation
 import Logging
+import Messages
 import RPC
 import TestSupport
 import Testing

@@ -68,18 +68,18 @@ import Testing
         return try await source.ring(meeting: [need]).meets(need) ? nil : "refused"
       } catch {
         #expect(error.code == .unavailable)
-        return error.reason
+        return error.reason?.rawValue
       }
     }
     #expect(await reason(.codeSpace("a")) == nil)
-    #expect(await reason(.codeSpace("b")) == "KeyControlUnreachable")
-    #expect(await reason(.codeSpace("b")) == "KeysNotFresh")
+    #expect(await reason(.codeSpace("b")) == Reason.keyControlUnreachable.rawValue)
+    #expect(await reason(.codeSpace("b")) == Reason.keysNotFresh.rawValue)
     control.reply.withLock { $0 = Self.ring(versions: 2) }
     clock.advance(seconds: 10)
     #expect(await reason(.codeSpace("b")) == "refused")
     #expect(await reason(.codeSpace("b")) == "refused")
     // The last refresh was for another need. This key may be newer.
-    #expect(await reason(.version(.index, 2)) == "KeysNotFresh")
+    #expect(await reason(.version(.index, 2)) == Reason.keysNotFresh.rawValue)
     #expect(await reason(.key(.threshold, version: 2)) == nil)
     #expect(control.callCount == 2)
     clock.advance(seconds: 10)
@@ -120,7 +120,7 @@ import Testing
         await answer.wait()
       }
       if isOlder == isNewerRefused { return known }
-      throw RPCError(.failedPrecondition, "an older copy", reason: "KeyStoreBehind")
+      throw RPCError(.failedPrecondition, "an older copy", reason: .keyStoreBehind)
     }
     async let older: Void? = try? source.refresh()
     await asked.wait()

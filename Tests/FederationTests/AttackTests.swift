@@ -1,3 +1,4 @@
+import Messages
 import Simulator
 import Testing
 
@@ -9,7 +10,7 @@ import Testing
 
   init() throws { session = try Session(cryptography: StandardCryptography()) }
 
-  private func share(_ site: Int, _ entries: [Roster.Entry]) -> FederationError.Reason? {
+  private func share(_ site: Int, _ entries: [Roster.Entry]) -> Reason? {
     refusal { try session.ask(site, .share, session.roster(entries).bytes) }
   }
 

@@ -1,4 +1,5 @@
 import Base
+import Messages
 import Simulator
 import Testing
 
@@ -172,7 +173,7 @@ import Testing
     let session = try Session(3, .median)
     try session.run(until: .uploading)
     let (upload, saved) = (try session.answer(1), session.round.bytes)
-    let damages: [Int: FederationError.Reason] = [
+    let damages: [Int: Reason] = [
       3: .sumOutOfBounds, 7: .notFinite, 15: .badRiders,
     ]
     for (offset, reason) in damages {

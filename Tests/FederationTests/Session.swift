@@ -1,4 +1,5 @@
 import Base
+import Messages
 import Simulator
 
 @testable import Federation
@@ -28,7 +29,7 @@ final class Session {
     if case .done(let aggregate) = round.outcome { aggregate } else { nil }
   }
 
-  var failure: FederationError.Reason? {
+  var failure: Reason? {
     if case .failed(let error) = round.outcome { error.reason } else { nil }
   }
 
@@ -101,7 +102,7 @@ final class Session {
 }
 
 /// Returns the reason for which `body` is refused.
-func refusal(_ body: () throws -> Any) -> FederationError.Reason? {
+func refusal(_ body: () throws -> Any) -> Reason? {
   do { _ = try body() } catch { return (error as? FederationError)?.reason }
   return nil
 }

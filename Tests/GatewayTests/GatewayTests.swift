@@ -10,7 +10,7 @@ import Testing
 
 @Suite(.timeLimit(.minutes(3))) struct GatewayTests {
   private let outage = RPCError(.unavailable, "no master")
-  private let tooLarge = RPCError(.resourceExhausted, "too large", reason: "ImageTooLarge")
+  private let tooLarge = RPCError(.imageTooLarge, "too large")
 
   @Test func objectsSurviveAnOutageAndACrashUnchanged() async throws {
     try await Hospital.run { hospital in
@@ -40,8 +40,8 @@ import Testing
     }
   }
 
-  @Test(arguments: ["ImageTooLarge", "Bug"])
-  func refusedObjectsStayUntilRetriedDiscardedOrReplaced(reason: String) async throws {
+  @Test(arguments: [Reason.imageTooLarge, .readerLost])
+  func refusedObjectsStayUntilRetriedDiscardedOrReplaced(reason: Reason) async throws {
     try await Hospital.run { hospital in
       hospital.change { $0.siteError = RPCError(.internalError, "no", reason: reason) }
       try await hospital.send([slice(1), slice(2), slice(3)])
@@ -49,7 +49,7 @@ import Testing
       hospital.change { $0.siteError = nil }
       try await hospital.restart()
       let first = try #require(hospital.gateway.status.refused.first)
-      #expect(first.reason.contains(reason))
+      #expect(first.reason.contains(reason.rawValue))
       let forwarder = hospital.gateway.services.forwarder
       #expect(try await forwarder.discard([first.number]) == 1)
       try await hospital.send([slice(2)])
@@ -219,7 +219,7 @@ import Testing
       #expect(!isSame)
       hospital.change { $0.archived["3.1"]?.set(.pixelData, bytes: [0, 0x20]) }
       let error = await rpcError { try await send(slice(1), TransferSyntax.implicitLittleEndian) }
-      #expect(error?.reason == "PacsDiffers")
+      #expect(error?.reason == .pacsDiffers)
       await eventually { hospital.gateway.status.spoolBytes == 0 }
       #expect(hospital.state.stored.isEmpty)
     }

@@ -138,7 +138,7 @@ final class OwnerFixture: Sendable {
     let fixture = try OwnerFixture()
     let error = await fixture.refusal(bytes)
     #expect(error?.code == .invalidArgument)
-    #expect(["NotAnImage", "UndecodableImage"].contains(error?.reason))
+    #expect([.notAnImage, .undecodableImage].contains(error?.reason))
     #expect(fixture.master.calls(MasterCloudMethods.putImage) == 0)
     await fixture.stop()
   }
@@ -149,7 +149,7 @@ final class OwnerFixture: Sendable {
     let error = await refusalOf {
       _ = try await fixture.store(TestImages.png(), labels: [tag])
     }
-    #expect((error?.code, error?.reason) == (.invalidArgument, "UnusableLabels"))
+    #expect((error?.code, error?.reason) == (.invalidArgument, .unusableLabels))
     #expect(fixture.master.calls(MasterCloudMethods.putImage) == 0)
     await fixture.stop()
   }
@@ -161,7 +161,7 @@ final class OwnerFixture: Sendable {
     try await call.send(StoreImageHeader(fileBytes: 10_001))
     // No byte of the file has been sent.
     let error = await refusalOf { _ = try await call.receiveOnly() }
-    #expect((error?.code, error?.reason) == (.resourceExhausted, "ImageTooLarge"))
+    #expect((error?.code, error?.reason) == (.resourceExhausted, .imageTooLarge))
     #expect(fixture.owner.imagesInWork.load == (0, 0, 0))
     #expect(fixture.master.calls(MasterCloudMethods.putImage) == 0)
     await fixture.stop()
@@ -229,7 +229,7 @@ final class OwnerFixture: Sendable {
 
   @Test func refusalsOfTheMasterReachTheCaller() async throws {
     let fixture = try OwnerFixture()
-    let full = RPCError(.failedPrecondition, "no slaves", reason: "NotEnoughSlaves")
+    let full = RPCError(.failedPrecondition, "no slaves", reason: .notEnoughSlaves)
     fixture.master.fail(MasterCloudMethods.putImage, with: [full])
     #expect(await fixture.refusal(TestImages.png()) == full)
     await fixture.stop()
@@ -272,7 +272,7 @@ final class OwnerFixture: Sendable {
     let inWork = fixture.owner.imagesInWork
     #expect(await eventually { inWork.load.places == 12 && inWork.load.waiting == 1 })
     let error = await fixture.refusal(TestImages.png(13))
-    #expect((error?.code, error?.reason) == (.resourceExhausted, "QueueFull"))
+    #expect((error?.code, error?.reason) == (.resourceExhausted, .queueFull))
     gate.open()
     for upload in uploads { _ = try await upload.value }
     #expect(fixture.master.images().count == 13)
@@ -288,7 +288,7 @@ final class OwnerFixture: Sendable {
       _ = try await stranger.unary(
         ImageOwnerMethods.removeImage, request, CallOptions(timeout: .seconds(300)))
     }
-    #expect(error?.reason == "OtherSite" && fixture.master.images().count == 1)
+    #expect(error?.reason == .otherSite && fixture.master.images().count == 1)
     await fixture.stop()
   }
 

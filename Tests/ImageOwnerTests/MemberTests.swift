@@ -76,9 +76,9 @@ import Testing
         site.offer(order, stage: stage, position: position)
         #expect(await site.decline().contains(reason), "round \(order.round)")
       }
-      try await expect("OtherOrder", site.order(1, mode: .plain))
-      try await expect("OtherOrder", site.order(2, cap: 33))
-      try await expect("OtherOrder", site.order(3, terms: []))
+      try await expect(Reason.otherOrder.rawValue, site.order(1, mode: .plain))
+      try await expect(Reason.otherOrder.rawValue, site.order(2, cap: 33))
+      try await expect(Reason.otherOrder.rawValue, site.order(3, terms: []))
       try await expect("sizes", site.order(4, parameters: 5))
       try await expect("sizes", site.order(5, classes: 3))
       try await expect("no such round", site.order(6), stage: .max)
@@ -89,7 +89,7 @@ import Testing
       site.coordinator.change { $0.model += [0] }
       try await expect("16 bytes", site.order(11))
       site.coordinator.change { $0.view.order = CampaignOrder(order: [1]) }
-      #expect(await site.decline() == "BadOrder")
+      #expect(await site.decline() == Reason.badOrder.rawValue)
       #expect(site.trainer.seen.trainings == 0 && site.coordinator.seen.verdicts.isEmpty)
     }
   }
@@ -98,7 +98,9 @@ import Testing
     try await MemberFixture.run { site in
       let round = try await site.session(
         site.order(1), with: ["mo-2", "mo-4"], answer: site.prompt)
-      #expect(round.phase == .sharing && site.coordinator.seen.declines == ["UnknownMember"])
+      #expect(
+        round.phase == .sharing && site.coordinator.seen.declines == [Reason.unknownMember.rawValue]
+      )
       #expect(try site.stageOnDisk() == .idle)
     }
   }
@@ -109,11 +111,11 @@ import Testing
       try await site.restart()
       #expect(
         try await site.prompt(SumMessage.bytes(.join, order: site.order(1), session: 2)) == nil)
-      #expect(site.coordinator.seen.declines == ["UpdateSpent"])
+      #expect(site.coordinator.seen.declines == [Reason.updateSpent.rawValue])
       _ = try await site.ask(MemberMethods.leaveCampaign)
       try await site.accept()
       site.offer(try site.order(1))
-      #expect(await site.decline() == "OtherOrder")
+      #expect(await site.decline() == Reason.otherOrder.rawValue)
     }
   }
 
@@ -126,14 +128,14 @@ import Testing
         return await rpcError { try await site.accept(code: code) }
       }
       #expect(
-        await refusal { $0.terms = MemberFixture.terms(purpose: "q") }?.reason == "NotAsShown")
-      #expect(await refusal { $0.owners[1].nodeKey[9] ^= 1 }?.reason == "NotAsShown")
-      #expect(await refusal { $0.summary?.id[0] = 0 }?.reason == "NotAsShown")
-      #expect(await refusal { $0.owners[0].nodeKey[9] ^= 1 }?.reason == "OtherKey")
+        await refusal { $0.terms = MemberFixture.terms(purpose: "q") }?.reason == .notAsShown)
+      #expect(await refusal { $0.owners[1].nodeKey[9] ^= 1 }?.reason == .notAsShown)
+      #expect(await refusal { $0.summary?.id[0] = 0 }?.reason == .notAsShown)
+      #expect(await refusal { $0.owners[0].nodeKey[9] ^= 1 }?.reason == .otherKey)
       #expect(await refusal { $0.owners[3].name = "mo-2" }?.code == .internalError)
-      #expect(await refusal { $0.summary?.state = .stopped }?.reason == "CampaignOver")
-      #expect(await rpcError { try await site.accept(members: ["mo-2"]) }?.reason == "MemberCount")
-      #expect(await rpcError { try await site.accept(members: ["x"]) }?.reason == "NoSuchOwner")
+      #expect(await refusal { $0.summary?.state = .stopped }?.reason == .campaignEnded)
+      #expect(await rpcError { try await site.accept(members: ["mo-2"]) }?.reason == .memberCount)
+      #expect(await rpcError { try await site.accept(members: ["x"]) }?.reason == .noSuchOwner)
       #expect(site.coordinator.seen.view.consentSignature.isEmpty)
 
       try await site.accept(code: code, members: [])
@@ -143,14 +145,14 @@ import Testing
       site.coordinator.change { $0.view.consentSignature = [] }
       await eventually { !site.coordinator.seen.view.consentSignature.isEmpty }
       site.coordinator.change { $0.description.summary?.id[0] = 0 }
-      #expect(await rpcError { try await site.accept() }?.reason == "OtherCampaign")
+      #expect(await rpcError { try await site.accept() }?.reason == .otherCampaign)
     }
   }
 
   @Test func aSiteWithOneClassAcceptsOnlyShortRounds() async throws {
     try await MemberFixture.run(accepting: false) { site in
       site.trainer.state.withLock { $0.report.hasOneClass = true }
-      #expect(await rpcError { try await site.accept() }?.reason == "UnsuitableTerms")
+      #expect(await rpcError { try await site.accept() }?.reason == .unsuitableTerms)
       site.coordinator.change { $0.description.terms = MemberFixture.terms(work: "local_steps") }
       try await site.accept()
     }
@@ -260,7 +262,7 @@ import Testing
       _ = try site.folder.write(site.sumPath, [1, 2, 3])
       try await site.restart()
       #expect(await rpcError { try await site.status() }?.message.contains("damaged") == true)
-      #expect(await rpcError { try await site.accept() }?.reason == "CannotTrain")
+      #expect(await rpcError { try await site.accept() }?.reason == .cannotTrain)
     }
   }
 }

@@ -120,7 +120,7 @@ import Testing
     let fixture = try OwnerFixture(keys: TestImages.keys(imageVersions: 2))
     fixture.master.fail(
       MasterCloudMethods.deleteImage,
-      with: [RPCError(.unavailable, "the outcome is unknown", reason: "OutcomeUnknown")])
+      with: [RPCError(.outcomeUnknown, "the outcome is unknown")])
     let request = RemoveImageRequest(imageID: [UInt8](repeating: 1, count: 16))
     for _ in 0..<2 {
       _ = try await fixture.ask(ImageOwnerMethods.removeImage, request)

@@ -67,8 +67,8 @@ import Testing
       #expect(try await record(id).collection == (id == ids[0] ? "research" : "default"))
     }
     for name in ["unknown", "mo-2:research"] {
-      #expect(await refusalOf { _ = try await store(4, into: name) }?.reason == "NoSuchCollection")
-      #expect(await move(ids[0], to: name)?.reason == "NoSuchCollection")
+      #expect(await refusalOf { _ = try await store(4, into: name) }?.reason == .noSuchCollection)
+      #expect(await move(ids[0], to: name)?.reason == .noSuchCollection)
     }
     await fixture.stop()
   }
@@ -98,7 +98,7 @@ import Testing
     // This upload omits the patient.
     _ = try await store(1, into: "research")
     for (id, index) in [(stored, 0), (removed, 1), (later, 3)] {
-      #expect(await move(id, to: "research")?.reason == "PatientWithheld")
+      #expect(await move(id, to: "research")?.reason == .patientWithheld)
       let found = try await record(id)
       #expect(found.withheld && found.collection == "default")
       #expect(try await original(id) == TestImages.png(index))

@@ -155,7 +155,7 @@ import Testing
     }
     #expect(
       await fixture.refusal(slice(shade: 2, [lossy: "01", .patientID: "2"]).file())?.reason
-        == "LossyCorrection")
+        == .lossyCorrection)
     let position = try await changes(since: nil).position
     let corrected = try await store(slice(1, [.patientName: "MUELLER"]))
     #expect(corrected.removedIDs == [first])
@@ -224,7 +224,7 @@ import Testing
     #expect(
       await forward(slice(), labels: [.init(key: "a", value: "b")])?.code == .permissionDenied)
     for shade in 1...2 { #expect(await forward(slice(shade: shade)) == nil) }
-    for set in [slice(shade: 3), note] { #expect(await forward(set)?.reason == "TooManyRemovals") }
+    for set in [slice(shade: 3), note] { #expect(await forward(set)?.reason == .tooManyRemovals) }
     #expect(fixture.network.audit.alarms.count == 1)
     let tomorrow = ContinuousClock.now + .seconds(86_400)
     #expect(fixture.owner.gatewayRemovals.withLock { $0.admit([1], limit: 1, at: tomorrow) })
@@ -234,13 +234,13 @@ import Testing
   @Test func notesCopiesAndLabelsDoNotReachOtherPatients() async throws {
     let other: [DicomTag: String] = [.studyUID: "1.9", .patientID: "2"]
     try await store(slice(1, other))
-    #expect(await fixture.refusal(slice(shade: 2).file())?.reason == "InstanceConflict")
+    #expect(await fixture.refusal(slice(shade: 2).file())?.reason == .instanceConflict)
     #expect(try await store(note).removedIDs == [])
     #expect(try await store(slice(2, other)).dropped == "")
     let refusal = await refusalOf {
       _ = try await label(.accession("A-0815"), ["diagnosis": "C71"])
     }
-    #expect(refusal?.reason == "SeveralPatients")
+    #expect(refusal?.reason == .severalPatients)
     await fixture.stop()
   }
 
@@ -309,7 +309,7 @@ import Testing
       let move = MoveImageRequest(imageID: reply.imageID, collection: "research")
       #expect(
         await refusalOf { _ = try await fixture.ask(ImageOwnerMethods.moveImage, move) }?.reason
-          == "StaysAtSite")
+          == .staysAtSite)
     }
     let allowed = try await store(slice(5, [.modality: "US", .bodyPart: "LIVER"]))
     #expect(try await fetchElsewhere(allowed.imageID).tags.pseudonymised)

@@ -2,6 +2,7 @@ import Base
 import Enrollment
 import ImagePipeline
 import ImageTestSupport
+import Messages
 import Testing
 
 @testable import RPC
@@ -35,7 +36,7 @@ import Testing
         return name
       }
     } catch {
-      outcome = (error as? RPCError)?.reason ?? "\(error)"
+      outcome = (error as? RPCError)?.reason?.rawValue ?? "\(error)"
     }
     leading.close()
     whichever.close()
@@ -54,21 +55,21 @@ import Testing
   /// The image was stored or moved recently, or the state is older than allowed.
   @Test(arguments: [StatusCode.notFound, .dataLoss, .unavailable, .internalError])
   func leaderIsAskedIfAnOlderStateIsNotEnough(code: StatusCode) async throws {
-    let old = RPCError(code, "old", reason: "Old")
+    let old = RPCError(code, "old")
     #expect(try await ask(age: 1000, any: old, leader: nil) == (["any", "leader"], "leader"))
   }
 
   @Test func invalidRequestsAreNotRepeated() async throws {
-    let wrong = RPCError(.invalidArgument, "no", reason: "Wrong")
-    #expect(try await ask(age: 1000, any: wrong, leader: nil) == (["any"], "Wrong"))
+    let wrong = RPCError(.invalidArgument, "no", reason: .unusableFilter)
+    #expect(try await ask(age: 1000, any: wrong, leader: nil) == (["any"], "UnusableFilter"))
   }
 
   @Test func olderAnswerCountsWithoutALeader() async throws {
-    let away = RPCError(.unavailable, "away", reason: "Away")
-    let missing = RPCError(.notFound, "none", reason: "NoSuchImage")
+    let away = RPCError(.unavailable, "away", reason: .draining)
+    let missing = RPCError(.noSuchImage, "none")
     #expect(try await ask(age: 1000, any: missing, leader: away).outcome == "NoSuchImage")
     #expect(try await ask(age: 1000, any: away, leader: missing).outcome == "NoSuchImage")
-    let stale = RPCError(.unavailable, "old", reason: "TooStale")
-    #expect(try await ask(age: 1000, any: stale, leader: away).outcome == "Away")
+    let stale = RPCError(.tooStale, "old")
+    #expect(try await ask(age: 1000, any: stale, leader: away).outcome == "Draining")
   }
 }

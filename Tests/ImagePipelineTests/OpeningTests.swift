@@ -49,7 +49,7 @@ import Testing
       try late.open(sealed.record)
     }
     let answer = PipelineError.sealBroken("the data key").rpcError
-    #expect((answer.code, answer.reason) == (.dataLoss, "SealBroken"))
+    #expect((answer.code, answer.reason) == (.dataLoss, .sealBroken))
   }
 
   @Test func detectsChangedRecords() throws {
@@ -61,7 +61,7 @@ import Testing
     #expect(refusal { $0.sealedTags[20] ^= 1 } == .sealBroken("the tags"))
     // All fields of another image with this id, or with another owner's name.
     #expect(refusal { $0.imageID = other.record.imageID } == .sealBroken("the data key"))
-    #expect(refusal { $0.owner = "mo-2" }?.rpcError.reason == "OtherKey")
+    #expect(refusal { $0.owner = "mo-2" }?.rpcError.reason == .otherKey)
     #expect(
       refusal { ($0.owner, $0.imageKeyFingerprint) = ("mo-2", []) } == .sealBroken("the data key"))
     #expect(
@@ -70,7 +70,7 @@ import Testing
     for change: (inout ImageRecord) -> Void in [
       { $0.imageID = [1, 2, 3] }, { $0.wrappedDataKey = [] }, { $0.wrappedDataKey[0] = 9 },
       { $0.sealedTags = [] }, { $0.sealedTags[0] = 9 },
-    ] { #expect(refusal(change)?.rpcError.reason == "MalformedRecord") }
+    ] { #expect(refusal(change)?.rpcError.reason == .malformedRecord) }
   }
 
   @Test func detectsChangedImages() throws {
@@ -90,7 +90,7 @@ import Testing
       try opener.file(from: other.bytes, of: record)
     }
     let error = #expect(throws: PipelineError.self) { try opener.file(from: [], of: record) }
-    #expect(error?.rpcError.reason == "MalformedRecord")
+    #expect(error?.rpcError.reason == .malformedRecord)
   }
 
   /// Seals tags that an owner would never create. Authentication alone does not detect them.
@@ -126,7 +126,7 @@ import Testing
   func refusesMaliciousFileNames(name: String) throws {
     let hostile = try crafted(digest: sha256([1]), file: [1]) { $0.fileName = name }
     let error = #expect(throws: PipelineError.self) { try opener.open(hostile.record) }
-    #expect(error?.rpcError.reason == "MalformedRecord")
+    #expect(error?.rpcError.reason == .malformedRecord)
     let harmless = try crafted(digest: sha256([1]), file: [1]) { $0.fileName = "ok.png" }
     #expect(try opener.open(harmless.record).tags.fileName == "ok.png")
   }

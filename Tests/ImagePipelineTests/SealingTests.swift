@@ -124,7 +124,7 @@ import Testing
     #expect(error?.rpcError.code == .invalidArgument)
     // Text is not an image. The other files are damaged images, which must be reported differently.
     let isText = String(validating: bytes, as: UTF8.self)?.isEmpty == false
-    #expect(error?.rpcError.reason == (isText ? "NotAnImage" : "UndecodableImage"))
+    #expect(error?.rpcError.reason == (isText ? .notAnImage : .undecodableImage))
   }
 
   @Test func errorsNameMissingKeys() throws {

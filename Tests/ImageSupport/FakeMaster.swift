@@ -176,7 +176,7 @@ public final class FakeMaster: Sendable {
     let request = try await call.receiveMessage()
     try await obstacles(MasterCloudMethods.fetchImage)
     guard let id = ImageID(request.imageID), let stored = images()[id] else {
-      throw RPCError(.notFound, "no such image", reason: "NoSuchImage")
+      throw RPCError(.noSuchImage, "no such image")
     }
     let header = FetchImageHeader(record: stored.record)
     if request.withoutImage { return try await call.send(header) }

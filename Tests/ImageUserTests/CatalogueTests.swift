@@ -130,7 +130,7 @@ extension UserFixture {
       SeriesFilter(text: "* \""), .init(since: 2, until: 1),
       .init(text: String(repeating: "a ", count: 33)),
     ] {
-      #expect(await refusalOf { _ = try await fixture.series(filter) }?.reason == "UnusableFilter")
+      #expect(await refusalOf { _ = try await fixture.series(filter) }?.reason == .unusableFilter)
     }
     await fixture.stop()
   }
@@ -258,7 +258,7 @@ extension UserFixture {
     #expect(try await fixture.found(.init(count: 9, everySeries: true, stored: first)).count == 4)
     #expect(try await fixture.found(.init(stored: .seriesUid("1.3.1"))) == ["ID-12"])
     let study = await refusalOf { _ = try await fixture.found(.init(stored: .seriesUid("1.2.1"))) }
-    #expect(study?.reason == "NoSuchSeries")
+    #expect(study?.reason == .noSuchSeries)
     await fixture.stop()
   }
 
@@ -289,7 +289,7 @@ extension UserFixture {
     fixture.master.fail(
       MasterCloudMethods.streamChanges,
       with: Array(repeating: RPCError(.unavailable, "asleep"), count: 20))
-    #expect(await refusalOf { _ = try await fixture.series() }?.reason == "CatalogueBehind")
+    #expect(await refusalOf { _ = try await fixture.series() }?.reason == .catalogueBehind)
     await fixture.stop()
   }
 }

@@ -65,7 +65,7 @@ import Testing
     #expect(gain >= 10)
     #expect(try await search().head?.key == "stain")
     for key in ["ward", "absent"] {
-      #expect(await refusalOf { _ = try await search { $0.head = key } }?.reason == "NoSuchHead")
+      #expect(await refusalOf { _ = try await search { $0.head = key } }?.reason == .noSuchHead)
     }
     fixture.master.delete(ids[0])
     #expect(try await search().head?.pictures != 60, "not even once")
@@ -130,7 +130,7 @@ import Testing
         $0.region = PictureRegion(x: x, y: y, width: side, height: side)
       }
     }
-    #expect((error?.code, error?.reason) == (.invalidArgument, "NoSuchRegion"))
+    #expect((error?.code, error?.reason) == (.invalidArgument, .noSuchRegion))
     await fixture.stop()
   }
 }

@@ -26,7 +26,7 @@ import Testing
     let id = try await fixture.store(TestImages.png())
     fixture.master.alter(id) { $0.sealed[100] ^= 1 }
     let error = await fixture.refusalOfGet(id.bytes)
-    #expect((error?.code, error?.reason) == (.dataLoss, "SealBroken"))
+    #expect((error?.code, error?.reason) == (.dataLoss, .sealBroken))
     await fixture.stop()
   }
 
@@ -37,10 +37,10 @@ import Testing
     let other = try #require(fixture.master.images()[second])
     fixture.master.alter(first) { $0 = other }
     let swapped = await fixture.refusalOfGet(first.bytes)
-    #expect((swapped?.code, swapped?.reason) == (.dataLoss, "ForeignRecord"))
+    #expect((swapped?.code, swapped?.reason) == (.dataLoss, .foreignRecord))
     fixture.master.alter(first) { $0.record.imageID = first.bytes }
     let renamed = await fixture.refusalOfGet(first.bytes)
-    #expect((renamed?.code, renamed?.reason) == (.dataLoss, "SealBroken"))
+    #expect((renamed?.code, renamed?.reason) == (.dataLoss, .sealBroken))
     await fixture.stop()
   }
 
@@ -48,11 +48,11 @@ import Testing
     let stranger = try UserFixture(keys: TestImages.keys(seed: 5))
     let id = try await stranger.store(TestImages.png())
     let wrong = await stranger.refusalOfGet(id.bytes)
-    #expect((wrong?.code, wrong?.reason) == (.failedPrecondition, "OtherKey"))
+    #expect((wrong?.code, wrong?.reason) == (.failedPrecondition, .otherKey))
     let late = try await stranger.store(
       TestImages.png(1), keys: TestImages.keys(seed: 5, imageVersions: 2))
     let missing = await stranger.refusalOfGet(late.bytes)
-    #expect((missing?.code, missing?.reason) == (.failedPrecondition, "KeyMissing"))
+    #expect((missing?.code, missing?.reason) == (.failedPrecondition, .keyMissing))
     await stranger.stop()
   }
 
@@ -70,10 +70,10 @@ import Testing
     let fixture = try UserFixture { $0.maximumImageBytes = 100 }
     #expect(await fixture.refusalOfGet([1, 2])?.code == .invalidArgument)
     let absent = await fixture.refusalOfGet(Array(repeating: 9, count: 16))
-    #expect((absent?.code, absent?.reason) == (.notFound, "NoSuchImage"))
+    #expect((absent?.code, absent?.reason) == (.notFound, .noSuchImage))
     let large = try await fixture.store(TestImages.png())
     let error = await fixture.refusalOfGet(large.bytes)
-    #expect((error?.code, error?.reason) == (.resourceExhausted, "ImageTooLarge"))
+    #expect((error?.code, error?.reason) == (.resourceExhausted, .imageTooLarge))
     await fixture.stop()
   }
 

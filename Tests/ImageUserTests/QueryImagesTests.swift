@@ -83,7 +83,7 @@ import Testing
     let plan = try await fixture.query(TestImages.png(0), withImages: false)
     let ids = try plan.map { try #require(ImageID($0.result.imageID)) }
     fixture.master.failImage(
-      ids[0], with: RPCError(.unavailable, "only 2 of 3 slaves", reason: "NotEnoughShadows"))
+      ids[0], with: RPCError(.notEnoughShadows, "only 2 of 3 slaves"))
     fixture.master.alter(ids[2]) { $0.sealed[200] ^= 1 }
     fixture.master.alter(ids[3]) { $0.record.wrappedDataKey[30] ^= 1 }
     let answers = try await fixture.query(TestImages.png(0))
@@ -134,11 +134,11 @@ import Testing
       #expect(error?.code == .invalidArgument)
     }
     let text = await refusalOf { _ = try await fixture.query(Array("no picture".utf8)) }
-    #expect((text?.code, text?.reason) == (.invalidArgument, "NotAnImage"))
+    #expect((text?.code, text?.reason) == (.invalidArgument, .notAnImage))
     let large = await refusalOf {
       _ = try await fixture.query(Array(repeating: 0, count: (4 << 20) + 1))
     }
-    #expect((large?.code, large?.reason) == (.resourceExhausted, "ImageTooLarge"))
+    #expect((large?.code, large?.reason) == (.resourceExhausted, .imageTooLarge))
     let both = await refusalOf {
       _ = try await fixture.search(TestImages.png()) {
         ($0.byCode, $0.region) = (true, PictureRegion())

@@ -84,7 +84,7 @@ import Testing
     let error = await rpcError {
       try await stranger.unary(ImageUserMethods.userStatus, Empty(), fixture.options)
     }
-    #expect(error?.reason == "OtherSite")
+    #expect(error?.reason == .otherSite)
     await fixture.stop()
   }
 

@@ -189,7 +189,7 @@ private let lastingKey = PeerKey(digest: [1], expiresAtMilliseconds: .max)
     }
     #expect(drawn.results.count { $0.preview?.samples.count == 64 * 64 } == files)
     if part == "HEAD" {
-      #expect(await browser.fixture.refusalOfGet(ids[5].bytes)?.reason == "HeadOfOtherSite")
+      #expect(await browser.fixture.refusalOfGet(ids[5].bytes)?.reason == .headOfOtherSite)
     }
     await browser.stop()
   }

@@ -82,7 +82,7 @@ final class InteropServers: Sendable {
       // The name must be a prefix of the body's digest, so that the server checks the bytes.
       guard Array(sha256(body).prefix(16)) == header.name else {
         throw RPCError(
-          .invalidArgument, "the body does not match its name", reason: "DigestMismatch")
+          .invalidArgument, "the body does not match its name", reason: .digestMismatch)
       }
       let reply = PutShadowReply(
         existed: shadows.withLock { $0.updateValue(body, forKey: header.name) } != nil)
@@ -91,7 +91,7 @@ final class InteropServers: Sendable {
     router.streaming(SlaveCloudMethods.getShadow) { call in
       let request = try await call.receiveMessage()
       guard let body = shadows.withLock({ $0[request.name] }) else {
-        throw RPCError(.notFound, "no shadow has this name", reason: "NoSuchShadow")
+        throw RPCError(.noSuchShadow, "no shadow has this name")
       }
       try await call.send(GetShadowHeader(bodyBytes: UInt64(body.count)))
       try await call.send(bulk: body)

@@ -117,7 +117,7 @@ import Testing
     sites.rules.now = sites.campaign.terms.endsAtMilliseconds
     try sites.step(.tick)
     #expect(sites.results == [0: judged])
-    #expect(sites.refusal(.resume) == "CampaignEnded")
+    #expect(sites.refusal(.resume)?.reason == .campaignEnded)
   }
 
   @Test func falseEventsAreRefusedAndRepeatedOnesWriteNothing() throws {
@@ -125,13 +125,13 @@ import Testing
     let good = try sites.consent(of: "a")
     var twice = good
     twice.members += good.members
-    #expect(sites.refusal(.consent(from: "a", twice)) == "BadConsent")
-    #expect(sites.refusal(.consent(from: "d", good)) == "BadConsent")
-    #expect(sites.refusal(.consent(from: "b", good)) == "BadSignature")
-    #expect(sites.refusal(.consent(from: "alice", good)) == "UnknownMember")
-    #expect(sites.refusal(.judge(from: "d", round: 1, objects: true)) == "UnknownMember")
-    #expect(sites.refusal(.decline(from: "a", round: 2, reason: "")) == "OtherOrder")
-    #expect(sites.refusal(.message(from: "a", round: 1, [])) == "WrongStage")
+    #expect(sites.refusal(.consent(from: "a", twice))?.reason == .badConsent)
+    #expect(sites.refusal(.consent(from: "d", good))?.reason == .badConsent)
+    #expect(sites.refusal(.consent(from: "b", good))?.reason == .badSignature)
+    #expect(sites.refusal(.consent(from: "alice", good))?.reason == .unknownMember)
+    #expect(sites.refusal(.judge(from: "d", round: 1, objects: true))?.reason == .unknownMember)
+    #expect(sites.refusal(.decline(from: "a", round: 2, reason: ""))?.reason == .otherOrder)
+    #expect(sites.refusal(.message(from: "a", round: 1, []))?.reason == .wrongStage)
     let events: [Campaign.Event] = [
       .consent(from: "a", good), .judge(from: "a", round: 1, objects: true),
       .decline(from: "a", round: 1, reason: ""), .leave("b"), .pause, .resume, .stop(by: "alice"),

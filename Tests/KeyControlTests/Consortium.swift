@@ -3,6 +3,7 @@ import Campaigns
 import Enrollment
 import Federation
 import Messages
+import RPC
 import Testing
 
 @testable import KeyControl
@@ -74,7 +75,7 @@ final class Consortium {
     return actions
   }
 
-  func refusal(_ event: Campaign.Event) -> String? { reason { try step(event) } }
+  func refusal(_ event: Campaign.Event) -> RPCError? { errorOf { try step(event) } }
 
   func consent(
     of name: String, to letters: String = "abc", in id: [UInt8] = Consortium.id

@@ -82,22 +82,22 @@ import Testing
   @Test func aStartIsCheckedAndNeverReplacesACampaign() async throws {
     let (sites, folder) = try (Consortium(), TemporaryDirectory("campaigns"))
     var present = coordinator(sites, folder.path("all"))
-    func refusal(_ terms: [UInt8], _ parameters: [UInt8]? = nil) async -> String? {
+    func refusal(_ terms: [UInt8], _ parameters: [UInt8]? = nil) async -> Reason? {
       await failure {
         try await present.start(terms: terms, parameters: parameters ?? first, by: "alice")
       }?.reason
     }
-    #expect(await refusal(Consortium.terms("../x")) == "BadTerms")
-    #expect(await refusal(Consortium.terms(), [1, 2, 3]) == "BadParameters")
-    #expect(await refusal(Consortium.terms(), ParameterBytes.encode([.nan])) == "BadParameters")
+    #expect(await refusal(Consortium.terms("../x")) == .badTerms)
+    #expect(await refusal(Consortium.terms(), [1, 2, 3]) == .badParameters)
+    #expect(await refusal(Consortium.terms(), ParameterBytes.encode([.nan])) == .badParameters)
     for name in ["trial", "b", "c", "d", "trial"] {
       #expect(await refusal(Consortium.terms(name)) == nil)
     }
-    #expect(await refusal(Consortium.terms("e")) == "TooManyCampaigns")
-    #expect(await refusal(Consortium.terms(named: "abd")) == "CampaignExists")
+    #expect(await refusal(Consortium.terms("e")) == .tooManyCampaigns)
+    #expect(await refusal(Consortium.terms(named: "abd")) == .campaignExists)
     try folder.write("all/trial/state", text: "damaged")
     present = coordinator(sites, folder.path("all"))
-    #expect(await refusal(Consortium.terms()) == "CampaignExists")
+    #expect(await refusal(Consortium.terms()) == .campaignExists)
     #expect(try await present.list().count { $0.state == .registered } == 3)
     #expect(isHalted(present))
   }
@@ -137,7 +137,7 @@ import Testing
     ]
     #expect(
       refusals.map { $0?.reason } == [
-        "BadLength", "UnknownMember", "UnknownMember", "NoResult", "NoSuchCampaign",
+        .badLength, .unknownMember, .unknownMember, .noResult, .noSuchCampaign,
       ])
     for _ in 1...FederationService.consentBurst { _ = await d.refusal(Methods.leave) }
     #expect(await d.refusal(Methods.leave)?.code == .resourceExhausted)
@@ -146,7 +146,7 @@ import Testing
       if let call = try? await d.open(Methods.upload, Channel.patient) { silent.append(call) }
       return await failure { try await d.stream(Methods.upload, huge) }?.code == .resourceExhausted
     }
-    #expect(await failure { try await a.stream(Methods.upload, huge) }?.reason == "BadLength")
+    #expect(await failure { try await a.stream(Methods.upload, huge) }?.reason == .badLength)
     for call in silent { call.cancel() }
     await kce.stop()
     #expect(try kce.audited("Consent OK", "trial") == 3)

@@ -44,9 +44,9 @@ import Testing
     #expect(try propose("act otherwise") != nil)
     #expect(try propose() == nil)
     let second = try #require(try propose())
-    #expect(reason { try sign(first, "max") } == "NoSuchDecision")
+    #expect(errorOf { try sign(first, "max") }?.reason == .noSuchDecision)
     let replayed = try rules.key("max").signature(for: first.signedBytes)
-    #expect(reason { try send(replayed, second, as: "max") } == "BadSignature")
+    #expect(errorOf { try send(replayed, second, as: "max") }?.reason == .badSignature)
   }
 
   @Test func oneOfficerCountsOnceEvenWithANewNameOrKey() throws {
@@ -63,19 +63,21 @@ import Testing
   @Test func onlyTheRegisteredKeyOfAnActiveOfficerSigns() throws {
     let decision = try #require(try propose())
     let own = try rules.key("eva").signature(for: decision.signedBytes)
-    #expect(reason { try send(own, decision, as: "max") } == "BadSignature")
+    #expect(errorOf { try send(own, decision, as: "max") }?.reason == .badSignature)
     var harmless = decision
     harmless.statement = "do nothing"
-    #expect(reason { try sign(harmless, "max") } == "BadSignature")
+    #expect(errorOf { try sign(harmless, "max") }?.reason == .badSignature)
     try rules.revoke("max")
-    for name in ["rob", "max"] { #expect(reason { try sign(decision, name) } == "NotRegistered") }
+    for name in ["rob", "max"] {
+      #expect(errorOf { try sign(decision, name) }?.reason == .notRegistered)
+    }
   }
 
   @Test func signaturesExpireAfterADay() throws {
     let decision = try propose()
     try sign(decision, "eva", "max")
     rules.now += TrustPolicy.day
-    #expect(reason { try sign(decision, "north/ida") } == "NoSuchDecision")
+    #expect(errorOf { try sign(decision, "north/ida") }?.reason == .noSuchDecision)
     #expect(try propose()?.signers == "")
   }
 

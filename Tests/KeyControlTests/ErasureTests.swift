@@ -106,7 +106,7 @@ import Testing
     try rules.admit(.imageOwner, "mo-10")
     try rules.change { try $0.order(ErasureOrder(owner: "mo-1"), Decision(), at: $1) }
     #expect(rules.contents.secrets.keys.compactMap(\.name.owner) == ["mo-10", "mo-10"])
-    #expect(reason { try rules.renew("mo-1") } == "Revoked")
-    #expect(reason { try rules.admit(.imageOwner, "mo-1") } == "NameTaken")
+    #expect(errorOf { try rules.renew("mo-1") }?.reason == .revoked)
+    #expect(errorOf { try rules.admit(.imageOwner, "mo-1") }?.reason == .nameTaken)
   }
 }

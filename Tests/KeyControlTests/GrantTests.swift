@@ -24,12 +24,12 @@ import Testing
     Set(try rules.contents.keys(for: rules.identity(name)).keys.map(\.description))
   }
 
-  private func grant(_ collection: String, to receiver: String) -> String? {
+  private func grant(_ collection: String, to receiver: String) -> RPCError? {
     let request = GrantRequest(collection: collection, receiver: receiver)
     return rules.refusal { try $0.addGrant(request, by: officer, at: $1) }
   }
 
-  private func withdraw(_ collection: String, from receiver: String) -> String? {
+  private func withdraw(_ collection: String, from receiver: String) -> RPCError? {
     let request = GrantRequest(collection: collection, receiver: receiver)
     return rules.refusal { try $0.withdrawGrant(request, by: officer, at: $1) }
   }
@@ -57,11 +57,11 @@ import Testing
   }
 
   @Test func officersGrantOnlyNamedCollectionsOfTheirSite() {
-    #expect(grant("south/mo:default", to: "north") == "OtherSite")
-    #expect(withdraw("south/mo:default", from: "north") == "OtherSite")
-    #expect(grant("default", to: "south") == "DefaultCollection")
-    #expect(grant("absent", to: "south") == "NoSuchCollection")
-    #expect(grant("trial", to: "south/mo") == "NoSuchMember")
+    #expect(grant("south/mo:default", to: "north")?.reason == .otherSite)
+    #expect(withdraw("south/mo:default", from: "north")?.reason == .otherSite)
+    #expect(grant("default", to: "south")?.reason == .defaultCollection)
+    #expect(grant("absent", to: "south")?.reason == .noSuchCollection)
+    #expect(grant("trial", to: "south/mo")?.reason == .noSuchMember)
   }
 
   @Test func rotationsCannotBlockAWithdrawal() {

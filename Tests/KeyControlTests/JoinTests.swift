@@ -69,7 +69,7 @@ import Testing
     let reply = try await channel.join(Requests.join(token, node))
     #expect(Certificate(der: reply.certificate)?.uri == node.uri)
     let error = await failure { try await channel.join(Requests.join(token, node)) }
-    #expect(error?.code == .permissionDenied && error?.reason == "BadToken")
+    #expect(error?.code == .permissionDenied && error?.reason == .badToken)
     #expect(
       try fixture.audited("Join PERMISSION_DENIED anonymous", "or was used before") == 1)
   }
@@ -107,7 +107,7 @@ import Testing
     let token = try fixture.token(.slave, "scs-1", clock: ahead)
     let channel = try fixture.stranger()
     let error = await failure { try await channel.join(Requests.join(token, node)) }
-    #expect(error?.reason == "BadToken")
+    #expect(error?.reason == .badToken)
     #expect(try fixture.audited("the token for \(node) was made while the clock was ahead") == 1)
     #expect(try fixture.configuration.tokens.sweep(clock: fixture.clock) == 0)
   }
@@ -119,7 +119,7 @@ import Testing
       let other = try Fixture.identity(role, name)
       let error = await failure { try await channel.join(Requests.join(token, other)) }
       #expect(error?.code == .permissionDenied, "\(other)")
-      #expect(error?.reason == "WrongIdentity", "\(other)")
+      #expect(error?.reason == .wrongIdentity, "\(other)")
     }
     // A refused request does not use the token up.
     _ = try await channel.join(Requests.join(token, node))
@@ -150,7 +150,7 @@ import Testing
       #expect(await failure { try await channel.join(bad) }?.code == .permissionDenied)
     }
     let limited = await failure { try await channel.join(bad) }
-    #expect(limited?.code == .resourceExhausted && limited?.reason == "TooManyFailedJoins")
+    #expect(limited?.code == .resourceExhausted && limited?.reason == .tooManyFailedJoins)
     fixture.clock.advance(seconds: 1)
     _ = try await channel.join(Requests.join(good, node))
   }
@@ -222,7 +222,7 @@ import Testing
     let first = try await load(joinFile: fixture.joinFile(in: folder))
     let (enrollment, path) = (fixture.enrollment(in: folder), folder.path("b.join"))
     let error = await failure { try await enrollment.join(fixture.joinFile(in: folder)) }
-    #expect(error?.reason == "NameTaken")
+    #expect(error?.reason == .nameTaken)
     let request = CreateTokenRequest(roles: "mcs", name: "mcs-1", lifetimeSeconds: 3600)
     _ = try fixture.configuration.makeJoinFile(request, replaces: true, path: path)
     let second = try await enrollment.join(path)

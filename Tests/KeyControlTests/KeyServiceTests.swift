@@ -146,7 +146,7 @@ import Testing
     let before = try await fixture.fetch(.imageOwner, "mo-1")
     let error = await failure { try await rotate(fixture, .identity) }
     #expect(error?.code == .failedPrecondition)
-    #expect(error?.reason == "NeverRotated")
+    #expect(error?.reason == .neverRotated)
     #expect(error?.message.contains("never rotated") == true)
     let (after, name) = (try await fixture.fetch(.imageOwner, "mo-1"), KeyName.identity(of: "mo-1"))
     #expect(after.versions(name) == [1])
@@ -181,7 +181,7 @@ import Testing
     #expect(ring.versions(.index).count == KeyStoreContents.maximumLiveVersions)
     let error = await failure { try await rotate(fixture, .image) }
     #expect(error?.code == .failedPrecondition)
-    #expect(error?.reason == "TooManyVersions")
+    #expect(error?.reason == .tooManyVersions)
     await fixture.stop()
   }
 
@@ -235,7 +235,7 @@ import Testing
     let fixture = try await Fixture(Rules(daysAgo: 5, ["scs-1": .slave]))
     let (channel, own) = (try fixture.channel(of: "scs-1"), try Fixture.identity(.slave, "scs-1"))
     var request = RenewRequest(certificateRequest: Requests.certificate(own))
-    #expect(await channel.refusal(KeyControlMethods.renew, request)?.reason == "NotRegistered")
+    #expect(await channel.refusal(KeyControlMethods.renew, request)?.reason == .notRegistered)
     request.certificateRequest = try CertificateRequest.der(
       for: Fixture.identity(.officer, "boss"), key: fixture.key(of: "scs-1"))
     let reply = try await channel.call(KeyControlMethods.renew, request)

@@ -38,12 +38,12 @@ import Testing
     try await restartWithTheOldStore()
     for _ in 0..<2 {
       let error = await failure { try await fixture.fetch(.imageOwner, "mo-1", known: owner) }
-      #expect(error?.reason == "KeyStoreBehind")
+      #expect(error?.reason == .keyStoreBehind)
     }
     // A new key with the version of a lost one would make images unreadable.
-    #expect(await failure { try await rotate(.image) }?.reason == "KeyStoreBehind")
+    #expect(await failure { try await rotate(.image) }?.reason == .keyStoreBehind)
     #expect(
-      await failure { try await fixture.fetch(.imageUser, "mu-1") }?.reason == "KeyStoreBehind")
+      await failure { try await fixture.fetch(.imageUser, "mu-1") }?.reason == .keyStoreBehind)
     // Only masters have the last key.
     _ = await failure { try await fixture.fetch(.master, "mcs-1", known: master) }
     let user = try await fixture.fetch(.imageUser, "mu-1")
@@ -64,12 +64,12 @@ import Testing
     try await restartWithTheOldStore()
     // A new master has no inventory and cannot confirm the key store.
     _ = try await fixture.fetch(.master, "mcs-9")
-    #expect(await failure { try await rotate(.image) }?.reason == "StoreNotConfirmed")
+    #expect(await failure { try await rotate(.image) }?.reason == .storeNotConfirmed)
     let error = await failure { try await fixture.fetch(.master, "mcs-1", inventory: newer) }
-    #expect(error?.reason == "KeyStoreBehind")
+    #expect(error?.reason == .keyStoreBehind)
     #expect(
-      await failure { try await fixture.fetch(.imageOwner, "mo-1") }?.reason == "KeyStoreBehind")
-    #expect(await failure { try await rotate(.image) }?.reason == "KeyStoreBehind")
+      await failure { try await fixture.fetch(.imageOwner, "mo-1") }?.reason == .keyStoreBehind)
+    #expect(await failure { try await rotate(.image) }?.reason == .keyStoreBehind)
     try await restartWithTheOldStore()
     _ = try await fixture.fetch(.master, "mcs-1", inventory: inventory)
     try await rotate(.image)
@@ -103,7 +103,7 @@ import Testing
     try await restartWithTheOldStore()
     #expect(
       await failure { try await fixture.fetch(.master, "mcs-1", inventory: newer) }?.reason
-        == "KeyStoreBehind")
+        == .keyStoreBehind)
     await fixture.stop()
     #expect(try GivenUpKeys(stateDirectory: directory).giveUp() == "image/2 of mo-1:default")
     try await fixture.restart()
@@ -122,7 +122,7 @@ import Testing
     try await confirm("mcs-9")
     try await rotate(.image)
     let error = await failure { try await fixture.fetch(.imageOwner, "mo-1", known: owner) }
-    #expect(error?.reason == "OtherKey")
+    #expect(error?.reason == .otherKey)
     // Other nodes are served.
     #expect(try await fixture.fetch(.imageUser, "mu-1").versions(.images) == [1, 2])
   }

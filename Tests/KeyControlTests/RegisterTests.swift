@@ -27,11 +27,11 @@ import Testing
 
   @Test func aNameHasOneKeyAndAKeyHasOneName() throws {
     let stolen = try rules.key("scs-1")
-    #expect(reason { try rules.admit(.slave, "scs-1") } == "NameTaken")
-    #expect(reason { try rules.admit(.reader, "scs-1") } == "NameTaken")
-    #expect(reason { try rules.admit(.slave, "scs-2", key: stolen) } == "KeyUsed")
+    #expect(errorOf { try rules.admit(.slave, "scs-1") }?.reason == .nameTaken)
+    #expect(errorOf { try rules.admit(.reader, "scs-1") }?.reason == .nameTaken)
+    #expect(errorOf { try rules.admit(.slave, "scs-2", key: stolen) }?.reason == .keyUsed)
     try rules.revoke("scs-1")
-    #expect(reason { try rules.admit(.slave, "scs-1", key: stolen) } == "KeyUsed")
+    #expect(errorOf { try rules.admit(.slave, "scs-1", key: stolen) }?.reason == .keyUsed)
     try rules.admit(.slave, "scs-1")
   }
 
@@ -40,16 +40,16 @@ import Testing
     rules.now += 40 * TrustPolicy.day
     try rules.contents.maintain(rules.policy, at: rules.now)
     #expect(rules.contents.state.revocations.isEmpty)
-    #expect(reason { try rules.renew("scs-1") } == "Revoked")
+    #expect(errorOf { try rules.renew("scs-1") }?.reason == .revoked)
   }
 
   @Test func aRenamedPersonKeepsSiteAndFormerName() throws {
     for (old, new) in [("eva", "north/eva"), ("eva", "scs-1"), ("scs-1", "scs-2")] {
-      #expect(reason { try rules.contents.rename(old, to: new) } != nil)
+      #expect(errorOf { try rules.contents.rename(old, to: new) } != nil)
     }
     _ = try rules.contents.rename("eva", to: "eve")
     #expect(try rules.renew("eva").identity?.node == "eve")
-    #expect(reason { try rules.admit(.reader, "eva") } == "NameTaken")
+    #expect(errorOf { try rules.admit(.reader, "eva") }?.reason == .nameTaken)
   }
 
   private func emergency(_ name: String, _ why: String = "stroke") throws -> Certificate {
@@ -57,15 +57,15 @@ import Testing
   }
 
   @Test func emergencyAccessLastsAnHourAndRaisesAnAlarm() throws {
-    #expect(reason { try emergency("scs-1") } == "NotRegistered")
-    #expect(reason { try emergency("eva", " ") } != nil)
+    #expect(errorOf { try emergency("scs-1") }?.reason == .notRegistered)
+    #expect(errorOf { try emergency("eva", " ") } != nil)
     for _ in 0..<3 {
       let certificate = try emergency("eva")
       #expect(certificate.identity?.roles == [.reader, .officer])
       #expect(certificate.isValid(at: rules.now + TrustPolicy.hour - 1000))
       #expect(!certificate.isValid(at: rules.now + TrustPolicy.hour))
     }
-    #expect(reason { try emergency("eva") } != nil)
+    #expect(errorOf { try emergency("eva") } != nil)
     #expect(Set(rules.contents.state.alarms.map(\.atMilliseconds)).count == 3)
     #expect(try rules.renew("eva").identity?.roles == [.officer])
   }

@@ -57,7 +57,7 @@ import Testing
       { $0.exchanges.removeFirst() }, { $0.exchanges[0].forward = 0.011 },
       { $0.exchanges[1].backward = 0.011 },
     ]
-    for flaw in flaws { #expect(publish(3, flaw) == "NotAdmitted") }
+    for flaw in flaws { #expect(publish(3, flaw)?.reason == .notAdmitted) }
     #expect(publish(3) { ($0.classes, $0.codewords) = (["a", "b", "c"], [0, 1, 2]) } == nil)
     #expect(publish(2) == nil)
     #expect(rules.contents.catalog.models.map(\.generation) == [1, 2, 3])
@@ -66,28 +66,28 @@ import Testing
 
   @Test func classesAreNotLostSilently() {
     #expect(publish(2) { ($0.classes, $0.codewords) = (["b"], [1]) } == nil)
-    #expect([activate(2), activate(2, drops: true)] == ["FewerClasses", nil])
+    #expect([activate(2), activate(2, drops: true)] == [.fewerClasses, nil])
   }
 
   @Test func aRepeatedRollbackGoesBackOnce() {
     #expect(
       [publish(2), publish(3), activate(2), activate(3), activate(3)].allSatisfy { $0 == nil })
-    #expect([rollBack(2), rollBack(3), rollBack(3)] == ["NotCurrent", nil, nil])
+    #expect([rollBack(2), rollBack(3), rollBack(3)] == [.notCurrent, nil, nil])
     #expect(rules.contents.catalog.current?.generation == 2)
-    #expect([rollBack(2), rollBack(1), activate(9)] == [nil, "NoPreviousModel", "UnknownModel"])
+    #expect([rollBack(2), rollBack(1), activate(9)] == [nil, .noPreviousModel, .unknownModel])
   }
 
   @Test func aSpaceIsRetiredWhenNobodyNeedsIt() {
     #expect(publish(2) { $0.codeSpace = "new" } == nil)
-    #expect(publish(3) { $0.codeSpace = "third" } == "TooManySpaces")
-    #expect([retire("old", nil, force: true), activate(2)] == ["SpaceIsCurrent", nil])
+    #expect(publish(3) { $0.codeSpace = "third" }?.reason == .tooManySpaces)
+    #expect([retire("old", nil, force: true), activate(2)] == [.spaceIsCurrent, nil])
     let reports: [ModelReport?] = [
       nil, ModelReport(codeSpace: "old", isCounted: true), ModelReport(codeSpace: "new"),
       ModelReport(codeSpace: "new", isCounted: true, imagesWithoutCode: 1),
     ]
-    for report in reports { #expect(retire("old", report) == "SpaceInUse") }
+    for report in reports { #expect(retire("old", report)?.reason == .spaceInUse) }
     #expect(retire("old", ModelReport(codeSpace: "new", isCounted: true)) == nil)
-    #expect([rollBack(2), activate(1)] == ["NoPreviousModel", "SpaceRetired"])
+    #expect([rollBack(2), activate(1)] == [.noPreviousModel, .spaceRetired])
     #expect(publish(3) { $0.codeSpace = "third" } == nil)
     #expect(retire("third", nil, force: true) == nil)
     #expect(rules.contents.codeSpaces(beside: ["new", "own"]) == ["new", "own", "third", "old"])
@@ -122,7 +122,7 @@ import Testing
     let (method, request) = (
       ModelRegistryMethods.activateModel, ActivateModelRequest(version: version(1))
     )
-    #expect(await alice.refusal(method, request)?.reason == "ModelFileLost")
+    #expect(await alice.refusal(method, request)?.reason == .modelFileLost)
     #expect(await send(2, json) == .invalidArgument)
     #expect(await send(1, Array(repeating: UInt8(ascii: "["), count: 100_000)) == .invalidArgument)
     #expect(await send(1, json) == nil)

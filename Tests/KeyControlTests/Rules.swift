@@ -55,20 +55,19 @@ final class Rules {
 
   func revoke(_ name: String) throws { try change { try $0.revoke(name, by: "test", at: $1) } }
 
-  /// The reason or else the status of a refused change; nil if it was made.
-  func refusal(_ body: (inout KeyStoreContents, UInt64) throws -> Any) -> String? {
-    reason { try change(body) }
+  /// Nil if the change was made.
+  func refusal(_ body: (inout KeyStoreContents, UInt64) throws -> Any) -> RPCError? {
+    errorOf { try change(body) }
   }
 }
 
-/// The reason or else the status of an error; nil if there is none.
-func reason(_ body: () throws -> Any) -> String? {
+/// Nil if the body succeeds.
+func errorOf(_ body: () throws -> Any) -> RPCError? {
   do {
     _ = try body()
     return nil
   } catch {
-    let error = RPCError(answering: error)
-    return error.reason.isEmpty ? "\(error.code)" : error.reason
+    return RPCError(answering: error)
   }
 }
 

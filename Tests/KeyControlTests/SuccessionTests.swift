@@ -50,7 +50,8 @@ import Testing
   @Test func aMemberThatKnowsOnlyThePredecessorRenews() async throws {
     let rules = try Rules(daysAgo: 60, ["mcs-1": .master])
     try rules.change { try $0.addAuthority(usedFrom: $1 + TrustPolicy.day, at: $1) }
-    #expect(rules.refusal { try $0.addAuthority(usedFrom: $1, at: $1) } == "SuccessionPending")
+    #expect(
+      rules.refusal { try $0.addAuthority(usedFrom: $1, at: $1) }?.reason == .successionPending)
     try rules.contents.maintain(rules.policy, at: rules.now + 59 * TrustPolicy.day)
     #expect(rules.contents.secrets[KeyID(.authority, 1)] == nil)
     let (fixture, folder) = (try await Fixture(rules), try TemporaryDirectory())

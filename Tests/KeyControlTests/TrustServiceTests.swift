@@ -55,7 +55,7 @@ import Testing
     for roles in ["mcs", "witness", "operator", "reader,officer", "mo", "mu", "scs", "auditor"] {
       errors.append(await eva.refusal(TrustMethods.createToken, token(roles, "new")))
     }
-    #expect(errors.map { $0?.reason } == Array(repeating: "SignaturesNeeded", count: 12))
+    #expect(errors.map { $0?.reason } == Array(repeating: .signaturesNeeded, count: 12))
     #expect(try fixture.contents().state.revocations.isEmpty)
     try await decide(TrustMethods.createToken, token("mcs", "new"))
     #expect(try fixture.configuration.tokens.sweep(clock: fixture.clock) == 1)
@@ -66,7 +66,7 @@ import Testing
       TrustMethods.createToken, token("reader", "spy"))
     try await decide(TrustMethods.revokeMember, MemberRequest(name: "ida"))
     let request = Requests.join(SecretBytes(made.token), try Fixture.identity(.reader, "spy"))
-    #expect(await failure { try await fixture.stranger().join(request) }?.reason == "BadToken")
+    #expect(await failure { try await fixture.stranger().join(request) }?.reason == .badToken)
   }
 
   @Test func aThiefWhoRenewedIsLockedOutAndTheNameGetsANewKey() async throws {
@@ -87,7 +87,7 @@ import Testing
     let request = RenewRequest(
       certificateRequest: CertificateRequest.der(for: node, key: try fixture.key(of: "mu-1")))
     let error = try await fixture.stranger().refusal(KeyControlMethods.renew, request)
-    #expect(error?.reason == "Revoked")
+    #expect(error?.reason == .revoked)
   }
 
   @Test func onlyAVoterReportsForTheLogAndReplacedVotersAreRevoked() async throws {
@@ -111,13 +111,13 @@ import Testing
       try await lead("mcs-1", LeaderReport(voters: ["mcs-1"], usage: [usage]))
     }
     let current = await eva.refusal(retire, KeysRequest(kind: .index, version: 2))
-    #expect(current?.reason == "KeyIsCurrent")
+    #expect(current?.reason == .keyIsCurrent)
     #expect(await eva.refusal(retire, request)?.code == .unavailable)
     try await count(0)
-    #expect(await eva.refusal(retire, request)?.reason == "KeyInUse", "it is not closed")
+    #expect(await eva.refusal(retire, request)?.reason == .keyInUse, "it is not closed")
     try await eva.call(KeyControlMethods.rewrapKeys)
     try await count(3)
-    #expect(await eva.refusal(retire, request)?.reason == "KeyInUse")
+    #expect(await eva.refusal(retire, request)?.reason == .keyInUse)
     try await count(0)
     let backup = try fixture.folder.read("state/key-store")
     try await decide(retire, request)

@@ -242,7 +242,7 @@ struct ChangingState {
         }
       }
     }
-    #expect(error?.code == .unavailable && error?.reason == "ChangesForgotten")
+    #expect(error?.code == .unavailable && error?.reason == .changesForgotten)
     #expect(!reader.position.listedThrough.isEmpty)
     try await reader.read(changing.state)
     #expect(reader.restarts == 2 && reader.images == changing.images)
@@ -288,7 +288,7 @@ struct ChangingState {
     let error = await #expect(throws: RPCError.self) {
       try await reader.read(follower, mayBeBehind: true)
     }
-    #expect(error?.code == .unavailable && error?.reason == "Behind")
+    #expect(error?.code == .unavailable && error?.reason == .behind)
     #expect(reader.images == leader.images && reader.restarts == 1)
   }
 

@@ -23,7 +23,7 @@ import Testing
     try await harness.master.storeInventory()
   }
 
-  private func reseal(_ request: ResealImageRequest) async -> String? {
+  private func reseal(_ request: ResealImageRequest) async -> Reason? {
     await rpcError { try await harness.owner.ask(MasterCloudMethods.resealImage, request) }?.reason
   }
 
@@ -61,15 +61,15 @@ import Testing
   func aClosedKeyRefusesNewRecordsAndLosesResealedOnes(key: KeyName) async throws {
     var image = try await harness.store(TestImage(1))
     try await publish(.master(versions: 2, closed: [key]))
-    #expect(await rpcError { try await harness.store(TestImage(2)) }?.reason == "KeyClosed")
-    #expect(await reseal(image.resealing()) == "KeyClosed")
+    #expect(await rpcError { try await harness.store(TestImage(2)) }?.reason == .keyClosed)
+    #expect(await reseal(image.resealing()) == .keyClosed)
     #expect(await usage() == [1])
     let request = image.resealing {
       $0.imageKeyVersion = 2
       $0.pictures[0].codes[0].indexKeyVersion = 2
     }
     for _ in 0..<2 { #expect(await reseal(request) == nil) }
-    #expect(await reseal(image.resealing()) == "RecordChanged")
+    #expect(await reseal(image.resealing()) == .recordChanged)
     #expect(await usage() == [0])
     #expect(try await !harness.user.paths(to: image).contains(.search))
     image.record = try #require(request.record)

@@ -31,7 +31,7 @@ import Testing
     #expect(
       try await harness.master.purge(through: 0).map { $0.contains("recovery.old") } == [true])
     try harness.directory.write(MasterService.backupFile, [1])
-    #expect(await rpcError { try await harness.master.purge(through: 0) }?.reason == "NotPurged")
+    #expect(await rpcError { try await harness.master.purge(through: 0) }?.reason == .notPurged)
   }
 
   /// With `secure_delete` alone, some of the deleted rows stay in the file.

@@ -70,7 +70,7 @@ import Testing
     let other = try harness.channel(.imageOwner, "mo-2")
     // "Already stored" would be wrong, because the other owner's file is not stored.
     let error = await rpcError { try await image.put(on: other) }
-    #expect(error?.code == .alreadyExists && error?.reason == "IDTaken")
+    #expect(error?.code == .alreadyExists && error?.reason == .idTaken)
     let request = HasImagesRequest(imageIDs: [image.record.imageID])
     let reply = try await other.unary(
       MasterCloudMethods.hasImages, request, CallOptions(timeout: .seconds(30)))
@@ -106,7 +106,7 @@ import Testing
       slaves: 4, sharing: Sharing(threshold: 3, shadowCount: 4))
     await harness.slaves[0].kill()
     let error = await rpcError { try await TestImage(seed: 1, bytes: 1000).put(on: harness.owner) }
-    #expect(error?.code == .unavailable && error?.reason == "NotEnoughSlaves")
+    #expect(error?.code == .unavailable && error?.reason == .notEnoughSlaves)
     #expect(try await harness.status().images == 0)
   }
 
@@ -120,7 +120,7 @@ import Testing
     }
     await harness.slaves[2].kill()
     let error = await rpcError { try await fetch(image.record.imageID, on: harness.user) }
-    #expect(error?.reason == "NotEnoughShadows")
+    #expect(error?.reason == .notEnoughShadows)
     // The slaves may come back, so the image is not lost.
     #expect(error?.code == .unavailable)
   }
@@ -258,7 +258,7 @@ import Testing
     let wrong = KeyRing.master(seed: 8)
     let again = try await harness.restart(keys: .unchanging(wrong))
     let error = await rpcError { try await fetch(image.record.imageID, on: again.user) }
-    #expect(error?.code == .dataLoss && error?.reason == "ThresholdUnreadable")
+    #expect(error?.code == .dataLoss && error?.reason == .thresholdUnreadable)
   }
 
   @Test func invalidRecordsAreRefused() async throws {

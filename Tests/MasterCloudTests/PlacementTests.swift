@@ -1,4 +1,5 @@
 import Base
+import Messages
 import RPC
 import Shadows
 import TestSupport
@@ -219,7 +220,7 @@ import Testing
   }
 
   @Test func impossiblePlacementsAreRefusedWithTheReason() {
-    func refusal(_ policy: PlacementPolicy, _ slaves: [SlaveSnapshot]) -> String? {
+    func refusal(_ policy: PlacementPolicy, _ slaves: [SlaveSnapshot]) -> Reason? {
       do throws(RPCError) {
         _ = try policy.placesForNewImage(on: slaves, entropy: SystemEntropy())
         return nil
@@ -229,11 +230,11 @@ import Testing
     }
     let fixed = Sharing(threshold: 2, shadowCount: 4)
     let slaves = Self.slaves(zones: [4, 1])
-    #expect(refusal(Self.policy(), Array(slaves.prefix(2))) == "NotEnoughSlaves")
-    #expect(refusal(Self.policy(sharing: fixed), Array(slaves.prefix(3))) == "NotEnoughSlaves")
+    #expect(refusal(Self.policy(), Array(slaves.prefix(2))) == .notEnoughSlaves)
+    #expect(refusal(Self.policy(sharing: fixed), Array(slaves.prefix(3))) == .notEnoughSlaves)
     #expect(refusal(Self.policy(sharing: fixed), slaves) == nil)
-    #expect(refusal(Self.policy(surviving: .zone, sharing: fixed), slaves) == "NotEnoughDomains")
-    #expect(refusal(Self.policy(surviving: .zone), slaves) == "NotEnoughDomains")
+    #expect(refusal(Self.policy(surviving: .zone, sharing: fixed), slaves) == .notEnoughDomains)
+    #expect(refusal(Self.policy(surviving: .zone), slaves) == .notEnoughDomains)
   }
 
   @Test func slavesThatFailedRecentlyAreUsedOnlyIfTheOthersAreTooFew() throws {

@@ -119,7 +119,7 @@ import Testing
   {
     let commit = try await begin(Self.record(1))
     try await apply(cause < 3 ? Self.closing(Self.keys[cause]) : .setWithheld(Self.withholding))
-    #expect(try await apply(commit).reason == (cause < 3 ? "KeyClosed" : "PatientWithheld"))
+    #expect(try await apply(commit).reason == (cause < 3 ? .keyClosed : .patientWithheld))
     #expect(try await state.counts() == StateCounts(pendingDeletions: 1))
   }
 

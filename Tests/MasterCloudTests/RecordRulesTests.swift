@@ -27,7 +27,7 @@ import Testing
     var other = fingerprint
     other[0] ^= 1
     let error = refusal(version: 2, fingerprint: other)
-    #expect(error?.code == .failedPrecondition && error?.reason == "OtherKey")
+    #expect(error?.code == .failedPrecondition && error?.reason == .otherKey)
     #expect(refusal(version: 2, fingerprint: fingerprint) == nil)
   }
 

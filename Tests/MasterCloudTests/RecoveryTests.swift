@@ -156,7 +156,7 @@ private let moves = [
       try MasterRecovery(
         directory: harness.directory.path, cluster: harness.authority.cluster, node: "mcs-1")
     }
-    #expect(error?.reason == "InUse")
+    #expect(error?.reason == .inUse)
     await harness.stopAll()
   }
 
@@ -167,7 +167,7 @@ private let moves = [
       ConsensusMethods.exchange, CallOptions(timeout: .seconds(30)))
     try await call.sendLast(RaftMessages(from: "mcs-9", to: "mcs-1", logIdentity: 77))
     let error = await rpcError { try await call.receiveOnly() }
-    #expect(error?.reason == "OtherLog")
+    #expect(error?.reason == .otherLog)
     await harness.stopAll()
   }
 

@@ -47,7 +47,7 @@ import Testing
         try $0.instanceRefusal(of: record, replacing: record.imageID)?.reason,
       ]
     }
-    #expect(reasons == ["InstanceErased", nil])
+    #expect(reasons == [.instanceErased, nil])
   }
 
   @Test func aRemovedImageIsInvisibleOnEveryPathUntilItIsRestored() async throws {
@@ -84,7 +84,7 @@ import Testing
 
   @Test func anUploadCannotReplaceARestorableImageEvenIfItsSlavesAreAway() async throws {
     #expect(try await harness.owner.delete(image.removal))
-    #expect(await rpcError { try await harness.store(replacement) }?.reason == "ImageRemoved")
+    #expect(await rpcError { try await harness.store(replacement) }?.reason == .imageRemoved)
     for slave in harness.slaves { await slave.kill() }
     #expect(await rpcError { try await harness.store(replacement) }?.code == .unavailable)
     #expect(try await harness.master.state.counts().removedImages == 1)
@@ -96,7 +96,7 @@ import Testing
     #expect(try await harness.owner.delete(image.removal))
     let late = try await harness.restart(
       keys: KeySource(.master()) { _ in .master(versions: 2) }, background: false)
-    #expect(await rpcError { try await late.store(replacement) }?.reason == "ImageRemoved")
+    #expect(await rpcError { try await late.store(replacement) }?.reason == .imageRemoved)
     let lost = try await late.restart(keys: .unchanging(.master()), background: false)
     #expect(try await lost.returns(lost.store(replacement)))
   }
@@ -130,7 +130,7 @@ import Testing
 
   @Test func anOwnerCannotRemoveRestoreResealOrListTheImageOfAnother() async throws {
     let stranger = try harness.channel(.imageOwner, "mo-2")
-    #expect(await rpcError { try await stranger.delete(image.removal) }?.reason == "NotOwner")
+    #expect(await rpcError { try await stranger.delete(image.removal) }?.reason == .notOwner)
     #expect(try await harness.owner.delete(image.removal))
     let reseal = image.resealing { $0.owner = "mo-1" }
     let refusals = await [
@@ -138,7 +138,7 @@ import Testing
       rpcError { try await stranger.ask(MasterCloudMethods.resealImage, reseal) },
       rpcError { try await replacement.put(on: stranger) },
     ]
-    #expect(refusals.map { $0?.reason } == ["NotOwner", "NoSuchImage", "IDTaken"])
+    #expect(refusals.map { $0?.reason } == [.notOwner, .noSuchImage, .idTaken])
     let token = [UInt8](repeating: 7, count: 16)
     var other = TestImage(2)
     other.record.patientToken = token

@@ -49,9 +49,9 @@ import Testing
     let old = try await restored.restartWithTheCopy()
     let person = try old.channel(.operator, "alice")
     let id = restored.first.record.imageID
-    #expect(await rpcError { try await fetch(id, on: old.user) }?.reason == "StateOutdated")
+    #expect(await rpcError { try await fetch(id, on: old.user) }?.reason == .stateOutdated)
     let refused = await rpcError { try await restored.second.put(on: old.owner) }
-    #expect(refused?.reason == "StateOutdated")
+    #expect(refused?.reason == .stateOutdated)
     #expect(try await Self.alarm(old).contains("restored from an older copy"))
 
     _ = try await person.unary(MasterCloudMethods.acceptState, Empty(), Self.options)
@@ -76,7 +76,7 @@ import Testing
     let error = await rpcError {
       try await person.unary(MasterCloudMethods.acceptState, Empty(), Self.options)
     }
-    #expect(error?.reason == "NothingToAccept")
+    #expect(error?.reason == .nothingToAccept)
   }
 
   /// Most slaves have marks that no master ever sent.

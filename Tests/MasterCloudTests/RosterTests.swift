@@ -41,7 +41,7 @@ import Testing
   @Test func aSlaveIsAddedOnlyIfItAnswersUnderItsName() async throws {
     let harness = try await MasterHarness(slaves: 3)
     let taken = harness.slaves[0].address.entry.address
-    #expect(await add(.init(node: "scs-4", address: taken), to: harness)?.reason == "CannotJoin")
+    #expect(await add(.init(node: "scs-4", address: taken), to: harness)?.reason == .cannotJoin)
     #expect(await add(.init(node: "scs-4", address: "x"), to: harness)?.code == .invalidArgument)
     #expect(try await harness.status().slaves.count == 3)
   }

@@ -113,7 +113,7 @@ import Testing
     #expect(reader.messages == 4)
     reader.position.index = .max
     let behind = await rpcError { try await stream(&reader, on: harness.user, maximumAge: 60_000) }
-    #expect(behind?.reason == "Behind")
+    #expect(behind?.reason == .behind)
     try await stream(&reader, on: harness.user)
     #expect(reader.restarts == 2 && reader.images.count == 3)
     let refused = await rpcError { try await stream(&reader, on: harness.owner) }
@@ -133,13 +133,13 @@ import Testing
       change(&image.record)
       return await rpcError { [image] in try await image.put(on: harness.owner) }
     }
-    let changes: [(String, (inout ImageRecord) -> Void)] = [
-      ("UnknownCodeSpace", { $0.pictures[0].codes[0].codeSpace = "eyes-2" }),
-      ("UnknownKeyVersion", { $0.pictures[0].codes[0].indexKeyVersion = 2 }),
-      ("UnknownKeyVersion", { $0.imageKeyVersion = 0 }),
-      ("UnknownKeyVersion", { $0.collection = "invented" }),
-      ("UnknownKeyVersion", { $0.imageKeyVersion = .max }),
-      ("UnknownKeyVersion", { $0.pictures[0].sealedDescriptor[4] = 9 }),
+    let changes: [(Reason, (inout ImageRecord) -> Void)] = [
+      (.unknownCodeSpace, { $0.pictures[0].codes[0].codeSpace = "eyes-2" }),
+      (.unknownKeyVersion, { $0.pictures[0].codes[0].indexKeyVersion = 2 }),
+      (.unknownKeyVersion, { $0.imageKeyVersion = 0 }),
+      (.unknownKeyVersion, { $0.collection = "invented" }),
+      (.unknownKeyVersion, { $0.imageKeyVersion = .max }),
+      (.unknownKeyVersion, { $0.pictures[0].sealedDescriptor[4] = 9 }),
     ]
     for (reason, change) in changes {
       let error = await put(change)
@@ -162,7 +162,7 @@ import Testing
     let request = SearchImagesRequest(codes: [MaskedCode(test: 0, codeSpace: "feet-3")], count: 1)
     let call = try await harness.user.open(MasterCloudMethods.searchImages, Self.options)
     try await call.sendLast(request)
-    #expect(await rpcError { try await call.receiveMessage() }?.reason == "UnknownCodeSpace")
+    #expect(await rpcError { try await call.receiveMessage() }?.reason == .unknownCodeSpace)
   }
 
   /// Of two masters, one already has the new key after a rotation. The other must read what it

@@ -64,7 +64,7 @@ extension TestImage {
     let (own, foreign) = (try await harness.store(TestImage(1)), TestImage(2))
     _ = try await foreign.put(on: harness.channel(.imageOwner, "mo-2"))
     let refusal = await rpcError { try await skipped(own.recoding(new), foreign.recoding(new)) }
-    #expect(refusal?.reason == "NotOwner")
+    #expect(refusal?.reason == .notOwner)
     #expect(try await found([new]).isEmpty)
     #expect(try await fetch(own.id, on: harness.owner).bytes == own.sealed)
     #expect(await rpcError { try await fetch(foreign.id, on: harness.owner) }?.code == .notFound)
@@ -84,12 +84,12 @@ extension TestImage {
     for image in [otherKey, otherFrame] { #expect(try await skipped(image) == 1) }
     #expect(await rpcError { try await skipped(otherKey, otherFrame) }?.code == .invalidArgument)
     let unknown = images[0].recoding(MaskedCode(test: 0, codeSpace: "unknown"))
-    #expect(await rpcError { try await skipped(unknown) }?.reason == "UnknownCodeSpace")
+    #expect(await rpcError { try await skipped(unknown) }?.reason == .unknownCodeSpace)
     #expect(try await skipped(images[0].recoding(new)) == 0)
     let late = await rpcError {
       try await harness.owner.ask(MasterCloudMethods.resealImage, images[0].resealing())
     }
-    #expect(late?.reason == "RecordChanged")
+    #expect(late?.reason == .recordChanged)
     #expect(try await found([new]) == [images[0].id])
   }
 

@@ -97,14 +97,14 @@ extension RepairTests {
         try await channel.unary(MasterCloudMethods.removeSlave, request, options)
       }
     }
-    #expect(await remove()?.reason == "SlaveInUse")
+    #expect(await remove()?.reason == .slaveInUse)
     await harness.slaves[0].kill()
     await harness.master.pollSlaves()
     // The slave may only be restarting.
-    #expect(await remove()?.reason == "SlaveInUse")
+    #expect(await remove()?.reason == .slaveInUse)
     try await Self.set("scs-1", .lost, on: harness)
     await harness.master.pollSlaves()
-    #expect(await remove()?.reason == "SlaveInUse")
+    #expect(await remove()?.reason == .slaveInUse)
     await harness.repairRound()
     #expect(try await !harness.master.state.garbage(on: "scs-1", limit: 10).isEmpty)
     // Garbage on a lost slave does not count as a pending deletion.
@@ -211,7 +211,7 @@ extension RepairTests {
     let error = await rpcError {
       try await TestImage(seed: 77, bytes: 100).put(on: owner)
     }
-    #expect(error?.reason == "NotEnoughSlaves")
+    #expect(error?.reason == .notEnoughSlaves)
     // Repair may use half of the reserve, new images none of it.
     await all[4].slave.kill()
     await harness.master.pollSlaves()
@@ -226,7 +226,7 @@ extension RepairTests {
         ShadowBody([1]), named: [UInt8](repeating: 8, count: 16), to: "scs-4",
         CallOptions(timeout: .seconds(60)))
     }
-    #expect(refusal?.reason == "DiskNearlyFull")
+    #expect(refusal?.reason == .diskNearlyFull)
     await harness.stopAll()
   }
 
@@ -287,7 +287,7 @@ extension RepairTests {
     let error = await rpcError {
       try await TestImage(seed: 99, bytes: 100).put(on: owner)
     }
-    #expect(error?.reason == "NotEnoughDomains", "\(String(describing: error))")
+    #expect(error?.reason == .notEnoughDomains, "\(String(describing: error))")
     await harness.stopAll()
   }
 }

@@ -70,7 +70,7 @@ import Testing
     let abort = AbortMove(imageID: stored.id, epoch: 1, index: 1, name: Stored.name(11))
     let outcome = try await stored.apply(.abortMove(abort))
     #expect(outcome.status == 0)
-    #expect(try await stored.begin(1, from: 1, to: "scs-3", as: 11).reason == "MoveSwept")
+    #expect(try await stored.begin(1, from: 1, to: "scs-3", as: 11).reason == .moveSwept)
     #expect(try await stored.state.pendingMoves().isEmpty)
     #expect(try await stored.begin(1, from: 1, to: "scs-3", as: 12).status == 0)
   }
@@ -102,9 +102,9 @@ import Testing
     #expect(try await stored.state.pendingMoves().isEmpty)
     #expect(try await stored.state.image(stored.id)?.placements[0].tag.first == 7)
     // A second commit has no effect.
-    #expect(try await stored.commit(1, as: 11).reason == "MoveSwept")
+    #expect(try await stored.commit(1, as: 11).reason == .moveSwept)
     // The shadow no longer has its old name.
-    #expect(try await stored.begin(1, from: 1, to: "scs-4", as: 12).reason == "ShadowMoved")
+    #expect(try await stored.begin(1, from: 1, to: "scs-4", as: 12).reason == .shadowMoved)
   }
 
   /// With two commands, the sweep could delete the shadow after a crash between them.
@@ -123,22 +123,22 @@ import Testing
     (adoption.oldName, adoption.slave, adoption.name) = (
       Stored.name(11), "scs-2", Stored.name(12)
     )
-    #expect(try await stored.apply(.beginMove(adoption)).reason == "SlaveTaken")
+    #expect(try await stored.apply(.beginMove(adoption)).reason == .slaveTaken)
   }
 
   @Test func aSlaveNeverGetsTwoShadowsOfAnImage() async throws {
     var stored = try await Stored()
-    #expect(try await stored.begin(1, from: 1, to: "scs-2", as: 11).reason == "SlaveTaken")
+    #expect(try await stored.begin(1, from: 1, to: "scs-2", as: 11).reason == .slaveTaken)
     #expect(try await stored.begin(1, from: 1, to: "scs-3", as: 11).status == 0)
     // The slave is about to get shadow 1.
-    #expect(try await stored.begin(2, from: 2, to: "scs-3", as: 12).reason == "SlaveTaken")
+    #expect(try await stored.begin(2, from: 2, to: "scs-3", as: 12).reason == .slaveTaken)
     // A bad shadow may be replaced on its own slave.
     #expect(try await stored.begin(1, from: 1, to: "scs-1", as: 13).status == 0)
     // The second move aborted the first one.
-    #expect(try await stored.commit(1, as: 11).reason == "MoveSwept")
+    #expect(try await stored.commit(1, as: 11).reason == .moveSwept)
     #expect(try await stored.state.garbage(on: "scs-3", limit: 9) == [Stored.name(11)])
     // The aborted move may have written to scs-3. Until the sweep, no other shadow may go there.
-    #expect(try await stored.begin(2, from: 2, to: "scs-3", as: 14).reason == "SlaveTaken")
+    #expect(try await stored.begin(2, from: 2, to: "scs-3", as: 14).reason == .slaveTaken)
     #expect(
       try await stored.state.garbage(of: stored.id, epoch: 1).map { "\($0.slave)/\($0.index)" }
         == ["scs-3/1"])
@@ -155,8 +155,8 @@ import Testing
     #expect(try await stored.apply(.eraseImage(EraseImage(imageID: stored.id))).existed)
     #expect(try await stored.state.pendingMoves().isEmpty)
     #expect(try await stored.state.garbage(on: "scs-3", limit: 9) == [Stored.name(11)])
-    #expect(try await stored.commit(1, as: 11).reason == "MoveSwept")
-    #expect(try await stored.begin(1, from: 1, to: "scs-3", as: 12).reason == "NoSuchImage")
+    #expect(try await stored.commit(1, as: 11).reason == .moveSwept)
+    #expect(try await stored.begin(1, from: 1, to: "scs-3", as: 12).reason == .noSuchImage)
     #expect(try await stored.state.counts().shadows == 0)
   }
 
@@ -165,7 +165,7 @@ import Testing
     for condition in [SlaveCondition.draining, .lost] {
       let set = SetSlaveCondition(slave: "scs-3", condition: condition)
       _ = try await stored.apply(.setSlaveCondition(set))
-      #expect(try await stored.begin(1, from: 1, to: "scs-3", as: 11).reason == "SlaveNotActive")
+      #expect(try await stored.begin(1, from: 1, to: "scs-3", as: 11).reason == .slaveNotActive)
     }
     let set = SetSlaveCondition(slave: "scs-3", condition: .active)
     _ = try await stored.apply(.setSlaveCondition(set))
@@ -184,10 +184,10 @@ import Testing
       return try await stored.apply(.beginUpload(begin))
     }
     // 100 bytes are stored. Pending uploads count too.
-    #expect(try await begin(20, 151).reason == "QuotaExceeded")
+    #expect(try await begin(20, 151).reason == .quotaExceeded)
     #expect(try await begin(21, 150).status == 0)
-    #expect(try await begin(22, 1).reason == "QuotaExceeded")
-    #expect(try await begin(23, UInt64.max).reason == "QuotaExceeded")
+    #expect(try await begin(22, 1).reason == .quotaExceeded)
+    #expect(try await begin(23, UInt64.max).reason == .quotaExceeded)
     #expect(try await begin(24, 1 << 40, owner: "mo-2").status == 0)
     let abort = AbortUpload(imageID: [UInt8](repeating: 21, count: 16), epoch: 1)
     _ = try await stored.apply(.abortUpload(abort))
@@ -205,7 +205,7 @@ import Testing
     quota.maximumImages = 4
     _ = try await stored.apply(.setQuota(quota))
     #expect(try await begin(26, 0).status == 0)
-    #expect(try await begin(27, 0).reason == "QuotaExceeded")
+    #expect(try await begin(27, 0).reason == .quotaExceeded)
   }
 
   @Test func shadowsOfASlaveAreListedInPages() async throws {

@@ -39,7 +39,7 @@ extension Channel {
     for path in ReadPath.allCases {
       do {
         if try await ids(on: path, image).contains(image.id) { paths.append(path) }
-      } catch let error as RPCError where error.reason == "NoSuchImage" {}
+      } catch let error as RPCError where error.reason == .noSuchImage {}
     }
     return paths
   }

@@ -228,7 +228,7 @@ import Testing
     try await call.send(RaftMessages(from: "mcs-2", to: "mcs-1"))
     try await call.sendLast(RaftMessages(from: "mcs-2", to: "mcs-1", logIdentity: 77))
     let error = await rpcError { try await call.receiveOnly() }
-    #expect(error?.reason == "OtherLog")
+    #expect(error?.reason == .otherLog)
     channel.close()
     await voter.stop()
   }
@@ -319,7 +319,7 @@ import Testing
     let refusal = await rpcError {
       try await follower.readBarrier(noOlderThan: 100)
     }
-    #expect(refusal?.reason == "TooStale")
+    #expect(refusal?.reason == .tooStale)
     try await follower.readBarrier(noOlderThan: 3_600_000)
     #expect(try await states[1 - leading].counts().images == 1)
     await voters[1 - leading].stop()

@@ -154,7 +154,7 @@ import Testing
     let generator = try #require(productsFolder()) + "/wiregen"
     let swift = scratch.path("swift")
     try FileManager.default.createDirectory(atPath: swift, withIntermediateDirectories: true)
-    try await run(generator, [swift])
+    try await run(generator, [root.path + "/Protos/reasons.md", swift])
     let committed = root.appendingPathComponent("Sources/Messages/Generated").path
     #expect(try files(swift) == files(committed))
     for name in try files(swift) {

@@ -158,7 +158,7 @@ import Testing
     served.withLock { $0.models[forged] = (reply, file) }
     activate([first, forged])
     let follower = try await start()
-    #expect(await rpcError { try await follower.accept(forged) }?.reason == "InvalidModel")
+    #expect(await rpcError { try await follower.accept(forged) }?.reason == .invalidModel)
     await follower.follow()
     #expect(follower.models.set.all.allSatisfy { $0.version == first })
     #expect(follower.report.problem.contains("refused"))

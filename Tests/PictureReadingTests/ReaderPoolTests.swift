@@ -58,7 +58,7 @@ import Testing
   @Test func killedReadersAreNoVerdict() async throws {
     let reader = try await TakenOverReader("raise(SIGKILL)", readers: 2)
     let pool = reader.pool()
-    #expect(await rpcError { try await pool.read(hostile, job, for: nil) }?.reason == "ReaderLost")
+    #expect(await rpcError { try await pool.read(hostile, job, for: nil) }?.reason == .readerLost)
     #expect(try await pool.read(hostile, job, for: nil).failure == nil)
     kill(try #require(reader.pids.last), SIGKILL)
     await TestSupport.eventually { reader.states == ["Z"] }
@@ -93,7 +93,7 @@ import Testing
   @Test func aMissingProgramIsNamed() async {
     let pool = ReaderPool(program: "/nowhere/reader", workers: 1, logger: CapturedLog().logger)
     let error = await rpcError { try await pool.read(honest, job, for: nil) }
-    #expect(error?.reason == "NoReader" && error?.message.contains("/nowhere/reader") == true)
+    #expect(error?.reason == .noReader && error?.message.contains("/nowhere/reader") == true)
   }
 
   @Test func falseRepliesAreRefused() throws {

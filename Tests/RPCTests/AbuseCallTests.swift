@@ -24,7 +24,7 @@ import Testing
     let received = try #require(try peer.goAway())
     #expect(received.status == StatusCode.resourceExhausted.rawValue)
     #expect(received.message == "too many pings")
-    await target.ended("TooManyPings", 1)
+    await target.ended(.tooManyPings, 1)
     try await target.expectRecovery()
   }
 
@@ -44,7 +44,7 @@ import Testing
     }
     #expect(!isOpen, "connected after \(stream) calls")
     peer.socket.close()
-    await target.ended("NotReading", 1)
+    await target.ended(.notReading, 1)
     try await target.expectRecovery()
   }
 
@@ -64,7 +64,7 @@ import Testing
           + frame(Self.message, stream: stream, flags: 1, request.encoded()))
     }
     #expect(isOpen)
-    await target.ended("Silent", 1)
+    await target.ended(.silent, 1)
     peer.socket.close()
     try await target.expectRecovery(serving: false)
   }
@@ -146,7 +146,7 @@ import Testing
     await peer.send(frame(FrameType.header.rawValue, stream: 3, Self.repeated([0x22, 0], 500_000)))
     _ = await peer.waitUntilClosed()
     #expect(try peer.goAway()?.message.contains("of memory") == true)
-    await target.ended("Violation", 1)
+    await target.ended(.violation, 1)
     try await target.expectRecovery()
   }
 
@@ -160,7 +160,7 @@ import Testing
     _ = await peer.waitUntilClosed()
     #expect(try peer.goAway()?.message.contains("stream 1 overran its window") == true)
     await target.release.open()
-    await target.ended("Violation", 1)
+    await target.ended(.violation, 1)
     try await target.expectRecovery()
   }
 
@@ -201,7 +201,7 @@ import Testing
       loop?.stop()
       let outcome = await waiting.result
       let error = #expect(throws: RPCError.self) { try outcome.get() }
-      #expect(error?.reason == CloseReason.cut)
+      #expect(error?.reason == .cut)
     }
     await eventually { loop == nil }
     await target.release.open()

@@ -86,6 +86,10 @@ final class AttackedServer: Sendable {
     await eventually { self.log.contains("counter=\(counter)") }
   }
 
+  func ended(_ reason: Reason, _ number: UInt64) async { await ended(reason.rawValue, number) }
+
+  func count(_ reason: Reason) -> UInt64 { count(reason.rawValue) }
+
   /// Checks that another client is served.
   func expectService() async throws {
     let channel = try harness.channel()

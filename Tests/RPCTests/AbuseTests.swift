@@ -31,7 +31,7 @@ import Testing
     }
     await eventually { silent.isClosedByPeer() && half.isClosedByPeer() }
     #expect(await withoutHello.waitUntilClosed() != nil)
-    await target.ended("HandshakeTimeout", 4)
+    await target.ended(.handshakeTimeout, 4)
     #expect(target.count("Ready") == 0)
     withoutHello.close()
     for socket in [silent, slow, half] { socket.close() }
@@ -63,9 +63,9 @@ import Testing
     }
     // If the bytes look like the beginning of a ClientHello, the server waits for the rest until
     // the timeout.
-    var ends: UInt64 { target.count("HandshakeFailed") + target.count("HandshakeTimeout") }
+    var ends: UInt64 { target.count(.handshakeFailed) + target.count(.handshakeTimeout) }
     await eventually { ends >= attempts.count }
-    #expect(ends == attempts.count && target.count("HandshakeFailed") >= 2)
+    #expect(ends == attempts.count && target.count(.handshakeFailed) >= 2)
     try await target.expectRecovery(serving: false)
   }
 
@@ -93,7 +93,7 @@ import Testing
       await eventually { target.server.connectionCount == 0 }
     }
     #expect(target.count("Ready") >= 3)
-    let ends = ["PeerClosed", "HandshakeFailed", "TLSFailed"].reduce(0) { $0 + target.count($1) }
+    let ends = [Reason.peerClosed, .handshakeFailed, .tlsFailed].reduce(0) { $0 + target.count($1) }
     #expect(ends == 8, "\(target.server.connectionCounters)")
     try await target.expectRecovery()
   }
@@ -111,7 +111,7 @@ import Testing
       helloFrame() + headerFrame(ImageUserMethods.queryImages.name, stream: 1)
         + frame(FrameType.bulk.rawValue, stream: 1, [UInt8](repeating: 3, count: 100_000)))
     await eventually { target.count("Ready") == 1 }
-    await target.ended("Silent", 1)
+    await target.ended(.silent, 1)
     relay.stop()
     peer.close()
     try await target.expectRecovery(serving: false)
@@ -130,7 +130,7 @@ import Testing
     let others = try (0..<20).map { _ in try RawSocket(port: target.server.port) }
     for socket in others { await eventually { socket.isClosedByPeer() } }
     #expect(target.server.connectionCount == 4)
-    await target.ended("TooManyConnections", 20)
+    await target.ended(.tooManyConnections, 20)
     peers[0].close()
     await eventually { target.server.connectionCount == 3 }
     try await target.expectService()
@@ -146,7 +146,7 @@ import Testing
     await target.ended("TooManyHandshakes", 20)
     // Accepted connections that send nothing time out and free their places.
     for socket in sockets { await eventually { socket.isClosedByPeer() } }
-    await target.ended("HandshakeTimeout", 4)
+    await target.ended(.handshakeTimeout, 4)
     for socket in sockets { socket.close() }
     try await target.expectRecovery()
   }

@@ -54,7 +54,7 @@ import Testing
     let waiting = entering(gate)
     await eventually { gate.load.waiting == 1 }
     let error = await #expect(throws: RPCError.self) { try await gate.enter() }
-    #expect((error?.code, error?.reason) == (.resourceExhausted, "QueueFull"))
+    #expect((error?.code, error?.reason) == (.resourceExhausted, .queueFull))
     inside.leave()
     try await waiting.value.leave()
     try await gate.enter().leave()
@@ -120,7 +120,7 @@ import Testing
     let waiting = (0..<7).map { _ in Task { try await gate.enter(sizeBytes: 100, for: greedy) } }
     await eventually { gate.load.waiting == 7 }
     let refusal = await #expect(throws: RPCError.self) { try await gate.enter(for: greedy) }
-    #expect(refusal?.reason == "QueueFull")
+    #expect(refusal?.reason == .queueFull)
     for _ in 0..<2 { passes.append(try await gate.enter(sizeBytes: 100, for: other)) }
     for pass in passes { pass.leave() }
     for task in waiting { try await task.value.leave() }

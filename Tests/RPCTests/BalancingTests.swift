@@ -156,7 +156,7 @@ import Testing
       (unreachable, .unreachable), (connectionLost, .lost),
       (RPCError.notLeader(term: 1).answered, .good),
       (RPCError(.notFound, "gone").answered, .good),
-      (RPCError(.resourceExhausted, "", reason: "ImageTooLarge").answered, .good),
+      (RPCError(.imageTooLarge, "").answered, .good),
       (RPCError(.resourceExhausted, "full").asUnsent, .none),
       (RPCError(.cancelled, "the caller cancelled"), .none),
       (RPCError(.deadlineExceeded, "late"), .failed),

@@ -96,13 +96,13 @@ import Testing
   @Test func theCallerReceivesCodeAndReasonOfAnError() async throws {
     let harness = try Harness { router in
       router.unary(SlaveCloudMethods.listShadows) { _, _ in
-        throw RPCError(.dataLoss, "shadow 3 is gone", reason: "DamagedRecord")
+        throw RPCError(.damagedRecord, "shadow 3 is gone")
       }
       router.unary(SlaveCloudMethods.slaveStatus) { _, _ in throw ErrorWithSecret() }
     }
     let channel = try harness.channel()
     let known = await failure { try await channel.unary(SlaveCloudMethods.listShadows) }
-    #expect(known == RPCError(.dataLoss, "shadow 3 is gone", reason: "DamagedRecord"))
+    #expect(known == RPCError(.damagedRecord, "shadow 3 is gone"))
     // The text of an unknown error stays on the server.
     let unknown = await failure { try await channel.unary(SlaveCloudMethods.slaveStatus) }
     #expect(unknown?.code == .internalError)
@@ -235,7 +235,7 @@ import Testing
     let call = try await channel.open(SlaveCloudMethods.getShadow)
     try await call.sendLast(GetShadowRequest())
     await ended.wait()
-    #expect(failure.withLock { $0?.reason } == "SlowReader")
+    #expect(failure.withLock { $0?.reason } == .slowReader)
   }
 
   /// Otherwise the windows of both sides would drift apart.

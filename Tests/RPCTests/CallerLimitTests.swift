@@ -14,7 +14,7 @@ import Testing
     let tls = try target.attacker()
     let peers = try (0..<10).map { _ in try RawPeer(target.harness, tls: tls) }
     for peer in peers { await peer.send(helloFrame()) }
-    await target.ended("TooManyConnectionsOfCaller", 6)
+    await target.ended(.tooManyConnectionsOfCaller, 6)
     await eventually { target.server.connectionCount <= 4 }
     try await target.expectService()
     for peer in peers { peer.close() }
@@ -39,7 +39,7 @@ import Testing
     }
     let late = try RawPeer(target.harness, tls: user)
     await late.send(helloFrame())
-    await target.ended("TooManyConnections", 1)
+    await target.ended(.tooManyConnections, 1)
     try await target.expectService()
     for peer in peers + [late] { peer.close() }
     try await target.expectRecovery()
@@ -75,7 +75,7 @@ import Testing
       }
     }
     await eventually { outcomes.withLock { $0.count } == 2 }
-    #expect(outcomes.withLock { $0.allSatisfy { $0?.reason == "Overloaded" } })
+    #expect(outcomes.withLock { $0.allSatisfy { $0?.reason == .overloaded } })
     try await target.expectService()
     await target.release.open()
     for call in calls { await call.value }
@@ -106,7 +106,7 @@ import Testing
       try await call.send(bulk: [UInt8](repeating: 1, count: 1000))
       return try await call.receiveOnly()
     }
-    #expect(error?.code == .aborted && error?.reason == "SlowSender")
+    #expect(error?.code == .aborted && error?.reason == .slowSender)
   }
 
   /// A server whose handler receives bodies through the gate and answers whether `check` is true.

@@ -115,8 +115,8 @@ extension RPCError {
 }
 
 let unavailable = RPCError(.unavailable, "trouble").answered
-let overloaded = RPCError(.resourceExhausted, "busy", reason: "Overloaded").answered
-let draining = RPCError(.unavailable, "bye", reason: "Draining").asRefusal.answered
+let overloaded = RPCError(.overloaded, "busy").answered
+let draining = RPCError(.draining, "bye").asRefusal.answered
 let unreachable = RPCError(.unavailable, "cannot connect").asUnsent
 let connectionLost = RPCError(.unavailable, "the peer closed the connection")
 

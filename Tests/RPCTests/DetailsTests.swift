@@ -22,7 +22,7 @@ import Testing
 
   @Test func theCallerReceivesTheDetailsOfAnError() async throws {
     let sent = RPCError(
-      .aborted, "later", reason: "Busy", details: [Self.entry("a.B", 3), Self.entry("c.D", 0)])
+      .aborted, "later", reason: .overloaded, details: [Self.entry("a.B", 3), Self.entry("c.D", 0)])
     let received = try await answered(sent)
     #expect(received == sent)
     #expect(!received.wasNotStarted)
@@ -30,7 +30,7 @@ import Testing
 
   @Test func theCallerReceivesTheLeadersAddress() async throws {
     let received = try await answered(.notLeader(node: "mcs-2", address: "10.0.0.2:7443", term: 9))
-    #expect(received.code == .unavailable && received.reason == "NotLeader")
+    #expect(received.code == .unavailable && received.reason == .notLeader)
     #expect(received.wasNotStarted)
     let leader = try #require(received.notLeader)
     #expect(leader.node == "mcs-2" && leader.address == "10.0.0.2:7443" && leader.term == 9)
@@ -38,7 +38,7 @@ import Testing
   }
 
   @Test func theCallerReceivesTheRetryDelay() async throws {
-    let busy = RPCError(.resourceExhausted, "busy", reason: "Overloaded")
+    let busy = RPCError(.overloaded, "busy")
       .retry(afterMilliseconds: 250)
     #expect(try await answered(busy).retryAfterMilliseconds == 250)
     // A later delay replaces an earlier one.
@@ -116,6 +116,6 @@ import Testing
     #expect(outcome.count == 3)
     #expect(outcome[0] == nil && outcome[1] == nil)
     let error = try #require(outcome[2])
-    #expect(error.code == .unavailable && error.reason == "Draining" && error.wasNotStarted)
+    #expect(error.code == .unavailable && error.reason == .draining && error.wasNotStarted)
   }
 }

@@ -1,4 +1,5 @@
 import Base
+import Messages
 import Monitoring
 import TestSupport
 import Testing

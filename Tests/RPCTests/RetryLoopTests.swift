@@ -40,7 +40,7 @@ import Testing
     let away = RPCError(.unavailable, "away")
     let passing = [
       away, RPCError(.aborted, "conflict"),
-      RPCError(.resourceExhausted, "busy", reason: "Overloaded"),
+      RPCError(.overloaded, "busy"),
     ]
     #expect(await attempts(impatient, seconds: 3600, failingWith: passing) == (4, nil))
     for error in [
@@ -53,11 +53,11 @@ import Testing
 
   /// For instance if there are too few slaves, waiting for ten minutes does not help.
   @Test func errorsThatNeedAnOperatorAreRepeatedOnlyBriefly() async {
-    let few = RPCError(.unavailable, "two slaves", reason: "NotEnoughSlaves")
+    let few = RPCError(.notEnoughSlaves, "two slaves")
     let (count, error) = await attempts(
       Retry(maximumAttempts: nil), seconds: 3600, failingWith: Array(repeating: few, count: 1000))
     #expect(error == few && count > 1)
-    let halted = RPCError(.unavailable, "stopped", reason: "Halted")
+    let halted = RPCError(.unavailable, "stopped", reason: .halted)
     #expect(await attempts(impatient, seconds: 3600, failingWith: [halted]) == (1, halted))
   }
 

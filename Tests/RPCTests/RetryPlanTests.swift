@@ -9,7 +9,7 @@ import Testing
 @Suite(.timeLimit(.minutes(5))) struct RetryPlanTests {
   @Test func onlySafeCallsAreRepeated() {
     let notFound = RPCError(.notFound, "gone").answered
-    let full = RPCError(.resourceExhausted, "too large", reason: "ImageTooLarge").answered
+    let full = RPCError(.imageTooLarge, "too large").answered
     let aborted = RPCError(.aborted, "conflict").answered
     let late = RPCError(.deadlineExceeded, "late").answered
     let refused = RPCError(.unauthenticated, "bad certificate").asUnsent

@@ -11,8 +11,8 @@ import Testing
   /// minutes.
   @Test func theCommandLineRepeatsOnlyWhatNoDaemonAnswered() {
     for (code, reason) in [
-      (StatusCode.unavailable, "SlavesFailed"), (.resourceExhausted, "Overloaded"),
-      (.resourceExhausted, "QueueFull"),
+      (StatusCode.unavailable, Reason.slavesFailed), (.resourceExhausted, .overloaded),
+      (.resourceExhausted, .queueFull),
     ] {
       var error = RPCError(code, "busy", reason: reason)
       #expect(RetryRules.isWorthRepeatingForPeople(error))
@@ -63,7 +63,7 @@ import Testing
         calls.append(index)
         return calls.count == 1
       }
-      if isFirst { throw RPCError(.unavailable, "leaving", reason: "Draining").asRefusal }
+      if isFirst { throw RPCError(.draining, "leaving").asRefusal }
       return reply(index)
     }
     // A delay would exceed the deadline, so the second attempt must have moved to the other server.

@@ -145,7 +145,7 @@ private final class SimulatedPair: @unchecked Sendable {
     pair.network.cut(from: "server", to: "client")
     let lost = pair.status(.seconds(500))
     pair.advance(seconds: 31)
-    #expect(lost.error?.reason == CloseReason.silent)
+    #expect(lost.error?.reason == .silent)
     #expect(pair.server.connectionCount == 0)
     pair.network.healAll()
     let found = pair.status(.seconds(20), waits: true)

@@ -198,9 +198,9 @@ final class Simulation: @unchecked Sendable {
           && call.options.timeoutNanoseconds < Self.longTimeoutNanoseconds
       case .unavailable:
         hasFaults
-          || error.wasNotStarted && error.reason == "Draining" && !call.shape.isUnary
-      case .aborted: hasFaults && error.reason == "SlowReader"
-      case .notFound: call.instruction.mode == .refusesInTheMiddle && error.reason == "Enough"
+          || error.wasNotStarted && error.reason == .draining && !call.shape.isUnary
+      case .aborted: hasFaults && error.reason == .slowReader
+      case .notFound: call.instruction.mode == .refusesInTheMiddle && error.reason == .noSuchShadow
       default: false
       }
     if !isRight { report("call \(id) ended with an unexpected error: \(error)") }

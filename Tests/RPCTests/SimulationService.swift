@@ -52,7 +52,7 @@ struct HandlerInstruction {
 
 /// Handlers that pause, answer early, or fail in the middle. They must not outlive their calls.
 final class SimulatedService: ServerInterceptor, @unchecked Sendable {
-  static let refusal = RPCError(.notFound, "refused in the middle", reason: "Enough")
+  static let refusal = RPCError(.notFound, "refused in the middle", reason: .noSuchShadow)
   private let time: SimulatedTime
   private let report: (String) -> Void
   private(set) var begun = 0

@@ -1,6 +1,7 @@
 import Base
 import Foundation
 import Glibc
+import Messages
 import TestSupport
 import Testing
 

@@ -236,7 +236,7 @@ import Testing
           Issue.record("\(name): a call has not ended")
           continue
         }
-        #expect(error?.reason == "Violation")
+        #expect(error?.reason == .violation)
       }
     }
   }

@@ -33,7 +33,7 @@ import Testing
     #expect(throws: RPCError.self) { try gate.admit(1) }
     clock.advance(seconds: 2)
     let error = #expect(throws: RPCError.self) { try gate.admit(21) }
-    #expect(error?.reason == "TooManyDeletions")
+    #expect(error?.reason == .tooManyDeletions)
     try gate.admit(20)
   }
 }

@@ -244,7 +244,7 @@ import Testing
       _ = try await again.old.unary(SlaveCloudMethods.deleteShadows, deletion, options)
       Issue.record("a replaced master deletes shadows")
     } catch {
-      #expect(error.reason == "MasterReplaced")
+      #expect(error.reason == .masterReplaced)
     }
     let status = try await again.channel.unary(SlaveCloudMethods.slaveStatus, Empty(), options)
     #expect(status.mark?.appliedIndex == 8)

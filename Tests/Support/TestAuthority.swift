@@ -1,5 +1,6 @@
 import Base
 import Enrollment
+import Messages
 import RPC
 
 /// A certificate authority in memory that issues credentials for tests.

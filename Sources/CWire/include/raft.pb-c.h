@@ -560,7 +560,7 @@ struct  Sfmedir__V1__LogOutcome
    */
   uint32_t status;
   char *message;
-  char *reason;
+  char *reason_name;
   protobuf_c_boolean existed;
   uint32_t epoch;
   /*

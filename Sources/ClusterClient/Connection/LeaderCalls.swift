@@ -107,7 +107,7 @@ package struct LeaderCalls: Sendable {
     do {
       return try await channel.unary(method, request, CallOptions(timeout: timeouts.small))
     } catch {
-      throw MasterCalls.failure(error, during: action)
+      throw CommandFailure(error, during: action)
     }
   }
 }

@@ -20,29 +20,9 @@ package struct MasterCalls: Sendable {
       return try await master.unary(
         method, request, CallOptions(timeout: timeout ?? timeouts.small))
     } catch {
-      throw Self.failure(error, during: action)
+      throw CommandFailure(error, during: action)
     }
   }
-
-  static func failure(_ error: RPCError, during action: String) -> CommandFailure {
-    var failure = CommandFailure(error, during: action)
-    if let advice = advice[error.reason] { failure.advice = advice }
-    return failure
-  }
-
-  private static let listsVoters = "'sfmedir node masters' lists the masters and the witness"
-  private static let advice = [
-    "NoSuchSlave": "'sfmedir node list' lists the slaves; to replace a voter, add --address",
-    "SlaveAnswers": "wait a few seconds or stop its daemon, then run the command again",
-    "SlaveInUse":
-      "drain it with 'sfmedir node drain', or declare it lost with 'sfmedir node replace'",
-    "NoSuchMaster": listsVoters, "NoSuchMember": listsVoters,
-    "StateOutdated": "restore a newer copy, or accept the loss with 'sfmedir node accept-state'",
-    "Leads": "'sfmedir node transfer' lets another master lead",
-    "BadChange": "nothing was changed; 'sfmedir status' lists all nodes",
-    "CannotJoin": "nothing was changed; check its name, role, address and daemon",
-    "VersionsDiffer": "all masters and the witness must run the new version; see 'sfmedir status'",
-  ]
 
   package func status() async throws -> ClusterStatusReply {
     try await call(MasterCloudMethods.clusterStatus, Empty(), during: "getting the cluster's state")

@@ -15,7 +15,7 @@ package enum RestartPatience {
         return try await body()
       } catch let error as RPCError
         where error.code == .unavailable && error.wasNotStarted
-        && (!error.isAnswer || error.reason == "Draining") && ContinuousClock.now < deadline
+        && (!error.isAnswer || error.reason == .draining) && ContinuousClock.now < deadline
       {
         try await Task.sleep(for: pause)
       }

@@ -42,7 +42,7 @@ package struct TrustCalls: Sendable {
         .temporary, "\(action): not done yet, decision \(id.hex) has \(decision.progress)",
         advice:
           "another officer runs 'sfmedir decision sign \(id.hex)'; then run this command again")
-      failure.reason = "SignaturesNeeded"
+      failure.reason = .signaturesNeeded
       throw failure
     }
     return try await once(method, request, action)

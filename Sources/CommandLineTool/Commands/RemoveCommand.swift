@@ -73,9 +73,7 @@ struct RemoveCommand: ToolCommand {
         channel, undo ? ImageOwnerMethods.restoreImage : ImageOwnerMethods.removeImage,
         RemoveImageRequest(imageID: id))
       guard reply.existed else {
-        throw RPCError(
-          .notFound, "this owner has no such \(undo ? "removed " : "")image",
-          reason: "NotRemovable")
+        throw RPCError(.notRemovable, "this owner has no such \(undo ? "removed " : "")image")
       }
       days = reply.undoDays
     }

@@ -118,7 +118,7 @@ struct StudySendCommand: ToolCommand {
       case .failure(let error):
         let failure = CommandFailure(error, during: "sending \(id.hex)")
         failures.append(failure)
-        if failure.isUnanswered, failure.reason != "NotEnoughShadows" { outagesInARow += 1 }
+        if failure.isUnanswered, failure.reason != .notEnoughShadows { outagesInARow += 1 }
         line["status"] = "failed"
         failure.add(to: &line)
       }

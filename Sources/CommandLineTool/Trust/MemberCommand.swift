@@ -126,7 +126,7 @@ struct MemberShowCommand: ToolCommand {
       TrustMethods.listMembers, MemberRequest(name: name), during: "looking up \(name)")
     guard !keys.isEmpty else {
       throw CommandFailure(
-        RPCError(.notFound, "the register has no such member", reason: "NoSuchMember"),
+        RPCError(.noSuchMember, "the register has no such member"),
         during: "looking up \(name)")
     }
     for key in keys {

@@ -47,32 +47,34 @@ struct CampaignOffer: Sendable {
   /// false fingerprint to the other sites.
   func checkOwnKey(_ site: TrainingSite) throws {
     guard owners.first(where: { $0.name == site.name })?.nodeKey == site.nodeKey else {
-      throw Self.refusal(
-        "the coordinator does not list \(site.name) with its key; inform the officers", "OtherKey")
+      throw RPCError(
+        .otherKey,
+        "the coordinator does not list \(site.name) with its key; inform the officers")
     }
   }
 
   /// Signs the consent that a person asks for.
   func consent(to request: AcceptCampaignRequest, _ site: TrainingSite) throws -> ConsentRequest {
     guard request.code == code else {
-      throw Self.refusal(
-        "the code does not fit the present terms and keys; run 'sfmedir federation show' again",
-        "NotAsShown")
+      throw RPCError(
+        .notAsShown,
+        "the code does not fit the present terms and keys; run 'sfmedir federation show' again")
     }
     guard !summary.state.isOver, site.clock.wallMilliseconds() < terms.endsAtMilliseconds else {
-      throw Self.refusal("the campaign \(terms.name) is over", "CampaignOver")
+      throw RPCError(.campaignEnded, "the campaign \(terms.name) is over")
     }
     let chosen = [request.members, terms.members].first { !$0.isEmpty } ?? owners.map(\.name)
     let names = Set(chosen + [site.name])
     if let unknown = names.subtracting(owners.map(\.name)).min() {
-      throw Self.refusal(
-        "\(unknown.shortened(toBytes: 130)) is not among the owners that were shown", "NoSuchOwner")
+      throw RPCError(
+        .noSuchOwner,
+        "\(unknown.shortened(toBytes: 130)) is not among the owners that were shown")
     }
     let fewest = terms.minimumMembers(accepted: 0)
     guard names.count >= fewest, names.count <= Terms.maximumMembers else {
-      throw Self.refusal(
-        "the terms need \(fewest) to \(Terms.maximumMembers) members, not \(names.count)",
-        "MemberCount")
+      throw RPCError(
+        .memberCount,
+        "the terms need \(fewest) to \(Terms.maximumMembers) members, not \(names.count)")
     }
     var consent = ConsentRequest(campaign: summary.id)
     consent.members = owners.filter { names.contains($0.name) }.map {
@@ -88,12 +90,9 @@ struct CampaignOffer: Sendable {
     guard pictures.hasOneClass, pictures.obstacle.isEmpty, !terms.admitsOneClassSites else {
       return
     }
-    throw Self.refusal(
+    throw RPCError(
+      .unsuitableTerms,
       "nearly all pictures of this site are of one class, so each stage of the terms must have"
-        + " local_steps of at most \(Terms.maximumStepsWithOneClass)", "UnsuitableTerms")
-  }
-
-  static func refusal(_ message: String, _ reason: String) -> RPCError {
-    RPCError(.failedPrecondition, message, reason: reason)
+        + " local_steps of at most \(Terms.maximumStepsWithOneClass)")
   }
 }

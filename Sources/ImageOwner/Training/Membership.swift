@@ -157,7 +157,7 @@ actor Membership {
     do {
       try await link.call(
         FederationMethods.leave, LeaveRequest(campaign: consent.campaign), timeout: .seconds(5))
-    } catch let error as RPCError where ["NoSuchCampaign", "UnknownMember"].contains(error.reason) {
+    } catch let error as RPCError where [.noSuchCampaign, .unknownMember].contains(error.reason) {
       // The coordinator has no consent to delete.
     }
     try setParticipation(.left)
@@ -237,7 +237,7 @@ actor Membership {
   private func report(_ error: any Error) {
     let text = "\(error)".shortened(toBytes: 500)
     // A step may close while the member's message is on its way.
-    let isLate = ["OtherOrder", "TooLate", "StaleSession"].contains((error as? RPCError)?.reason)
+    let isLate = [.otherOrder, .tooLate, .staleSession].contains((error as? RPCError)?.reason)
     guard text != problem, !isLate else { return }
     problem = text
     log(.warning, "member step failed; it will be retried", ["reason": "\(text)"])

@@ -65,9 +65,10 @@ extension SiteTraining {
     let pass = try await consentChanges.enter()
     defer { pass.leave() }
     if let active = await active, !active.isFor(offer) {
-      throw CampaignOffer.refusal(
+      throw RPCError(
+        .otherCampaign,
         "\(site.name) has accepted other terms, named \(active.terms.name);"
-          + " run 'sfmedir federation leave' first", "OtherCampaign")
+          + " run 'sfmedir federation leave' first")
     }
     // A leave that the coordinator has not received would not be sent after the new consent.
     if await active == nil { try await current?.leave() }

@@ -65,8 +65,7 @@ public actor SiteTraining {
     if let damage, current == nil { throw damage }
     guard let status = try records().last(where: { $0.status?.name == name })?.status else {
       throw RPCError(
-        .notFound, "\(site.name) has accepted no \(name.isEmpty ? "" : "such ")campaign",
-        reason: "NotAccepted")
+        .notAccepted, "\(site.name) has accepted no \(name.isEmpty ? "" : "such ")campaign")
     }
     return status
   }

@@ -30,5 +30,5 @@ enum TrainingError: Error, Equatable, CustomStringConvertible, RPCErrorConvertib
     }
   }
 
-  var rpcError: RPCError { RPCError(.failedPrecondition, description, reason: "CannotTrain") }
+  var rpcError: RPCError { RPCError(.cannotTrain, description) }
 }

@@ -77,12 +77,11 @@ extension Campaign {
     let most = terms.aggregation == .secure ? Terms.maximumParameters : Self.maximumPlainParameters
     guard (1...most).contains(parameters.count), parameters.allSatisfy(\.isFinite) else {
       throw RPCError(
-        .invalidArgument,
-        "the aggregation \(terms.aggregation.name) takes 1 to \(most) finite parameters",
-        reason: "BadParameters")
+        .badParameters,
+        "the aggregation \(terms.aggregation.name) takes 1 to \(most) finite parameters")
     }
     guard now < terms.endsAtMilliseconds else {
-      throw RPCError(.invalidArgument, "the terms ended on \(terms.ends)", reason: "BadTerms")
+      throw RPCError(.badTerms, "the terms ended on \(terms.ends)")
     }
     self.init(
       terms: terms,
@@ -178,8 +177,7 @@ extension Campaign {
 
   private func checkIsOpen() throws(RPCError) {
     guard hasEnded else { return }
-    throw RPCError(
-      .failedPrecondition, "the campaign \(terms.name) has ended", reason: "CampaignEnded")
+    throw RPCError(.campaignEnded, "the campaign \(terms.name) has ended")
   }
 
   private mutating func remove(_ name: String, at now: UInt64) throws -> [Action] {

@@ -51,10 +51,9 @@ struct CampaignMembers: Equatable, Sendable {
       members.contains(AcceptedMember(name: name, nodeKey: key))
     else {
       throw RPCError(
-        .invalidArgument,
+        .badConsent,
         "a consent has the names and keys of at most \(Order.maximumMembers) members in "
-          + "ascending order, and \(name) with its registered key is one of them",
-        reason: "BadConsent")
+          + "ascending order, and \(name) with its registered key is one of them")
     }
     let entry = Entry(consent)
     let text = Consent.text(termsDigest: terms.digest, members: entry.accepted)
@@ -63,9 +62,7 @@ struct CampaignMembers: Equatable, Sendable {
     }
     // Other owners cannot take the places of those that the terms name.
     guard Set(names + terms.members + [name]).count <= Order.maximumMembers else {
-      throw RPCError(
-        .failedPrecondition, "a campaign takes \(Order.maximumMembers) members",
-        reason: "CampaignFull")
+      throw RPCError(.campaignFull, "a campaign takes \(Order.maximumMembers) members")
     }
     entries[name] = entry
   }
@@ -121,13 +118,5 @@ extension NodeKeys {
 }
 
 extension FederationError: RPCErrorConvertible {
-  public var rpcError: RPCError {
-    let code: StatusCode =
-      switch reason {
-      case .unknownMember: .permissionDenied
-      case .badKey, .badSignature, .badShares, .badRiders, .badLength, .notFinite: .invalidArgument
-      default: .failedPrecondition
-      }
-    return RPCError(code, text, reason: reason.rawValue)
-  }
+  public var rpcError: RPCError { RPCError(reason, text) }
 }

@@ -94,28 +94,23 @@ actor Coordinator {
     try checkIsReady()
     let terms: Terms
     do { terms = try Terms(parsing: text) } catch {
-      throw RPCError(.invalidArgument, "\(error)", reason: "BadTerms")
+      throw RPCError(.badTerms, "\(error)")
     }
     if let same = entries[terms.name]?.campaign, same.terms == terms, !same.hasEnded {
       return same.summary
     }
     guard Identity.isName(terms.name), terms.members.allSatisfy(Identity.isNodeName) else {
-      throw RPCError(
-        .invalidArgument, "the terms have an invalid name; \(Identity.nodeNameRule)",
-        reason: "BadTerms")
+      throw RPCError(.badTerms, "the terms have an invalid name; \(Identity.nodeNameRule)")
     }
     guard entries[terms.name] == nil, unreadable[terms.name] == nil else {
-      throw RPCError(
-        .alreadyExists, "a campaign \(terms.name) exists",
-        reason: "CampaignExists")
+      throw RPCError(.campaignExists, "a campaign \(terms.name) exists")
     }
     guard entries.values.count(where: { !$0.campaign.hasEnded }) < Self.maximumOpenCampaigns,
       entries.count < Self.maximumCampaigns
     else {
       throw RPCError(
-        .failedPrecondition,
-        "at most \(Self.maximumOpenCampaigns) open campaigns, \(Self.maximumCampaigns) in all",
-        reason: "TooManyCampaigns")
+        .tooManyCampaigns,
+        "at most \(Self.maximumOpenCampaigns) open campaigns, \(Self.maximumCampaigns) in all")
     }
     let campaign = try Campaign(
       terms, id: SystemEntropy().bytes(16), parameters: ParameterBytes.decode(parameters) ?? [],
@@ -203,8 +198,7 @@ actor Coordinator {
       let bytes = try soFar.map(ParameterBytes.encode)
         ?? entry.folder.result(ofStage: request.stage)
     else {
-      throw RPCError(
-        .failedPrecondition, "the members have judged no model of this stage", reason: "NoResult")
+      throw RPCError(.noResult, "the members have judged no model of this stage")
     }
     return Download(bytes: bytes, digest: sha256(bytes))
   }
@@ -254,9 +248,7 @@ actor Coordinator {
       entry.isWritable = false
       // Members must not miss a time limit because their answers were refused.
       startTimer(entry)
-      throw RPCError(
-        .unavailable, "the KCE cannot save the campaign; its log has the reason",
-        reason: "CampaignNotSaved")
+      throw RPCError(.campaignNotSaved, "the KCE cannot save the campaign; its log has the reason")
     }
   }
 
@@ -296,19 +288,18 @@ actor Coordinator {
     if let entry = entries.values.first(where: { $0.campaign.summary.id == id }) { return entry }
     // Members give up a campaign that does not exist. This one may still be repaired.
     guard unreadable.isEmpty else { throw Self.cannotRead("a campaign") }
-    throw RPCError(.notFound, "the KCE does not have this campaign", reason: "NoSuchCampaign")
+    throw RPCError(.noSuchCampaign, "the KCE does not have this campaign")
   }
 
   private func entry(named name: String) throws -> Entry {
     try checkIsReady()
     if let entry = entries[name] { return entry }
     if let reason = unreadable[name] { throw Self.cannotRead("\(name): \(reason)") }
-    throw RPCError(
-      .notFound, "there is no campaign '\(name.shortened(toBytes: 63))'", reason: "NoSuchCampaign")
+    throw RPCError(.noSuchCampaign, "there is no campaign '\(name.shortened(toBytes: 63))'")
   }
 
   private static func cannotRead(_ what: String) -> RPCError {
-    RPCError(.dataLoss, "the KCE cannot read \(what)", reason: "CampaignUnreadable")
+    RPCError(.campaignUnreadable, "the KCE cannot read \(what)")
   }
 
   /// Reads the campaigns at the first call, so that they neither delay nor prevent the KCE's start.

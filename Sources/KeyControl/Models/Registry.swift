@@ -49,7 +49,7 @@ extension KeyStoreContents {
     record.madeAt = timeText(milliseconds: now)
     guard let json = try? record.encoded(), catalog.models.count < ModelCatalog.maximumModels,
       state.modelRecords.reduce(json.count, { $0 + $1.record.count }) <= Self.maximumRecordBytes
-    else { throw Self.refusal("RegistryFull", "the registry has no room for this record") }
+    else { throw RPCError(.registryFull, "the registry has no room for this record") }
     let model = RegisteredModel(
       version: record.model, codeSpace: record.codeSpace, generation: record.generation,
       publishedBy: officer, publishedAtMilliseconds: now)
@@ -70,7 +70,7 @@ extension KeyStoreContents {
     guard catalog.searchModels.count < ModelCatalog.maximumModels,
       catalog.searchModels.reduce(draft.sizeBytes, { $0 + $1.sizeBytes })
         <= Self.maximumSearchModelBytes
-    else { throw Self.refusal("RegistryFull", "the registry has no room for this model") }
+    else { throw RPCError(.registryFull, "the registry has no room for this model") }
     var model = draft
     (model.publishedBy, model.publishedAtMilliseconds) = (officer, now)
     catalog.searchModels.append(model)
@@ -96,8 +96,8 @@ extension KeyStoreContents {
     try checkIsLive(new.codeSpace)
     let lost = try new.lacks(catalog.current.map { try record(of: $0.version).classes } ?? [])
     guard lost.isEmpty || request.dropsClasses else {
-      throw Self.refusal(
-        "FewerClasses",
+      throw RPCError(
+        .fewerClasses,
         "the model lacks \(lost.count) classes that the current one knows, such as '\(lost[0])';"
           + " add --drop-classes if no site needs them")
     }
@@ -114,10 +114,10 @@ extension KeyStoreContents {
     _ = try stored(version)
     guard catalog.activated.contains(version) else { return }
     guard catalog.activated.last == version else {
-      throw Self.refusal("NotCurrent", "another model has been activated in the meantime")
+      throw RPCError(.notCurrent, "another model has been activated in the meantime")
     }
     guard catalog.activated.count > 1 else {
-      throw Self.refusal("NoPreviousModel", "there is no previous model to go back to")
+      throw RPCError(.noPreviousModel, "there is no previous model to go back to")
     }
     catalog.activated.removeLast()
     advanceCatalog(at: now)
@@ -129,15 +129,15 @@ extension KeyStoreContents {
     let space = request.codeSpace
     guard !catalog.retiredSpaces.contains(space) else { return }
     guard catalog.models.contains(where: { $0.codeSpace == space }) else {
-      throw RPCError(.notFound, "no published model has this code space", reason: "UnknownModel")
+      throw RPCError(.unknownModel, "no published model has this code space")
     }
     guard catalog.current?.codeSpace != space else {
-      throw Self.refusal("SpaceIsCurrent", "\(space) is the code space of the current model")
+      throw RPCError(.spaceIsCurrent, "\(space) is the code space of the current model")
     }
     let obstacles = daemons.compactMap { $0.obstacle(toRetiring: space) }
     guard obstacles.isEmpty || request.isForced else {
-      throw Self.refusal(
-        "SpaceInUse", "\(space) may be needed: \(obstacles.prefix(5).joined(separator: "; "))")
+      throw RPCError(
+        .spaceInUse, "\(space) may be needed: \(obstacles.prefix(5).joined(separator: "; "))")
     }
     catalog.retiredSpaces.append(space)
     catalog.activated = catalog.activated.filter { catalog[$0]?.codeSpace != space }
@@ -148,13 +148,13 @@ extension KeyStoreContents {
   private func checkAdmission(of new: ModelRecord) throws {
     let spaces = Set(catalog.live.map(\.codeSpace))
     guard spaces.union([new.codeSpace]).count <= Self.maximumLiveSpaces else {
-      throw Self.refusal(
-        "TooManySpaces", "retire \(spaces.sorted().joined(separator: " or ")) first")
+      throw RPCError(
+        .tooManySpaces, "retire \(spaces.sorted().joined(separator: " or ")) first")
     }
     for peer in catalog.peers(in: new.codeSpace) {
       if let obstacle = new.obstacle(toJoining: try record(of: peer.version)) {
-        throw Self.refusal(
-          "NotAdmitted",
+        throw RPCError(
+          .notAdmitted,
           "the model does not fit generation \(peer.generation) of \(peer.codeSpace): \(obstacle)")
       }
     }
@@ -165,14 +165,14 @@ extension KeyStoreContents {
       throw RPCError(.invalidArgument, "the name of the model's code space is not valid")
     }
     guard !catalog.retiredSpaces.contains(space) else {
-      throw Self.refusal("SpaceRetired", "the code space \(space) is retired")
+      throw RPCError(.spaceRetired, "the code space \(space) is retired")
     }
   }
 
   private func stored(_ version: String) throws -> SignedModelRecord {
     let found = zip(catalog.models, state.modelRecords).first { $0.0.version == version }
     guard let found else {
-      throw RPCError(.notFound, "no such model is published", reason: "UnknownModel")
+      throw RPCError(.unknownModel, "no such model is published")
     }
     return found.1
   }
@@ -187,10 +187,6 @@ extension KeyStoreContents {
   private mutating func advanceCatalog(at now: UInt64) {
     catalog.sequence = max(now, catalog.sequence + 1)
     state.changedAtMilliseconds = now
-  }
-
-  private static func refusal(_ reason: String, _ message: String) -> RPCError {
-    RPCError(.failedPrecondition, message, reason: reason)
   }
 }
 

@@ -152,9 +152,8 @@ final class RegistryService: Sendable {
     }
     guard let file else {
       throw RPCError(
-        .failedPrecondition,
-        "the registry's file of \(version.shortVersion) is missing or damaged; publish it again",
-        reason: "ModelFileLost")
+        .modelFileLost,
+        "the registry's file of \(version.shortVersion) is missing or damaged; publish it again")
     }
     try await body(file)
   }

@@ -68,9 +68,7 @@ extension KeyStoreContents {
   @discardableResult
   mutating func addAuthority(usedFrom: UInt64, at now: UInt64) throws -> KnownKey {
     guard Int(authorityVersion(at: now)) == state.authorities.count else {
-      throw RPCError(
-        .failedPrecondition, "the last new authority is not in use yet", reason: "SuccessionPending"
-      )
+      throw RPCError(.successionPending, "the last new authority is not in use yet")
     }
     let (key, id) = (SigningKey(), KeyID(.authority, UInt32(state.authorities.count + 1)))
     // Each part of a name has at most 64 characters (RFC 5280), so the cluster is a separate part.

@@ -82,16 +82,14 @@ extension KeyStoreContents {
         $0.id == request.id && $0.expiresAtMilliseconds > now
       })
     else {
-      throw RPCError(.notFound, "there is no such open decision", reason: "NoSuchDecision")
+      throw RPCError(.noSuchDecision, "there is no such open decision")
     }
     var decision = state.decisions[place]
     guard
       Certificate(der: member.certificate)?.publicKey.isValid(
         request.signature, for: decision.signedBytes) == true
     else {
-      throw RPCError(
-        .permissionDenied, "the signature is not that of \(member.name)'s registered key",
-        reason: "BadSignature")
+      throw RPCError(.badSignature, "the signature is not that of \(member.name)'s registered key")
     }
     // Count keys, not names: a renamed officer is still one officer.
     decision.signatures.removeAll { $0.keyDigest == member.keyDigest }

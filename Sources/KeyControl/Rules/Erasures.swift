@@ -24,7 +24,7 @@ extension KeyStoreContents {
     if !order.owner.isEmpty {
       let keys = liveKeys.filter { $0.name.owner == order.owner }
       guard !keys.isEmpty else {
-        throw RPCError(.notFound, "there is no owner '\(order.owner)'", reason: "NoSuchMember")
+        throw RPCError(.noSuchMember, "there is no owner '\(order.owner)'")
       }
       advance(keys, to: .retired)
       state.grants.removeAll { CollectionName($0.collection)?.owner == order.owner }

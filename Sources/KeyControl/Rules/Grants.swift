@@ -28,12 +28,10 @@ extension KeyStoreContents {
     }
     guard collection.site == caller.site else {
       throw RPCError(
-        .permissionDenied,
-        "only officers of the site '\(collection.site)' decide about \(collection)",
-        reason: "OtherSite")
+        .otherSite, "only officers of the site '\(collection.site)' decide about \(collection)")
     }
     guard owners.contains(collection.owner) else {
-      throw RPCError(.notFound, "there is no owner '\(collection.owner)'", reason: "NoSuchMember")
+      throw RPCError(.noSuchMember, "there is no owner '\(collection.owner)'")
     }
     return collection
   }
@@ -46,8 +44,7 @@ extension KeyStoreContents {
     guard collections.count(where: { $0.site == caller.site }) < Self.maximumCollectionsOfSite
     else {
       throw RPCError(
-        .failedPrecondition, "a site has at most \(Self.maximumCollectionsOfSite) collections",
-        reason: "TooManyKeys")
+        .tooManyKeys, "a site has at most \(Self.maximumCollectionsOfSite) collections")
     }
     return try addKey(.image(collection), at: now)
   }
@@ -58,13 +55,12 @@ extension KeyStoreContents {
     let collection = try collection(request.collection, of: caller)
     let versions = liveKeys.count { $0.name == .image(collection) }
     guard versions > 0 else {
-      throw RPCError(.notFound, "there is no collection \(collection)", reason: "NoSuchCollection")
+      throw RPCError(.noSuchCollection, "there is no collection \(collection)")
     }
     guard collection.name != CollectionName.defaultName else {
       throw RPCError(
-        .invalidArgument,
-        "new and withheld images go to \(collection), so no other site may open it",
-        reason: "DefaultCollection")
+        .defaultCollection,
+        "new and withheld images go to \(collection), so no other site may open it")
     }
     var grant = try receiver(request.receiver)
     guard grant.site != collection.site else {
@@ -82,17 +78,14 @@ extension KeyStoreContents {
     // Each withdrawal adds a version.
     guard versions <= Self.maximumLiveVersions else {
       throw RPCError(
-        .failedPrecondition, "\(collection) has \(versions) keys; rewrap and retire old ones first",
-        reason: "TooManyVersions")
+        .tooManyVersions, "\(collection) has \(versions) keys; rewrap and retire old ones first")
     }
     guard
       state.grants.count(where: { Identity.site(of: $0.grantedBy) == caller.site })
         < Self.maximumGrantsOfSite,
       ListGrantsReply(grants: state.grants).encoded().count < Self.maximumGrantsBytes
     else {
-      throw RPCError(
-        .failedPrecondition, "there are too many grants; withdraw some first", reason: "TooManyKeys"
-      )
+      throw RPCError(.tooManyKeys, "there are too many grants; withdraw some first")
     }
     state.grants.append(grant)
     state.changedAtMilliseconds = now
@@ -104,8 +97,7 @@ extension KeyStoreContents {
     if state.members.contains(where: { $0.site == name }) { return Grant(site: name) }
     guard let user = member(named: name), user.roleSet == [.imageUser] else {
       throw RPCError(
-        .notFound, "'\(name.shortened(toBytes: 127))' is neither a site nor a user's daemon",
-        reason: "NoSuchMember")
+        .noSuchMember, "'\(name.shortened(toBytes: 127))' is neither a site nor a user's daemon")
     }
     return Grant(site: user.site, node: user.name)
   }
@@ -122,8 +114,8 @@ extension KeyStoreContents {
     }
     guard let grant = state.grants.first(where: isMeant) else {
       throw RPCError(
-        .notFound, "\(collection) is not granted to '\(request.receiver.shortened(toBytes: 127))'",
-        reason: "NoSuchCollection")
+        .noSuchCollection,
+        "\(collection) is not granted to '\(request.receiver.shortened(toBytes: 127))'")
     }
     state.grants.removeAll(where: isMeant)
     guard

@@ -75,14 +75,11 @@ extension KeyStoreContents {
     guard isUrgent || versions.count(where: { $0.state != .retired }) < Self.maximumLiveVersions
     else {
       throw RPCError(
-        .failedPrecondition,
-        "key \(name) has \(Self.maximumLiveVersions) versions; rewrap and retire old ones first",
-        reason: "TooManyVersions")
+        .tooManyVersions,
+        "key \(name) has \(Self.maximumLiveVersions) versions; rewrap and retire old ones first")
     }
     guard inventory.encoded().count < Self.maximumInventoryBytes * (isUrgent ? 4 : 3) / 4 else {
-      throw RPCError(
-        .failedPrecondition, "the key store is full: it lists \(state.keys.count) keys",
-        reason: "TooManyKeys")
+      throw RPCError(.tooManyKeys, "the key store is full: it lists \(state.keys.count) keys")
     }
     let site = name.owner.map(Identity.site(of:))
     guard
@@ -91,9 +88,8 @@ extension KeyStoreContents {
           < Self.maximumLiveKeysOfSite
     else {
       throw RPCError(
-        .failedPrecondition,
-        "the site has \(Self.maximumLiveKeysOfSite) keys; rewrap and retire old ones first",
-        reason: "TooManyVersions")
+        .tooManyVersions,
+        "the site has \(Self.maximumLiveKeysOfSite) keys; rewrap and retire old ones first")
     }
     let id = KeyID(name, (versions.map(\.version).max() ?? 0) + 1)
     let secret = SecretBytes(randomCount: KeyRing.keyBytes, entropy: SystemEntropy())
@@ -109,9 +105,8 @@ extension KeyStoreContents {
   func selected(by request: KeysRequest, of caller: Identity) throws(RPCError) -> [KnownKey] {
     guard request.kind != .identity else {
       throw RPCError(
-        .failedPrecondition,
-        "an id secret is never rotated: stored images, patients and studies are named with it",
-        reason: "NeverRotated")
+        .neverRotated,
+        "an id secret is never rotated: stored images, patients and studies are named with it")
     }
     var keys = liveKeys.filter {
       $0.kind != .identity && [.unspecified, $0.kind].contains(request.kind)
@@ -122,7 +117,7 @@ extension KeyStoreContents {
       keys.removeAll { $0.name != name }
     }
     guard !keys.isEmpty else {
-      throw RPCError(.notFound, "your site has no such key", reason: "NoSuchKey")
+      throw RPCError(.noSuchKey, "your site has no such key")
     }
     return keys
   }
@@ -163,13 +158,10 @@ extension KeyStoreContents {
     for key in keys {
       guard key.state == .closed, let usage = leader.usage.first(where: { $0.key?.id == key.id })
       else {
-        throw RPCError(
-          .failedPrecondition, "the records under \(key.id) are not rewrapped yet",
-          reason: "KeyInUse")
+        throw RPCError(.keyInUse, "the records under \(key.id) are not rewrapped yet")
       }
       guard usage.records == 0 else {
-        throw RPCError(
-          .failedPrecondition, "\(usage.records) records still need \(key.id)", reason: "KeyInUse")
+        throw RPCError(.keyInUse, "\(usage.records) records still need \(key.id)")
       }
     }
     startPurge(through: leader.appliedIndex, at: now)

@@ -35,8 +35,7 @@ extension KeyStoreContents {
   func place(ofMember name: String) throws(RPCError) -> Int {
     guard let place = state.members.firstIndex(where: { $0.answers(to: name) }) else {
       throw RPCError(
-        .notFound, "the register has no active member '\(name.shortened(toBytes: 127))'",
-        reason: "NoSuchMember")
+        .noSuchMember, "the register has no active member '\(name.shortened(toBytes: 127))'")
     }
     return place
   }
@@ -44,8 +43,7 @@ extension KeyStoreContents {
   /// The entry of an officer who calls.
   func officer(_ caller: Identity) throws(RPCError) -> MemberRecord {
     guard let member = member(named: caller.node), member.roleSet.contains(.officer) else {
-      throw RPCError(
-        .permissionDenied, "\(caller.node) is not a registered officer", reason: "NotRegistered")
+      throw RPCError(.notRegistered, "\(caller.node) is not a registered officer")
     }
     return member
   }
@@ -53,13 +51,10 @@ extension KeyStoreContents {
   func checkIsFree(_ name: String) throws(RPCError) {
     guard member(named: name) == nil else {
       throw RPCError(
-        .alreadyExists,
-        "the name '\(name)' has a valid key; revoke it first, or choose another name",
-        reason: "NameTaken")
+        .nameTaken, "the name '\(name)' has a valid key; revoke it first, or choose another name")
     }
     guard !state.erasures.contains(where: { $0.order?.owner == name && $0.outcome == nil }) else {
-      throw RPCError(
-        .alreadyExists, "the images of '\(name)' are being erased", reason: "NameTaken")
+      throw RPCError(.nameTaken, "the images of '\(name)' are being erased")
     }
   }
 
@@ -84,8 +79,7 @@ extension KeyStoreContents {
     try checkIsFree(identity.node)
     let digest = key.digest
     guard !state.members.contains(where: { $0.keyDigest == digest }), !isRevoked(digest) else {
-      throw RPCError(
-        .permissionDenied, "this key was registered before; make a new one", reason: "KeyUsed")
+      throw RPCError(.keyUsed, "this key was registered before; make a new one")
     }
     if isFull(identity.site) {
       state.members.removeAll {
@@ -95,10 +89,9 @@ extension KeyStoreContents {
     }
     guard !isFull(identity.site) else {
       throw RPCError(
-        .resourceExhausted,
+        .registerFull,
         "the register takes \(Self.maximumMembersOfSite) keys of a site "
-          + "and \(Self.maximumMembers) in all",
-        reason: "RegisterFull")
+          + "and \(Self.maximumMembers) in all")
     }
     state.members.append(
       MemberRecord(
@@ -139,13 +132,13 @@ extension KeyStoreContents {
   {
     let digest = key.digest
     guard let place = state.members.firstIndex(where: { $0.keyDigest == digest }) else {
-      throw RPCError(.permissionDenied, "this key is not in the register", reason: "NotRegistered")
+      throw RPCError(.notRegistered, "this key is not in the register")
     }
     let member = state.members[place]
     guard member.isActive,
       let identity = Identity(cluster: state.cluster, roles: member.roleSet, node: member.name)
     else {
-      throw RPCError(.permissionDenied, "this key of \(member.name) was revoked", reason: "Revoked")
+      throw RPCError(.permissionDenied, "this key of \(member.name) was revoked", reason: .revoked)
     }
     if let present = Certificate(der: member.certificate), !present.isDue(at: now),
       present.identity == identity

@@ -50,9 +50,8 @@ extension KeyControlService {
     try checkNoKeyIsLost()
     guard isConfirmed.withLock({ $0 }) else {
       throw RPCError(
-        .failedPrecondition,
-        "no master has confirmed the key store since the key control entity started",
-        reason: "StoreNotConfirmed")
+        .storeNotConfirmed,
+        "no master has confirmed the key store since the key control entity started")
     }
   }
 
@@ -97,10 +96,10 @@ extension KeyControlService {
     let keys = all.filter { current[$0.name] != $0 }
     let name = "\(request.kind.name)/\(request.version)"
     guard !all.isEmpty else {
-      throw RPCError(.notFound, "there is no key \(name), or it is retired", reason: "NoSuchKey")
+      throw RPCError(.noSuchKey, "there is no key \(name), or it is retired")
     }
     guard !keys.isEmpty else {
-      throw RPCError(.failedPrecondition, "\(name) is the current version", reason: "KeyIsCurrent")
+      throw RPCError(.keyIsCurrent, "\(name) is the current version")
     }
     guard let leader = reports.leader else {
       throw RPCError(.unavailable, "no leading master has reported which keys its records need")

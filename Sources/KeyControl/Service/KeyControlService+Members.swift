@@ -50,8 +50,7 @@ extension KeyControlService {
     let source = context.caller?.uri ?? context.network
     guard limiter.isOpen(to: source) else {
       throw RPCError(
-        .resourceExhausted, "too many failed joins from this network; try again in a few seconds",
-        reason: "TooManyFailedJoins")
+        .tooManyFailedJoins, "too many failed joins from this network; try again in a few seconds")
     }
     do {
       let certificate = try await issue()

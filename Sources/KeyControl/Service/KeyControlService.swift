@@ -99,12 +99,8 @@ final class KeyControlService: Sendable {
       if proposal.needsSignatures { context.audit(detail: "signed by \(decision.signers)") }
       return value
     case .pending(let decision):
-      throw RPCError(
-        .failedPrecondition,
-        "decision \(decision.id.hex) waits for signatures",
-        reason: "SignaturesNeeded"
-      )
-      .with(Decision(id: decision.id))
+      throw RPCError(.signaturesNeeded, "decision \(decision.id.hex) waits for signatures")
+        .with(Decision(id: decision.id))
     }
   }
 

@@ -29,7 +29,7 @@ extension KeyControlService {
     throw RPCError(
       .failedPrecondition,
       "the key store is an older copy and lacks \(missing.names): restore the newest copy first",
-      reason: "KeyStoreBehind")
+      reason: .keyStoreBehind)
   }
 
   func fetchKeys(_ request: FetchKeysRequest, _ context: CallContext) async throws -> FetchKeysReply
@@ -77,9 +77,8 @@ extension KeyControlService {
     guard contradictions.isEmpty else {
       try configuration.givenUp.note(missing: contradictions)
       throw RPCError(
-        .failedPrecondition,
-        "the key store's \(contradictions.names) differ from the keys that this node was given",
-        reason: "OtherKey")
+        .otherKey,
+        "the key store's \(contradictions.names) differ from the keys that this node was given")
     }
     let missing = keys.filter { own[$0.id] == nil }
     guard missing.count > missingKeys.count else { return }

@@ -46,9 +46,7 @@ enum JoinTokenError: Error, Equatable, Sendable, CustomStringConvertible,
   var rpcError: RPCError {
     switch self {
     case .wrongSize, .unknown, .used, .expired, .endsTooLate, .orphaned:
-      RPCError(
-        .permissionDenied, "the token is unknown, used or expired; ask for a new one",
-        reason: "BadToken")
+      RPCError(.badToken, "the token is unknown, used or expired; ask for a new one")
     case .unreadable, .file:
       RPCError(
         .dataLoss, "cannot read the tokens; the log of the key control entity has the reason")

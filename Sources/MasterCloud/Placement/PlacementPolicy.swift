@@ -179,9 +179,8 @@ public struct PlacementPolicy: Sendable {
     // A rule that excludes too many slaves must not end the master.
     guard places.count == shadows.count else {
       throw RPCError(
-        .unavailable,
-        "the placement rules allow only \(places.count) of \(shadows.count) shadows",
-        reason: "NotEnoughSlaves")
+        .notEnoughSlaves,
+        "the placement rules allow only \(places.count) of \(shadows.count) shadows")
     }
     return (sharing, shadows.compactMap { places[$0] })
   }
@@ -197,9 +196,8 @@ public struct PlacementPolicy: Sendable {
     if let fixedSharing {
       guard locations.count >= fixedSharing.shadowCount else {
         throw RPCError(
-          .unavailable,
-          "\(locations.count) slaves accept shadows, \(fixedSharing.shadowCount) are needed",
-          reason: "NotEnoughSlaves")
+          .notEnoughSlaves,
+          "\(locations.count) slaves accept shadows, \(fixedSharing.shadowCount) are needed")
       }
       sharing = fixedSharing
     } else {
@@ -211,15 +209,14 @@ public struct PlacementPolicy: Sendable {
         sharing =
           try (try? bounds.draw(entropy: entropy, where: survives)) ?? bounds.draw(entropy: entropy)
       } catch {
-        throw RPCError(.unavailable, "\(error)", reason: "NotEnoughSlaves")
+        throw RPCError(.notEnoughSlaves, "\(error)")
       }
     }
     guard survives(sharing) else {
       throw RPCError(
-        .unavailable,
+        .notEnoughDomains,
         "\(locations.count) slaves accept shadows, but an image on them would not survive the loss"
-          + " of one \(surviveLossOf.rawValue)",
-        reason: "NotEnoughDomains")
+          + " of one \(surviveLossOf.rawValue)")
     }
     return sharing
   }

@@ -47,8 +47,7 @@ public final class MasterRecovery: Sendable {
   public init(directory: String, cluster: String, node: String) throws {
     _ = try SystemDisk().createDirectory(directory)
     guard let lock = try SystemDisk().lock(directory + "/master.lock") else {
-      throw RPCError(
-        .unavailable, "the daemon is using \(directory): stop it first", reason: "InUse")
+      throw RPCError(.inUse, "the daemon is using \(directory): stop it first")
     }
     self.lock = lock
     self.directory = directory
@@ -86,7 +85,7 @@ public final class MasterRecovery: Sendable {
     if let replaced = members.first(where: { base.membership.removed.contains($0.id) }) {
       throw RPCError(
         .invalidArgument, "\(replaced.id) was replaced, so slaves refuse it: use another name",
-        reason: "MasterReplaced")
+        reason: .masterReplaced)
     }
     base.membership = base.membership.recovered(with: members, logIdentity: Self.newIdentity())
     try await state.finish { [base] (state) throws(DatabaseError) in

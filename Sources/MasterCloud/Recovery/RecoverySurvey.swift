@@ -41,11 +41,10 @@ public struct RecoverySurvey: Sendable {
       return others.map(\.id).filter { !answering.contains($0) }.map(\.name)
     }
     throw RPCError(
-      .failedPrecondition,
+      .quorumAnswers,
       "\(answering.map(\.name).sorted().joined(separator: " and ")) can still vote"
         + (plan.hasOwnLog ? ", and so can this master" : "")
-        + ". This is a majority: start or replace the missing voters instead of recovering",
-      reason: "QuorumAnswers")
+        + ". This is a majority: start or replace the missing voters instead of recovering")
   }
 
   /// Returns nil unless the voter runs and has a log. One that waits to join has no members yet.
@@ -89,7 +88,7 @@ public struct RecoverySurvey: Sendable {
       return try await channel.unary(SlaveCloudMethods.slaveStatus, Empty(), Self.options).mark
         ?? MasterMark()
     } catch {
-      if error.reason == "MasterReplaced" { throw error }
+      if error.reason == .masterReplaced { throw error }
       return nil
     }
   }

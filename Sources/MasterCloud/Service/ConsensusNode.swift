@@ -153,8 +153,7 @@ public enum ConsensusFolder {
   ) async throws -> (before: Term, last: Term) {
     let disk = SystemDisk()
     guard let lock = try disk.lock(directory + "/master.lock") else {
-      throw RPCError(
-        .unavailable, "the daemon is using \(directory): stop it first", reason: "InUse")
+      throw RPCError(.inUse, "the daemon is using \(directory): stop it first")
     }
     defer { lock.release() }
     try await offload { try RecoveryFolder.finish(in: directory) }
@@ -170,9 +169,8 @@ public enum ConsensusFolder {
     let last = stored.entries.last?.term ?? stored.base.position.term
     guard term > last, term < RaftConfiguration.termLimit else {
       throw RPCError(
-        .invalidArgument,
-        "term \(term) is invalid: the log ends in term \(last), and the new term must be higher",
-        reason: "BadTerm")
+        .badTerm,
+        "term \(term) is invalid: the log ends in term \(last), and the new term must be higher")
     }
     var changed = stored
     changed.hardState = HardState(term: term)

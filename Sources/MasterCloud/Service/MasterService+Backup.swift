@@ -17,7 +17,7 @@ extension MasterService {
       return !isCopying
     }
     guard isFree else {
-      throw RPCError(.resourceExhausted, "another backup is running", reason: "Overloaded")
+      throw RPCError(.overloaded, "another backup is running")
     }
     defer { isCopying.withLock { $0 = false } }
     let path = "\(directory)/\(Self.backupFile)"

@@ -9,7 +9,7 @@ extension MasterService {
     let id = try RecordRules.imageID(request.imageID)
     try await log.readBarrier()
     guard let image = try await state.image(id.bytes) else {
-      throw RPCError(.notFound, "image \(id) is not stored", reason: "NoSuchImage")
+      throw RPCError(.noSuchImage, "image \(id) is not stored")
     }
     let sharing = try await OpenedSharing(image, keys: keys)
     var problems: [UInt32: String] = [:]

@@ -22,8 +22,7 @@ extension MasterService {
     try await log.readBarrier(maximumAgeMilliseconds: request.maximumAgeMilliseconds)
     call.context.audit(images: [id.bytes], detail: request.withoutImage ? "tags only" : "original")
     // A user without a grant does not learn that the image exists.
-    let missing = RPCError(
-      .notFound, "image \(id) is not stored, or not granted to this site", reason: "NoSuchImage")
+    let missing = RPCError(.noSuchImage, "image \(id) is not stored, or not granted to this site")
     guard let image = try await state.image(id.bytes), !image.record.isRemoved,
       mayFetch(image.record, call.context.identity)
     else { throw missing }
@@ -81,10 +80,8 @@ extension MasterService {
     try await RecordRules.check(request.codes.map { .codeSpace($0.codeSpace) }, against: keys)
     if request.maximumAgeMilliseconds > 0, await !state.canSearch {
       // The caller tries another master.
-      throw RPCError(
-        .unavailable, "this master has not read all images since its start",
-        reason: "IndexIncomplete"
-      ).asRefusal
+      throw RPCError(.indexIncomplete, "this master has not read all images since its start")
+        .asRefusal
     }
     let access = access(of: call.context.identity)
     let hits = try await queries.run(for: call.context.caller) {

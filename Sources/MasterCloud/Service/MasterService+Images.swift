@@ -34,9 +34,7 @@ extension MasterService {
       entering: uploadsInMemory, workBytes: Int(record.sealedBytes))
     defer { memory.leave() }
     guard sealed.suffix(record.sealedTag.count) == record.sealedTag[...] else {
-      throw RPCError(
-        .invalidArgument, "the image's seal differs from the one in its record",
-        reason: "SealMismatch")
+      throw RPCError(.sealMismatch, "the image's seal differs from the one in its record")
     }
     let reply = try await uploads.store(
       record, id: id, sealed: sealed, replacing: header.replaces, within: call.context)
@@ -85,7 +83,7 @@ extension MasterService {
     } catch {
       guard let sharing = try await state.sharings(of: [record.imageID]).first else { return false }
       let failure = RPCError(answering: error)
-      if failure.reason == "NoKey" || failure.reason == "ThresholdUnreadable" { return false }
+      if failure.reason == .noKey || failure.reason == .thresholdUnreadable { return false }
       // Slaves that are only away, or a short deadline, must not count as a loss.
       guard try await survey.check(sharing).0.isLostForGood else { throw failure }
       return false

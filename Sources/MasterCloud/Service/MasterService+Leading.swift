@@ -77,9 +77,9 @@ extension MasterService {
     while !Task.isCancelled {
       do throws(RPCError) { return try await log.readBarrier() } catch {
         // The log has stopped for good: do not wait for it.
-        if error.reason == "LogFailed" { return }
+        if error.reason == .logFailed { return }
         // Calls are refused until an operator accepts the restored state, which takes time.
-        if error.reason == "StateOutdated" { try? await Task.sleep(for: .seconds(1)) }
+        if error.reason == .stateOutdated { try? await Task.sleep(for: .seconds(1)) }
       }
       try? await Task.sleep(for: .milliseconds(10))
     }

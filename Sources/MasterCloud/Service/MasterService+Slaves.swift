@@ -66,13 +66,11 @@ extension MasterService {
   }
 
   static func cannotJoin(_ node: String, _ reason: String) -> RPCError {
-    RPCError(
-      .failedPrecondition, "\(node) cannot join: \(reason.shortened(toBytes: 400))",
-      reason: "CannotJoin")
+    RPCError(.cannotJoin, "\(node) cannot join: \(reason.shortened(toBytes: 400))")
   }
 
   private static func noSuchSlave(_ slave: String) -> RPCError {
-    RPCError(.notFound, "the cluster has no slave '\(slave)'", reason: "NoSuchSlave")
+    RPCError(.noSuchSlave, "the cluster has no slave '\(slave)'")
   }
 
   private func setSlaveCondition(_ request: SetSlaveConditionRequest) async throws -> Empty {
@@ -102,13 +100,11 @@ extension MasterService {
     if roster.removed.contains(slave) { return Empty() }
     guard slaves.slaves[slave] != nil else { throw Self.noSuchSlave(slave) }
     guard roster.decisions[slave] != nil else {
-      throw RPCError(.failedPrecondition, "slave '\(slave)' is active", reason: "SlaveInUse")
+      throw RPCError(.slaveInUse, "slave '\(slave)' is active")
     }
     // The masters forget the names of the slave's garbage, so it would never be deleted.
     if slaves.isReachable(slave), try await state.garbageCount(on: slave) > 0 {
-      throw RPCError(
-        .failedPrecondition, "slave '\(slave)' is still deleting its shadows",
-        reason: "SlaveAnswers")
+      throw RPCError(.slaveAnswers, "slave '\(slave)' is still deleting its shadows")
     }
     try await log.propose(.removeSlave(RemoveSlave(slave: slave))).check()
     slaves.set(try await state.roster())

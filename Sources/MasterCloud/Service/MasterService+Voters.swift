@@ -92,24 +92,19 @@ extension MasterService {
       return nil
     }
     if let old = change.old, membership.member(old) == nil {
-      throw RPCError(
-        .notFound, "'\(old)' is neither a master nor the witness", reason: "NoSuchMember")
+      throw RPCError(.noSuchMaster, "'\(old)' is neither a master nor the witness")
     }
     if change.old == nil, let new = change.new, let known = membership.member(new.id),
       known.address != new.address
     {
       throw RPCError(
-        .failedPrecondition,
-        "\(new.id) is a voter with another address; see the runbook addresses-changed",
-        reason: "BadChange")
+        .badChange, "\(new.id) is a voter with another address; see the runbook addresses-changed")
     }
     if let obstacle = membership.obstacle(to: change) {
-      throw RPCError(.failedPrecondition, obstacle, reason: "BadChange")
+      throw RPCError(.badChange, obstacle)
     }
     guard request.oldNode != node else {
-      throw RPCError(
-        .failedPrecondition, "'\(node)' is the leader: transfer the leadership first",
-        reason: "Leads")
+      throw RPCError(.leads, "'\(node)' is the leader: transfer the leadership first")
     }
     return change
   }
@@ -147,18 +142,15 @@ extension MasterService {
           member, ConsensusMethods.consensusStatus, timeout: .seconds(3)
         ).highestLevel
       } catch {
-        throw RPCError(
-          .failedPrecondition, "the version of \(member.id) is unknown: \(error.message)",
-          reason: "VersionsDiffer")
+        throw RPCError(.versionsDiffer, "the version of \(member.id) is unknown: \(error.message)")
       }
     }
     let highest = supported.values.max() ?? ClusterLevel.first
     let older = supported.filter { $0.value < highest }.keys.sorted()
     guard older.isEmpty else {
       throw RPCError(
-        .failedPrecondition,
-        "the version of \(older.joined(separator: " and ")) does not support level \(highest)",
-        reason: "VersionsDiffer")
+        .versionsDiffer,
+        "the version of \(older.joined(separator: " and ")) does not support level \(highest)")
     }
     let previous = try await state.level()
     if highest > previous {

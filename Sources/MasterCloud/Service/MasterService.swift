@@ -71,7 +71,7 @@ public final class MasterService: Sendable {
     uploadsInMemory = Self.gate("uploads", configuration.maximumUploadBytesInMemory)
     fetchesInMemory = Self.gate("images being fetched", configuration.maximumFetchBytesInMemory)
     guard let lock = try SystemDisk().lock(directory + "/master.lock") else {
-      throw RPCError(.unavailable, "another master uses \(directory)", reason: "InUse")
+      throw RPCError(.inUse, "another master uses \(directory)")
     }
     self.lock = lock
     let state = try await Self.openState(node, cluster, directory, configuration)

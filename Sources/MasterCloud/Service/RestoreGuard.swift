@@ -47,7 +47,7 @@ final class RestoreGuard: Sendable {
     if verdict.withLock({ $0 == .unknown }) { try await compare() }
     let reason = alarm
     guard reason.isEmpty else {
-      throw RPCError(.failedPrecondition, reason, reason: "StateOutdated").asRefusal
+      throw RPCError(.stateOutdated, reason).asRefusal
     }
   }
 
@@ -107,9 +107,7 @@ final class RestoreGuard: Sendable {
   func accept() async throws {
     try await compare()
     guard !alarm.isEmpty else {
-      throw RPCError(
-        .failedPrecondition, "the slaves have no newer mark: there is nothing to accept",
-        reason: "NothingToAccept")
+      throw RPCError(.nothingToAccept, "the slaves have no newer mark: there is nothing to accept")
     }
     // Use the generation that more than half of the slaves reach, because a single slave may lie.
     let generations = slaves.marks().marks.map(\.generation).sorted(by: >)
@@ -150,10 +148,9 @@ struct GuardedLog: ReplicatedLog {
     do { level = try await state.level() } catch { throw RPCError(answering: error) }
     guard level < needed else { return }
     throw RPCError(
-      .failedPrecondition,
+      .levelTooLow,
       "this needs level \(needed), and the cluster is at level \(level): install this version on"
-        + " all voters, then run 'sfmedir cluster upgrade'",
-      reason: "LevelTooLow")
+        + " all voters, then run 'sfmedir cluster upgrade'")
   }
 
   func readBarrier() async throws(RPCError) {

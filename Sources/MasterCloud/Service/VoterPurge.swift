@@ -15,9 +15,7 @@ extension MasterService {
     try await voter.purge(through: logIndex) { [state, retired = keys.ring.retired] in
       guard try await state.read({ try $0.supersededIDs(before: 0, orUnder: retired) }).isEmpty
       else {
-        throw RPCError(
-          .unavailable, "old records under a retired key are still being deleted",
-          reason: "NotPurged")
+        throw RPCError(.notPurged, "old records under a retired key are still being deleted")
       }
       return try await state.purge()
     }
@@ -82,6 +80,6 @@ extension ConsensusNode {
   }
 
   private func notPurged(_ obstacle: String) -> RPCError {
-    RPCError(.unavailable, "\(driver.node): cannot purge now: \(obstacle)", reason: "NotPurged")
+    RPCError(.notPurged, "\(driver.node): cannot purge now: \(obstacle)")
   }
 }

@@ -23,7 +23,7 @@ public final class WitnessService: Sendable {
     onHalt: @escaping @Sendable (String) -> Void = { _ in }
   ) async throws {
     guard let lock = try SystemDisk().lock(directory + "/master.lock") else {
-      throw RPCError(.unavailable, "another witness uses \(directory)", reason: "InUse")
+      throw RPCError(.inUse, "another witness uses \(directory)")
     }
     self.lock = lock
     maximumLogBytes = configuration.maximumWitnessLogBytes

@@ -202,10 +202,8 @@ actor ClusterState: ReplicatedStateMachine {
   ) throws -> (page: ChangePage, startsAgain: Bool) {
     let last = try machine.lastChange()
     guard position.index <= last.index || !mayBeBehind else {
-      throw RPCError(
-        .unavailable, "this master has not applied all changes that the reader has",
-        reason: "Behind"
-      ).asRefusal
+      throw RPCError(.behind, "this master has not applied all changes that the reader has")
+        .asRefusal
     }
     let mark = ChangeMark(index: position.index, history: position.history)
     let listed = position.listedThrough
@@ -224,8 +222,7 @@ actor ClusterState: ReplicatedStateMachine {
   func changes(at cursor: ChangeCursor) throws -> ChangePage {
     guard let page = try machine.changePage(at: cursor) else {
       throw RPCError(
-        .unavailable, "the changes after this position are no longer kept; start again",
-        reason: "ChangesForgotten")
+        .changesForgotten, "the changes after this position are no longer kept; start again")
     }
     return page
   }

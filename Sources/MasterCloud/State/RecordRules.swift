@@ -62,9 +62,8 @@ enum RecordRules {
     guard record.sealedBytes > 0 else { throw RPCError(.invalidArgument, "the image is empty") }
     guard record.sealedBytes <= UInt64(configuration.maximumSealedBytes) else {
       throw RPCError(
-        .resourceExhausted,
-        "the image has \(record.sealedBytes) bytes, at most \(configuration.maximumImageBytes)",
-        reason: "ImageTooLarge")
+        .imageTooLarge,
+        "the image has \(record.sealedBytes) bytes, at most \(configuration.maximumImageBytes)")
     }
     return id
   }
@@ -160,9 +159,8 @@ enum RecordRules {
       }
       guard descriptor[0] == descriptorVersion else {
         throw RPCError(
-          .invalidArgument,
-          "descriptor version \(descriptor[0]) is unknown; this master reads \(descriptorVersion)",
-          reason: "UnknownDescriptorVersion")
+          .unknownDescriptorVersion,
+          "descriptor version \(descriptor[0]) is unknown; this master reads \(descriptorVersion)")
       }
     }
     let sizes = (picture.sealedEmbedding.count, picture.sealedRegions.count)
@@ -214,10 +212,9 @@ enum RecordRules {
     else { return }
     guard known == record.imageKeyFingerprint else {
       throw RPCError(
-        .failedPrecondition,
+        .otherKey,
         "the image was sealed with a different key than the cluster's image key of version"
-          + " \(record.imageKeyVersion)",
-        reason: "OtherKey")
+          + " \(record.imageKeyVersion)")
     }
   }
 
@@ -239,14 +236,11 @@ enum RecordRules {
     switch needs.first(where: { !ring.meets($0) }) {
     case .codeSpace(let name)?:
       throw RPCError(
-        .failedPrecondition,
+        .unknownCodeSpace,
         "the cluster has no code space '\(name)', only"
-          + " \(ring.codeSpaces.joined(separator: ", "))",
-        reason: "UnknownCodeSpace")
+          + " \(ring.codeSpaces.joined(separator: ", "))")
     case .version(let name, let version)?, .key(let name, let version)?:
-      throw RPCError(
-        .failedPrecondition, "the cluster has no key \(KeyID(name, version))",
-        reason: "UnknownKeyVersion")
+      throw RPCError(.unknownKeyVersion, "the cluster has no key \(KeyID(name, version))")
     case .current?, nil: return
     }
   }

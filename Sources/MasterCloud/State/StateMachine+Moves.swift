@@ -7,30 +7,28 @@ import SQLite
 extension StateMachine {
   func apply(_ begin: BeginMove) throws(DatabaseError) -> LogOutcome {
     guard try epochOfImage(begin.imageID) == begin.epoch else {
-      return LogOutcome(.aborted, "the image was deleted", reason: "NoSuchImage")
+      return LogOutcome(.aborted, "the image was deleted", reason: .noSuchImage)
     }
     let present = try place(begin.imageID, begin.epoch, begin.index)
     if begin.adopted, let present, present.slave == begin.slave, present.name == begin.name {
       return LogOutcome()
     }
     guard present?.name == begin.oldName else {
-      return LogOutcome(.aborted, "the shadow has moved", reason: "ShadowMoved")
+      return LogOutcome(.shadowMoved, "the shadow has moved")
     }
     let condition = try decision(on: begin.slave).condition
     // A draining slave may keep what it has until the shadow moves.
     guard condition == .active || (begin.adopted && condition == .draining) else {
-      return LogOutcome(
-        .aborted, "slave '\(begin.slave)' accepts no shadows", reason: "SlaveNotActive")
+      return LogOutcome(.slaveNotActive, "slave '\(begin.slave)' accepts no shadows")
     }
     // An attacker who controls one slave must get at most one shadow of each image.
     guard try !hasOther(begin) else {
-      return LogOutcome(
-        .aborted, "slave '\(begin.slave)' has another shadow of this image", reason: "SlaveTaken")
+      return LogOutcome(.slaveTaken, "slave '\(begin.slave)' has another shadow of this image")
     }
     // A command may be applied again after its first move was aborted. The name is then garbage, so
     // a move must not use it: the sweep deletes it.
     guard try !isGarbage(begin.name, of: begin.imageID, epoch: begin.epoch) else {
-      return LogOutcome(.aborted, "a move with this name was aborted", reason: "MoveSwept")
+      return LogOutcome(.moveSwept, "a move with this name was aborted")
     }
     let move =
       Self.key(begin.imageID, begin.epoch, begin.index) + [
@@ -91,7 +89,7 @@ extension StateMachine {
       key + [.blob(commit.name)]
     ) { (row) throws(DatabaseError) in slave = row.text(0) }
     guard let slave else {
-      return LogOutcome(.aborted, "the move was aborted", reason: "MoveSwept")
+      return LogOutcome(.moveSwept, "the move was aborted")
     }
     try database.query(
       "DELETE FROM moves WHERE image_id = ? AND epoch = ? AND shadow = ?", key)

@@ -23,19 +23,17 @@ extension StateMachine {
     let images = usage.images + usage.pendingImages
     if usage.maximumImages > 0, images >= usage.maximumImages {
       return LogOutcome(
-        .resourceExhausted,
-        "owner '\(begin.owner)' has \(images) images, the quota is \(usage.maximumImages)",
-        reason: "QuotaExceeded")
+        .quotaExceeded,
+        "owner '\(begin.owner)' has \(images) images, the quota is \(usage.maximumImages)")
     }
     guard usage.maximumBytes > 0 else { return nil }
     let (sum, overflow) = (usage.bytes + usage.pendingBytes).addingReportingOverflow(
       begin.sealedBytes)
     guard overflow || sum > usage.maximumBytes else { return nil }
     return LogOutcome(
-      .resourceExhausted,
+      .quotaExceeded,
       "owner '\(begin.owner)' uses \(usage.bytes + usage.pendingBytes) of \(usage.maximumBytes)"
-        + " bytes, \(begin.sealedBytes) more exceed the quota",
-      reason: "QuotaExceeded")
+        + " bytes, \(begin.sealedBytes) more exceed the quota")
   }
 
   /// Adds to the owner's usage.

@@ -28,10 +28,8 @@ extension ImageRecord {
 }
 
 extension LogOutcome {
-  static let imageRemoved = LogOutcome(
-    .failedPrecondition, "the image is removed and can be restored", reason: "ImageRemoved")
-  static let notOwner = LogOutcome(
-    .permissionDenied, "the image belongs to another owner", reason: "NotOwner")
+  static let imageRemoved = LogOutcome(.imageRemoved, "the image is removed and can be restored")
+  static let notOwner = LogOutcome(.notOwner, "the image belongs to another owner")
 }
 
 /// The life of a record after its upload: removal, restoration, resealing and erasure.
@@ -157,15 +155,14 @@ extension StateMachine {
     guard var new = reseal.record, var row = try row(new.imageID), row.record.owner == new.owner
     else {
       return Applied(
-        outcome: LogOutcome(.notFound, "this owner has no such image", reason: "NoSuchImage"))
+        outcome: LogOutcome(.noSuchImage, "this owner has no such image"))
     }
     let old = row.record
     // A retry finds its own record.
     if old.wrappedDataKey == new.wrappedDataKey { return Applied(outcome: LogOutcome()) }
     guard old.revision == reseal.previousDigest else {
       return Applied(
-        outcome: LogOutcome(
-          .failedPrecondition, "the record has changed meanwhile", reason: "RecordChanged"))
+        outcome: LogOutcome(.recordChanged, "the record has changed meanwhile"))
     }
     if let refusal = try refusal(of: new, under: new.keys) { return Applied(outcome: refusal) }
     (new.sealedBytes, new.sealedTag) = (old.sealedBytes, old.sealedTag)
@@ -200,17 +197,14 @@ extension StateMachine {
   func refusal(of record: ImageRecord, under keys: Set<KeyID>) throws(DatabaseError) -> LogOutcome?
   {
     for key in keys where try isClosed(key) {
-      return LogOutcome(
-        .failedPrecondition, "the record is sealed under a key that has a successor",
-        reason: "KeyClosed")
+      return LogOutcome(.keyClosed, "the record is sealed under a key that has a successor")
     }
     guard !record.withheld, !record.patientToken.isEmpty,
       try database.hasRow(
         "withheld WHERE owner = ? AND patient IN (?, ?)",
         [.text(record.owner), .blob(record.patientToken), .blob(record.aliasToken)])
     else { return nil }
-    return LogOutcome(
-      .permissionDenied, "the patient's images are withheld", reason: "PatientWithheld")
+    return LogOutcome(.patientWithheld, "the patient's images are withheld")
   }
 
   // MARK: Reading

@@ -71,8 +71,7 @@ extension StateMachine {
     }
     guard inUse == 0 else {
       return LogOutcome(
-        .failedPrecondition, "images still have \(inUse) shadows on slave '\(remove.slave)'",
-        reason: "SlaveInUse")
+        .slaveInUse, "images still have \(inUse) shadows on slave '\(remove.slave)'")
     }
     try database.query("DELETE FROM garbage WHERE slave = ?", [.text(remove.slave)])
     try database.query("DELETE FROM slaves WHERE slave = ?", [.text(remove.slave)])

@@ -78,8 +78,7 @@ extension StateMachine {
   {
     guard let token = record.tokens?.instance else { return nil }
     if try image(that: .rejects, token, owner: record.owner, inStudy: record.tokens?.study) != nil {
-      return LogOutcome(
-        .failedPrecondition, "a rejection note names this instance", reason: "InstanceRejected")
+      return LogOutcome(.instanceRejected, "a rejection note names this instance")
     }
     let present = try image(that: .describes, token, owner: record.owner)
     // For a person, the owner overrides an erasure by naming the new image itself.
@@ -88,13 +87,11 @@ extension StateMachine {
         "tokens WHERE token = ? AND purpose = ?",
         [.blob(token), .integer(TokenPurpose.erased.rawValue)])
     {
-      return LogOutcome(
-        .failedPrecondition, "officers have erased this instance", reason: "InstanceErased")
+      return LogOutcome(.instanceErased, "officers have erased this instance")
     }
     guard let present, present != expected
     else { return nil }
-    return LogOutcome(
-      .failedPrecondition, "another copy of this instance is stored", reason: "InstanceExists")
+    return LogOutcome(.instanceExists, "another copy of this instance is stored")
   }
 
   /// Makes room for a record that is about to become visible. Returns the removed id, or none.

@@ -221,7 +221,7 @@ struct StateMachine {
   private func conflict(_ id: [UInt8], owner: String) throws(DatabaseError) -> LogOutcome? {
     guard let present = try self.owner(of: id) else { return nil }
     guard present == owner else {
-      return LogOutcome(.alreadyExists, "another owner's image has this id", reason: "IDTaken")
+      return LogOutcome(.idTaken, "another owner's image has this id")
     }
     return try isRemoved(id) ? .imageRemoved : LogOutcome(existed: true)
   }
@@ -232,8 +232,7 @@ struct StateMachine {
     if let outcome = try conflict(begin.imageID, owner: begin.owner) { return outcome }
     let last = try lastEpoch(of: begin.imageID)
     guard begin.epoch > last else {
-      var outcome = LogOutcome(
-        .aborted, "epoch \(begin.epoch) was used already", reason: "StaleEpoch")
+      var outcome = LogOutcome(.staleEpoch, "epoch \(begin.epoch) was used already")
       outcome.epoch = last
       return outcome
     }
@@ -268,7 +267,7 @@ struct StateMachine {
       [.blob(id), .integer(Int64(commit.epoch))])
     guard database.changes == 1 else {
       return Applied(
-        outcome: LogOutcome(.aborted, "the upload was aborted", reason: "UploadSwept"))
+        outcome: LogOutcome(.uploadSwept, "the upload was aborted"))
     }
     (record.storedAtMilliseconds, record.removedAtMilliseconds) = (time, 0)
     let row = ImageRow(

@@ -78,9 +78,13 @@ struct SlaveDecision: Hashable, Sendable {
 }
 
 extension LogOutcome {
-  init(_ code: StatusCode, _ message: String, reason: String = "") {
-    self.init(status: code.rawValue, message: message, reason: reason)
+  init(_ code: StatusCode, _ message: String, reason: Reason? = nil) {
+    self.init(status: code.rawValue, message: message, reasonName: reason?.rawValue ?? "")
   }
+
+  init(_ reason: Reason, _ message: String) { self.init(reason.status, message, reason: reason) }
+
+  var reason: Reason? { Reason(rawValue: reasonName) }
 
   /// Throws if the command was refused.
   func check() throws(RPCError) {

@@ -19,7 +19,7 @@ struct FetchPipeline: Sendable {
   ) async throws -> [UInt8] {
     do {
       return try await attempt(image, mayBeOld, within: context)
-    } catch let error as RPCError where error.reason == "NotEnoughShadows" {
+    } catch let error as RPCError where error.reason == .notEnoughShadows {
       // Retry if the record changed, because shadows may have moved.
       guard let now = try await state.image(image.record.imageID), now != image else {
         throw error
@@ -41,12 +41,12 @@ struct FetchPipeline: Sendable {
         let sealed = try scheme.join(shadows: shadows, threshold: threshold, expectedTags: tags)
         // This compares only the tag. The user's daemon verifies it over all bytes.
         guard sealed.suffix(expected.count) == expected[...] else {
-          throw RPCError(.dataLoss, "the rebuilt image has a wrong seal", reason: "SealMismatch")
+          throw RPCError(.dataLoss, "the rebuilt image has a wrong seal", reason: .sealMismatch)
         }
         return sealed
       }
     } catch let error as ShadowError {
-      throw RPCError(.dataLoss, "image \(id): \(error)", reason: "ContradictoryShadows")
+      throw RPCError(.contradictoryShadows, "image \(id): \(error)")
     }
   }
 }

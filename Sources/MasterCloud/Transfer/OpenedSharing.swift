@@ -20,9 +20,8 @@ struct OpenedSharing: Sendable {
     }
     guard let scheme = ShadowSchemes.named(image.scheme) else {
       throw RPCError(
-        .unimplemented,
-        "image \(id) was split with '\(image.scheme)', which this master does not support",
-        reason: "UnknownScheme")
+        .unknownScheme,
+        "image \(id) was split with '\(image.scheme)', which this master does not support")
     }
     self.id = id
     self.scheme = scheme.onCores(for: Int(clamping: image.record.sealedBytes))
@@ -40,15 +39,13 @@ struct OpenedSharing: Sendable {
       let ring = try await keys.ring(meeting: [.key(.threshold, version: encrypted.keyVersion)])
       guard let key = ring.key(.threshold, version: encrypted.keyVersion) else {
         throw RPCError(
-          .failedPrecondition,
-          "this master has no threshold key of version \(encrypted.keyVersion)",
-          reason: "NoKey")
+          .noKey, "this master has no threshold key of version \(encrypted.keyVersion)")
       }
       return try encrypted.open(key: key, imageID: id, epoch: epoch)
     } catch let error as RPCError {
       throw error
     } catch {
-      throw RPCError(.dataLoss, "image \(id): \(error)", reason: "ThresholdUnreadable")
+      throw RPCError(.thresholdUnreadable, "image \(id): \(error)")
     }
   }
 }

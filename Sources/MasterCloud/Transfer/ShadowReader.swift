@@ -92,7 +92,7 @@ struct ShadowReader: Sendable {
           isLost ? .dataLoss : .unavailable,
           "image \(sharing.id) has \(shadows.count) good shadows, \(threshold) are needed"
             + " (\(problems.sorted().joined(separator: "; ")))",
-          reason: "NotEnoughShadows")
+          reason: .notEnoughShadows)
       }
       return shadows
     }

@@ -54,7 +54,7 @@ struct UploadPipeline: Sendable {
       } catch let failure as ShadowWriteFailure {
         failed.formUnion(failure.slaves)
         lastError = failure.rpcError
-      } catch let error as RPCError where error.reason == "StaleEpoch" {
+      } catch let error as RPCError where error.reason == .staleEpoch {
         lastError = error
       }
       guard context.remaining > .zero else { break }
@@ -176,8 +176,7 @@ struct UploadPipeline: Sendable {
       throw RPCError(.deadlineExceeded, "the deadline passed while shadows were written")
     }
     for offset in placements.indices where !stored.contains(offset) && failures[offset] == nil {
-      failures[offset] = RPCError(
-        .deadlineExceeded, "much slower than the other slaves", reason: "SlowSlave")
+      failures[offset] = RPCError(.slowSlave, "much slower than the other slaves")
       slaves.reportWrite(
         to: placements[offset].slave, failure: "much slower than the other slaves")
     }
@@ -225,7 +224,7 @@ struct UploadPipeline: Sendable {
   ) async throws -> PutImageReply {
     guard let (version, key) = keys.ring.current(.threshold), let id = ImageID(upload.imageID)
     else {
-      throw RPCError(.failedPrecondition, "this master has no threshold key", reason: "NoKey")
+      throw RPCError(.noKey, "this master has no threshold key")
     }
     let encrypted = EncryptedThreshold(
       threshold: sharing.threshold, tagKey: tagKey, key: key, keyVersion: version, imageID: id,
@@ -263,6 +262,6 @@ struct ShadowWriteFailure: Error, RPCErrorConvertible {
 
   var rpcError: RPCError {
     let list = failures.map { "\($0.slave): \($0.error.message)" }.joined(separator: "; ")
-    return RPCError(.unavailable, "shadows could not be written: \(list)", reason: "SlavesFailed")
+    return RPCError(.slavesFailed, "shadows could not be written: \(list)")
   }
 }

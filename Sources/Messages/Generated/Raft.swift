@@ -661,19 +661,19 @@ public struct LogCommand: WireMessage, Equatable {
 public struct LogOutcome: WireMessage, Equatable {
   public var status: UInt32 = 0
   public var message: String = ""
-  public var reason: String = ""
+  public var reasonName: String = ""
   public var existed: Bool = false
   public var epoch: UInt32 = 0
   public var skipped: UInt32 = 0
 
   public init() {}
   public init(
-    status: UInt32 = 0, message: String = "", reason: String = "", existed: Bool = false,
+    status: UInt32 = 0, message: String = "", reasonName: String = "", existed: Bool = false,
     epoch: UInt32 = 0, skipped: UInt32 = 0
   ) {
     self.status = status
     self.message = message
-    self.reason = reason
+    self.reasonName = reasonName
     self.existed = existed
     self.epoch = epoch
     self.skipped = skipped
@@ -683,7 +683,7 @@ public struct LogOutcome: WireMessage, Equatable {
   public mutating func copyFields(_ c: inout Sfmedir__V1__LogOutcome, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&status, &c.status)
     try a.copy(&message, &c.message)
-    try a.copy(&reason, &c.reason)
+    try a.copy(&reasonName, &c.reason_name)
     try a.copy(&existed, &c.existed)
     try a.copy(&epoch, &c.epoch)
     try a.copy(&skipped, &c.skipped)

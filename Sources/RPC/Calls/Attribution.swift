@@ -11,11 +11,11 @@ public enum Attribution {
 extension CallContext {
   /// The person who calls, or for whom the caller acts.
   ///
-  /// Only an owner's or a user's daemon can act for a person, and only for one of its own site.
+  /// A daemon can act only for a person of its own site.
   public var person: Identity? {
     guard let caller else { return nil }
     if caller.role.isPerson { return caller }
-    guard caller.role == .imageOwner || caller.role == .imageUser,
+    guard Delegation.isAllowed(to: caller.role),
       let claim = text(Attribution.personKey, Attribution.maximumPersonBytes),
       let person = Identity(uri: claim), person.role.isPerson,
       person.cluster == caller.cluster, person.site == caller.site
@@ -35,9 +35,8 @@ extension CallContext {
 
 extension CallOptions {
   mutating func attribute(to context: CallContext) {
-    // Masters call slaves, which must learn neither who reads nor why.
     guard let caller = context.caller, caller.role.isPerson,
-      !context.method.hasPrefix("sfmedir.v1.MasterCloud/")
+      Delegation.isPassedOn(by: context.method)
     else { return }
     metadata.append(MetadataEntry(key: Attribution.personKey, value: Array(caller.uri.utf8)))
     if let purpose = context.purpose {

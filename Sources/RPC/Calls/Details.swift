@@ -74,7 +74,7 @@ extension RPCError {
   ) -> RPCError {
     let detail = NotLeader(node: node, address: address, term: term)
     let known = node.isEmpty ? "no leader is known" : "the leader is \(node)"
-    return RPCError(.unavailable, "this node is not the leader; \(known)", reason: "NotLeader")
+    return RPCError(.notLeader, "this node is not the leader; \(known)")
       .with(detail).asRefusal
   }
 
@@ -101,7 +101,8 @@ extension RPCError {
   init?(receivedIn trailer: Trailer) {
     if trailer.status == StatusCode.ok.rawValue { return nil }
     self.init(
-      StatusCode(rawValue: trailer.status) ?? .unknown, trailer.message, reason: trailer.reason,
+      StatusCode(rawValue: trailer.status) ?? .unknown, trailer.message,
+      reason: Reason(rawValue: trailer.reason),
       details: Self.bounded(trailer.details))
     standing = trailer.notStarted ? .refused : .answer
   }
@@ -128,7 +129,7 @@ extension Trailer {
     status = error.code.rawValue
     // The message is a sentence for people, not a channel for data.
     message = error.message.shortened(toBytes: 1000)
-    reason = error.reason.shortened(toBytes: 100)
+    reason = error.reason?.rawValue ?? ""
     details = RPCError.bounded(error.details)
     notStarted = error.standing == .refusing
   }

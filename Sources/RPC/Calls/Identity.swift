@@ -1,37 +1,4 @@
-/// The role of a certificate's holder.
-public enum Role: String, Sendable, CaseIterable, CustomStringConvertible {
-  case keyControl = "kce"
-  case imageOwner = "mo"
-  case master = "mcs"
-  /// A voter of the masters' log without a state and without clients.
-  case witness
-  case slave = "scs"
-  case imageUser = "mu"
-  /// The DICOM node that faces a hospital's network. It has no keys.
-  case gateway
-  /// A person who searches and opens images.
-  case reader
-  /// A person who stores, lists and removes the images of their site.
-  case uploader
-  /// A person who sees the status and maintains slaves and masters.
-  case `operator`
-  /// A person who decides about keys, members and erasure.
-  case officer
-  /// A person who reads the audit journals.
-  case auditor
-
-  public static let people: Set<Role> = [.reader, .uploader, .operator, .officer, .auditor]
-
-  public var isPerson: Bool { Self.people.contains(self) }
-  public var description: String { rawValue }
-
-  /// Reads names that are joined by "+" or ","; nil if one is unknown.
-  public static func parse(_ names: String) -> Set<Role>? {
-    let parts = names.split(omittingEmptySubsequences: false) { $0 == "+" || $0 == "," }
-    let roles = parts.compactMap { Role(rawValue: String($0)) }
-    return roles.count == parts.count ? Set(roles) : nil
-  }
-}
+import Messages
 
 /// The identity of a node or a person: the URI `sfmedir://CLUSTER/SITE/ROLE/NAME` in its
 /// certificate. A person may have several roles, which are joined by "+".

@@ -94,7 +94,7 @@ public final class Channel: @unchecked Sendable {
       deadline > began
       ? await once(method, request, options, deadline) : .failure(Self.noTime(method.name))
     var moves = 0
-    while case .failure(let error) = result, error.reason == "Draining", error.wasNotStarted,
+    while case .failure(let error) = result, error.reason == .draining, error.wasNotStarted,
       options.movesWithinChannel, moves < Self.maximumMoves, loop.nowNanoseconds() < deadline
     {
       moves += 1
@@ -161,7 +161,7 @@ public final class Channel: @unchecked Sendable {
   }
 
   private var leaving: RPCError {
-    RPCError(.unavailable, "\(address) closed the new connection at once", reason: "Draining")
+    RPCError(.draining, "\(address) closed the new connection at once")
       .asUnsent
   }
 

@@ -1,3 +1,5 @@
+import Messages
+
 /// The identity that a client expects of its server.
 public struct PeerExpectation: Sendable {
   public let cluster: String

@@ -1,4 +1,5 @@
 import Base
+import Messages
 
 /// Repeats work that failed for a reason that may pass, with growing delays and jitter.
 public struct Retry: Sendable {
@@ -25,7 +26,7 @@ public struct Retry: Sendable {
   ) async throws -> Result {
     var delay = firstDelayMilliseconds
     var attempt = 1
-    var (reason, since) = ("", SystemClock().monotonicNanoseconds())
+    var (reason, since): (Reason?, UInt64) = (nil, SystemClock().monotonicNanoseconds())
     while true {
       do {
         return try await body()
@@ -33,7 +34,7 @@ public struct Retry: Sendable {
         if let maximumAttempts, attempt >= maximumAttempts, error.notLeader == nil { throw error }
         let now = SystemClock().monotonicNanoseconds()
         if error.reason != reason { (reason, since) = (error.reason, now) }
-        if let patience = RetryRules.patience(with: error),
+        if let patience = error.reason?.patience,
           now - since >= patience.wholeNanoseconds
         {
           throw error

@@ -2,37 +2,17 @@ import Messages
 
 /// Which errors justify repeating a call, and for how long (docs/formats/wire.md, "Retries").
 ///
-/// ``ServiceClient`` and ``Retry`` share this table. A call is repeated only by the caller that
+/// ``ServiceClient`` and ``Retry`` share these rules. A call is repeated only by the caller that
 /// holds all its data: an owner's daemon repeats what masters refuse, and the command line repeats
 /// only what no daemon answered.
 public enum RetryRules {
-  /// How long repeating can help, by reason. For other reasons it is as long as the deadline
-  /// allows.
-  private static let patience: [String: Duration] = [
-    // An operator has to act. A slave or daemon that restarts is back within a few seconds.
-    "NotEnoughSlaves": .seconds(3),
-    "NotEnoughDomains": .seconds(3),
-    "NotEnoughShadows": .seconds(3),
-    "SlavesFailed": .seconds(10),
-    "LogFull": .seconds(3),
-    "LogFailed": .seconds(10),
-    "KeyControlUnreachable": .seconds(5),
-    "KeysNotFresh": .seconds(15),
-    "KeyStoreBehind": .seconds(5),
-    "Halted": .zero,
-    "ReadOnly": .zero,
-  ]
-
-  /// How long a call with this error should be repeated; nil: until its deadline.
-  static func patience(with error: RPCError) -> Duration? { patience[error.reason] }
-
   /// Whether a later attempt may succeed.
   public static func isTransient(_ error: RPCError) -> Bool {
-    guard patience[error.reason] != .zero else { return false }
+    guard error.reason?.patience != .zero else { return false }
     return switch error.code {
     case .unavailable, .aborted: true
     case .resourceExhausted:
-      error.reason == "Overloaded" || error.reason == "QueueFull" || error.wasNotStarted
+      error.reason == .overloaded || error.reason == .queueFull || error.wasNotStarted
         || error.retryAfterMilliseconds != nil
     default: false
     }

@@ -129,18 +129,13 @@ extension Connection {
   /// Refuses calls of a client that does not read its answers. They would fill this side's memory.
   var refusalOfUnreadAnswers: RPCError? {
     guard queuedBytes > Int(peerHello?.connectionWindowBytes ?? 0) else { return nil }
-    return RPCError(
-      .resourceExhausted, "\(queuedBytes) bytes of answers are unread",
-      reason: "Overloaded"
-    ).asRefusal
+    return RPCError(.overloaded, "\(queuedBytes) bytes of answers are unread").asRefusal
   }
 
   private var refusalOfTheNewestCall: RPCError? {
     if phase == .draining { return .draining }
     guard streams.count <= limits.maximumStreams else {
-      return RPCError(
-        .resourceExhausted, "more than \(limits.maximumStreams) calls", reason: "TooManyCalls"
-      ).asRefusal
+      return RPCError(.tooManyCalls, "more than \(limits.maximumStreams) calls").asRefusal
     }
     return refusalOfUnreadAnswers
   }
@@ -198,6 +193,6 @@ extension Connection {
 extension RPCError {
   /// The answer for calls that this server has not begun and never will. They may be made
   /// elsewhere.
-  static let draining = RPCError(.unavailable, "the server is shutting down", reason: "Draining")
+  static let draining = RPCError(.draining, "the server is shutting down")
     .asRefusal
 }

@@ -50,7 +50,7 @@ extension Connection {
   func checkPeerReads() {
     if transport.pendingBytes > max(ConnectionLimits.outputLimitBytes, 2 * limits.maximumFrameBytes)
     {
-      close(RPCError(.resourceExhausted, "the peer does not read", reason: CloseReason.notReading))
+      close(RPCError(.notReading, "the peer does not read"))
     }
   }
 

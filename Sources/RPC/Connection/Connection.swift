@@ -76,9 +76,7 @@ final class Connection: @unchecked Sendable {
     transport.owner = self
     handshakeTimer = loop.schedule(afterMilliseconds: limits.handshakeMilliseconds) { [weak self] in
       self?.close(
-        RPCError(
-          .unavailable, "the handshake timed out",
-          reason: CloseReason.handshakeTimeout))
+        RPCError(.handshakeTimeout, "the handshake timed out"))
     }
     transport.start()
   }
@@ -101,7 +99,7 @@ final class Connection: @unchecked Sendable {
           metadata: ["peer": "\(peerName)", "reason": "\(error)"])
       }
       closeWithGoAway(
-        RPCError(.internalError, "protocol violation: \(error)", reason: CloseReason.violation))
+        RPCError(.violation, "protocol violation: \(error)"))
     }
   }
 
@@ -127,7 +125,7 @@ final class Connection: @unchecked Sendable {
       close(
         RPCError(
           code == .ok ? .unavailable : code, "refused: \(goAway.message.shortened(toBytes: 1000))",
-          reason: CloseReason.refused))
+          reason: .refused))
       return
     }
     guard header.type == .hello, header.stream == 0 else {
@@ -227,7 +225,7 @@ final class Connection: @unchecked Sendable {
     guard header.payloadBytes == 8 else { throw ProtocolViolation("a ping has 8 bytes") }
     guard watch.allowsPing(at: loop.nowNanoseconds()) else {
       closeWithGoAway(
-        RPCError(.resourceExhausted, "too many pings", reason: CloseReason.tooManyPings))
+        RPCError(.tooManyPings, "too many pings"))
       return
     }
     try payload.withBytes { (bytes) throws(ProtocolViolation) in send(.pong, stream: 0, bytes) }
@@ -251,9 +249,7 @@ final class Connection: @unchecked Sendable {
       // The server has not begun these calls and never will.
       for stream in streams.all where stream.id > goAway.lastStream {
         streams.remove(stream.id)
-        var error = RPCError(
-          .unavailable, "not started: \(goAway.message.shortened(toBytes: 1000))",
-          reason: "Draining")
+        var error = RPCError(.draining, "not started: \(goAway.message.shortened(toBytes: 1000))")
         error.standing = .refused
         stream.end(error, aborted: true)
       }
@@ -381,7 +377,7 @@ final class Connection: @unchecked Sendable {
       guard !isClosed, streams.count == 0 else { return }
       // The last trailer may not have been sent yet.
       finishClosing(
-        RPCError(.unavailable, "the connection was drained", reason: CloseReason.drained))
+        RPCError(.drained, "the connection was drained"))
       transport.closeAfterFlush()
     }
   }
@@ -428,9 +424,7 @@ extension Connection: TransportOwner {
     peer = peerURI.flatMap(Identity.init(uri:))
     if let peerURI, peer == nil {
       cut(
-        RPCError(
-          .unauthenticated, "'\(peerURI)' is not sfmedir://CLUSTER/SITE/ROLE/NAME",
-          reason: CloseReason.handshakeFailed))
+        RPCError(.handshakeFailed, "'\(peerURI)' is not sfmedir://CLUSTER/SITE/ROLE/NAME"))
       return
     }
     if let refusal = refusalOfKey ?? admit?(peer) {

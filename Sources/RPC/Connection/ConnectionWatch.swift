@@ -66,8 +66,7 @@ extension Connection {
     drain("this connection has reached its age")
     watch.ageTimer = loop.schedule(afterMilliseconds: grace) { [weak self] in
       self?.close(
-        RPCError(
-          .unavailable, "the connection exceeded its age", reason: CloseReason.drained))
+        RPCError(.drained, "the connection exceeded its age"))
     }
   }
 
@@ -92,7 +91,7 @@ extension Connection {
       if watch.receivedSinceLook {
         watch.pingIsOut = false
       } else if watch.pingIsOut {
-        close(RPCError(.unavailable, "the peer does not answer", reason: CloseReason.silent))
+        close(RPCError(.silent, "the peer does not answer"))
         return
       } else {
         watch.pingIsOut = true
@@ -149,7 +148,7 @@ extension Connection {
       } else if blockedUntil <= now {
         // Unread data holds memory here, and credit of a connection that other calls share.
         endFromServer(
-          stream, RPCError(.aborted, "the reader does not read", reason: "SlowReader"))
+          stream, RPCError(.slowReader, "the reader does not read"))
       } else {
         // If other calls hold the connection's credit, the sender cannot send.
         let moreIsDue =
@@ -161,7 +160,7 @@ extension Connection {
         if moreIsDue <= now {
           endFromServer(
             stream,
-            RPCError(.aborted, "the announced bytes arrive too slowly", reason: "SlowSender"))
+            RPCError(.slowSender, "the announced bytes arrive too slowly"))
         } else {
           next = min(next, stream.deadlineNanoseconds, blockedUntil, moreIsDue)
         }

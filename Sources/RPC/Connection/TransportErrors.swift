@@ -1,16 +1,18 @@
+import Messages
+
 extension RPCError {
   /// The error of calls whose transport ended for this reason.
   init(_ error: TransportError) {
-    let (code, reason): (StatusCode, String) =
+    let (code, reason): (StatusCode, Reason?) =
       switch error.cause {
-      case .unreachable: (.unavailable, "")
-      case .noResources: (.resourceExhausted, "")
-      case .peerClosed: (.unavailable, CloseReason.peerClosed)
-      case .handshakeAborted: (.unavailable, CloseReason.handshakeFailed)
-      case .handshakeFailed: (.unauthenticated, CloseReason.handshakeFailed)
-      case .tlsFailed: (.unavailable, CloseReason.tlsFailed)
-      case .certificateRevoked: (.unauthenticated, CloseReason.revoked)
-      case .loopEnded: (.unavailable, CloseReason.cut)
+      case .unreachable: (.unavailable, nil)
+      case .noResources: (.resourceExhausted, nil)
+      case .peerClosed: (.unavailable, .peerClosed)
+      case .handshakeAborted: (.unavailable, .handshakeFailed)
+      case .handshakeFailed: (.unauthenticated, .handshakeFailed)
+      case .tlsFailed: (.unavailable, .tlsFailed)
+      case .certificateRevoked: (.unauthenticated, .revoked)
+      case .loopEnded: (.unavailable, .cut)
       }
     self.init(code, error.message, reason: reason)
   }

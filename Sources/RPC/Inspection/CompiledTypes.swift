@@ -23,8 +23,7 @@ public enum CompiledTypes {
       } else if let enumeration = types.enums[name] {
         enums[name] = enumeration
       } else {
-        throw RPCError(
-          .notFound, "this server has no type '\(name.prefix(100))'", reason: "NoSuchType")
+        throw RPCError(.noSuchType, "this server has no type '\(name.prefix(100))'")
       }
     }
     return DescribeTypesReply(

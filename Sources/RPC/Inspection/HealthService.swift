@@ -119,8 +119,7 @@ public final class HealthService: Sendable {
       return state.lastWatcher
     }
     guard let id else {
-      throw RPCError(
-        .resourceExhausted, "too many calls of Watch", reason: "Overloaded")
+      throw RPCError(.overloaded, "too many calls of Watch")
     }
     return id
   }

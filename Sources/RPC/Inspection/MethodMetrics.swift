@@ -1,3 +1,4 @@
+import Messages
 import Monitoring
 import Synchronization
 

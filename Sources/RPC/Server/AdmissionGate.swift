@@ -132,10 +132,7 @@ public final class AdmissionGate: Sendable {
   }
 
   private var full: RPCError {
-    RPCError(
-      .resourceExhausted, "\(queueLimit) calls wait already for a place among the \(name)",
-      reason: "QueueFull"
-    ).asRefusal
+    RPCError(.queueFull, "\(queueLimit) calls wait already for a place among the \(name)").asRefusal
   }
 
   /// Runs a job that needs a place and no memory.

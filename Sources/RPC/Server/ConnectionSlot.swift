@@ -1,3 +1,5 @@
+import Messages
+
 /// What one connection takes of its server's limits. Confined to the connection's loop.
 final class ConnectionSlot {
   private enum Peer {
@@ -36,16 +38,12 @@ final class ConnectionSlot {
   func admit(_ identity: Identity?) throws(RPCError) -> ServerLoad {
     guard let identity else { return try admitAnonymous() }
     guard identity.cluster == configuration.cluster else {
-      throw RPCError(
-        .unauthenticated, "a certificate of cluster '\(identity.cluster)'",
-        reason: CloseReason.refused)
+      throw RPCError(.refused, "a certificate of cluster '\(identity.cluster)'")
     }
     try checkReservedConnections(identity.role)
     let limit = configuration.maximumConnectionsOfCaller
     guard let load = callers.enter(identity, atMost: limit) else {
-      throw RPCError(
-        .resourceExhausted, "\(identity) has \(limit) connections already",
-        reason: "TooManyConnectionsOfCaller")
+      throw RPCError(.tooManyConnectionsOfCaller, "\(identity) has \(limit) connections already")
     }
     peer = .caller(identity)
     return load
@@ -56,9 +54,7 @@ final class ConnectionSlot {
       from: network, atMost: configuration.maximumAnonymousConnections,
       ofNetwork: configuration.maximumAnonymousConnectionsOfNetwork)
     guard isAdmitted else {
-      throw RPCError(
-        .resourceExhausted, "too many callers without a certificate",
-        reason: "TooManyAnonymousConnections")
+      throw RPCError(.tooManyAnonymousConnections, "too many callers without a certificate")
     }
     peer = .anonymous
     return anonymous
@@ -71,9 +67,7 @@ final class ConnectionSlot {
     guard !preferred.isEmpty, !preferred.contains(role),
       counters.open > configuration.maximumConnections - reserved
     else { return }
-    throw RPCError(
-      .resourceExhausted, "the server has no connection left for \(role)",
-      reason: "TooManyConnections")
+    throw RPCError(.tooManyConnections, "the server has no connection left for \(role)")
   }
 
   /// Called when both sides have sent hello.

@@ -1,3 +1,5 @@
+import Messages
+
 /// A server's routes, with the roles that may call them. They are found by the bytes of their
 /// names, so that a lookup creates no string.
 struct RouteTable: Sendable {

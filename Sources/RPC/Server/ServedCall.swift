@@ -4,8 +4,8 @@ import Messages
 /// The outcome of a call, for interceptors.
 public struct CallRecord: Sendable {
   public let status: StatusCode
-  /// The domain's name of the error; empty for success and for most errors.
-  public let reason: String
+  /// The domain's name of the error; nil for success and for most errors.
+  public let reason: Reason?
   /// From the header to the trailer.
   public let durationNanoseconds: UInt64
   /// The payload of messages and bulk.
@@ -42,7 +42,7 @@ class ServedCall: @unchecked Sendable {
   final func ended(_ stream: Stream, _ error: RPCError?) {
     let now = stream.loop.nowNanoseconds()
     let record = CallRecord(
-      status: error?.code ?? .ok, reason: error?.reason ?? "",
+      status: error?.code ?? .ok, reason: error?.reason,
       durationNanoseconds: now - min(now, beganNanoseconds), receivedBytes: stream.receivedBytes,
       sentBytes: stream.sentBytes)
     server.ended(route, context, record)

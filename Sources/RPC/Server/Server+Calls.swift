@@ -62,7 +62,7 @@ extension Server {
   /// Counts a refused call and returns the counter's name.
   @discardableResult
   func countRefusal(_ refusal: RPCError) -> String {
-    let counter = "Call" + (refusal.reason.isEmpty ? "Refused" : refusal.reason)
+    let counter = "Call" + (refusal.reason?.rawValue ?? "Refused")
     counters.count(counter)
     return counter
   }
@@ -154,9 +154,7 @@ extension Server {
   }
 
   private static func overloaded(_ who: String) -> RPCError {
-    RPCError(
-      .resourceExhausted, "\(who) has too many running calls or unread bytes", reason: "Overloaded"
-    ).asRefusal
+    RPCError(.overloaded, "\(who) has too many running calls or unread bytes").asRefusal
   }
 
   /// Only callers that may call something here learn whether a method exists.

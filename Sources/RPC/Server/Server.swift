@@ -157,7 +157,7 @@ public final class Server: @unchecked Sendable {
     for connection in connections.withLock({ $0.inOrder }) {
       await onLoop(connection.loop) {
         connection.cut(
-          RPCError(.unavailable, "the server shut down", reason: CloseReason.cut))
+          RPCError(.cut, "the server shut down"))
       }
     }
   }
@@ -206,7 +206,9 @@ public final class Server: @unchecked Sendable {
 
   /// The limit that another connection would exceed; nil if there is none.
   private var exceededLimit: String? {
-    if counters.open >= configuration.maximumConnections { return "TooManyConnections" }
+    if counters.open >= configuration.maximumConnections {
+      return Reason.tooManyConnections.rawValue
+    }
     if counters.handshaking >= configuration.maximumHandshakes { return "TooManyHandshakes" }
     return nil
   }
@@ -258,7 +260,7 @@ public final class Server: @unchecked Sendable {
     connection.network = network ?? ""
     guard let number = add(connection) else {
       slot.giveBack()
-      counters.count(CloseReason.drained)
+      counters.count(Reason.drained.rawValue)
       transport.close()
       return
     }
@@ -282,7 +284,7 @@ public final class Server: @unchecked Sendable {
       self?.connections.withLock { $0.open[number] = nil }
     }
     connection.onClosed = { [weak self, weak connection, counters] error in
-      let counter = error.reason.isEmpty ? "Closed" : error.reason
+      let counter = error.reason?.rawValue ?? "Closed"
       counters.count(counter)
       self?.logEnd(of: connection, error, counter)
     }
@@ -302,13 +304,13 @@ public final class Server: @unchecked Sendable {
   }
 
   private func logEnd(of connection: Connection?, _ error: RPCError, _ counter: String) {
-    if counter == CloseReason.revoked, let auditor = configuration.auditor {
+    if error.reason == .revoked, let auditor = configuration.auditor {
       let attempt = CallContext(
         method: "connected", caller: connection?.peer, deadlineNanoseconds: 0)
       Task { await auditor.recordRefusal(attempt, error) }
     }
     log(
-      CloseReason.isOrderly(error.reason) ? .debug : .warning, "connection closed",
+      [.peerClosed, .drained, .cut].contains(error.reason) ? .debug : .warning, "connection closed",
       [
         "peer": "\(connection?.peerName ?? "")", "reason": "\(error.message)",
         "counter": "\(counter)",
