@@ -29,7 +29,7 @@ def tool(name):
 
 
 def measure(build):
-    """Returns the percentage of covered lines for each folder of Sources."""
+    """Returns the percentage of covered lines for each module."""
     raw = sorted(map(str, (build / "profiles").glob("*.profraw")))
     if not raw:
         sys.exit(f"coverage: no profiles in {build}/profiles; run 'make coverage'")
@@ -46,7 +46,7 @@ def measure(build):
         path = pathlib.Path(file["filename"])
         if not path.is_relative_to(ROOT / "Sources") or GENERATED.search(str(path)):
             continue
-        counts = lines[path.relative_to(ROOT / "Sources").parts[0]]
+        counts = lines[path.relative_to(ROOT / "Sources").parts[1]]
         counts[0] += file["summary"]["lines"]["covered"]
         counts[1] += file["summary"]["lines"]["count"]
     if not lines:

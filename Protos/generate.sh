@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Generates Sources/CWire/*.pb-c.* and registry.c, then Sources/Messages/Generated/*.swift, from
+# Generates Sources/Net/CWire/*.pb-c.* and registry.c, then Sources/Net/Messages/Generated/*.swift, from
 # Protos/*.proto.
 # Usage: Protos/generate.sh [OUTPUT_ROOT]
 # The default output is the repository. A test generates the C files into another folder and
@@ -7,8 +7,8 @@
 set -euo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
 out=${1:-$root}
-wire=$out/Sources/CWire
-mkdir -p "$wire/include" "$out/Sources/Messages/Generated"
+wire=$out/Sources/Net/CWire
+mkdir -p "$wire/include" "$out/Sources/Net/Messages/Generated"
 if ! command -v protoc-c >/dev/null; then
   echo "generate.sh: protoc-c is missing; run cluster/install-dependencies.sh" >&2
   exit 1
@@ -95,5 +95,5 @@ for name in "${files[@]}"; do mv "$wire/$name.pb-c.h" "$wire/include/"; done
 if [ "$out" = "$root" ]; then
   swift build --package-path "$root" --product wiregen >&2
   "$(swift build --package-path "$root" --show-bin-path)/wiregen" "$root/Protos/reasons.md" \
-    "$out/Sources/Messages/Generated"
+    "$out/Sources/Net/Messages/Generated"
 fi

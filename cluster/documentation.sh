@@ -9,7 +9,8 @@ for module in "$@"; do
     -Xswiftc -emit-symbol-graph -Xswiftc -emit-symbol-graph-dir -Xswiftc "$out/symbols"
   # DocC takes a folder with the symbols of one module.
   install -D -m 644 -t "$out/symbols/$module" "$out/symbols/$module.symbols.json"
-  docc convert "Sources/$module/$module.docc" --additional-symbol-graph-dir "$out/symbols/$module" \
+  docc convert Sources/*/"$module/$module.docc" \
+    --additional-symbol-graph-dir "$out/symbols/$module" \
     --disable-parameters-and-returns-validation \
     --hosting-base-path "$module" --output-path "$out/site/$module"
 done

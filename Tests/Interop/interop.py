@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs all scenarios against two servers and prints a line of JSON for each. Exits 1 if one failed.
 
-Tests/InteropTests starts the servers and runs this program. It needs `protoc` and Python's
+Tests/Net/InteropTests starts the servers and runs this program. It needs `protoc` and Python's
 `protobuf` package (Debian: protobuf-compiler, python3-protobuf).
 """
 

@@ -4,6 +4,8 @@ struct Manifest {
     let name: String
     let line: Int
     let isProgram: Bool
+    /// Nil for tests and their doubles, which may import from all layers.
+    let layer: String?
     let dependencies: [String]
     /// Folders with the target's files.
     let folders: [String]
@@ -21,6 +23,8 @@ struct Manifest {
 
   let file: SourceFile
   let targets: [Target]
+  /// From the top of the manifest.
+  private let layers: [String]
 
   init(_ file: SourceFile) {
     self.file = file
@@ -30,12 +34,37 @@ struct Manifest {
         && index > 0 && file.tokens[index - 1].isSymbol(".")
         && index + 1 < file.tokens.count && file.tokens[index + 1].isSymbol("(")
     }
-    targets = starts.compactMap { Self.target(at: $0, in: file.tokens, products) }
+    let layerNames = file.tokens.indices.dropFirst(2).filter {
+      file.tokens[$0].kind == .string && file.tokens[$0 - 2].text == "layer"
+    }
+    layers = layerNames.map { file.tokens[$0].text }
+    targets = starts.compactMap { start in
+      let layer = layerNames.last { $0 < start }.map { file.tokens[$0].text }
+      return Self.target(at: start, in: file.tokens, products, layer: layer ?? "")
+    }
+  }
+
+  /// Dependencies on a layer below, and between two roles.
+  var upwardDependencies: [Problem] {
+    let layerOf = Dictionary(uniqueKeysWithValues: targets.map { ($0.name, $0.layer) })
+    return targets.flatMap { target -> [Problem] in
+      guard let own = target.layer.flatMap(layers.firstIndex) else { return [] }
+      return target.dependencies.filter { name in
+        guard let layer = layerOf[name] else { return false }
+        // The catalogue is a part of the user's role.
+        let joinsRoles = layer == "Roles" && target.layer == "Roles" && name != "Catalogue"
+        return joinsRoles || layer.flatMap(layers.firstIndex) ?? .max > own
+      }.map { file.problem(target.line, "\(target.name) must not import \($0): move the code up") }
+    }
   }
 
   func problems(in sources: [SourceFile]) -> [Problem] {
     targets.flatMap { target -> [Problem] in
       let files = sources.filter(target.contains)
+      if !sources.contains(where: { $0.path.hasPrefix(target.folders[0] + "/") }), !target.isProgram
+      {
+        return [file.problem(target.line, "\(target.folders[0]) has no files")]
+      }
       return files.isEmpty ? [] : unused(of: target, files) + undeclared(by: target, files)
     }
   }
@@ -74,7 +103,7 @@ struct Manifest {
   }
 
   private static func target(
-    at start: Int, in tokens: [Token], _ products: [String: String]
+    at start: Int, in tokens: [Token], _ products: [String: String], layer: String
   ) -> Target? {
     var arguments: [String: [Token]] = [:]
     var label = ""
@@ -91,11 +120,12 @@ struct Manifest {
       (arguments[label] ?? []).filter { $0.kind == .string }.map(\.text)
     }
     guard let name = strings("name").first else { return nil }
-    let root =
-      strings("path").first ?? (tokens[start].text == "testTarget" ? "Tests/" : "Sources/") + name
+    let top = tokens[start].text == "testTarget" ? "Tests" : "Sources"
+    let root = strings("path").first ?? "\(top)/\(layer)/\(name)"
     let sources = strings("sources")
     return Target(
       name: name, line: tokens[start].line, isProgram: tokens[start].text == "executableTarget",
+      layer: root.hasPrefix("Sources/") ? layer : nil,
       dependencies: (arguments["dependencies"] ?? []).compactMap {
         $0.kind == .string ? $0.text : products[$0.text]
       }, folders: sources.isEmpty ? [root] : sources.map { root + "/" + $0 })

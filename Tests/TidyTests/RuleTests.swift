@@ -46,7 +46,7 @@ import Testing
         "Package.swift",
         """
         let logging = Target.Dependency.product(name: "Logging", package: "swift-log")
-        let package = Package(targets: [
+        package.targets += layer("Core", [
           .target(name: "A", dependencies: ["B", "C", logging]),
           .testTarget(name: "ATests", dependencies: ["A", "program"], path: "Tests/Other"),
           .executableTarget(name: "program"),
@@ -54,7 +54,7 @@ import Testing
         """))
     let sources = [
       try file(
-        "Sources/A/a.swift", "internal import struct B.Type\nimport Foundation\n// import C"),
+        "Sources/Core/A/a.swift", "internal import struct B.Type\nimport Foundation\n// import C"),
       try file("Tests/Other/a.swift", "@testable import A\nimport B"),
     ]
     #expect(
@@ -64,6 +64,21 @@ import Testing
         sources[1].problem(
           2,
           "ATests does not declare B: add it to the target's dependencies in Package.swift"),
+      ])
+  }
+
+  @Test func aLayerImportsOnlyFromAboveAndRolesNeverEachOther() throws {
+    let manifest = Manifest(
+      try file(
+        "Package.swift",
+        """
+        layer("Core", [.target(name: "A", dependencies: ["B"]), .target(name: "D")])
+        layer("Roles", [.target(name: "B", dependencies: ["A", "C"]), .target(name: "C")])
+        layer("Lab", [.target(name: "E", dependencies: ["B", "C", "D"])])
+        """))
+    #expect(
+      manifest.upwardDependencies.map(\.text) == [
+        "A must not import B: move the code up", "B must not import C: move the code up",
       ])
   }
 

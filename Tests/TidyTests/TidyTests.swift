@@ -23,11 +23,12 @@ import Testing
     expectNone(code.flatMap(LayoutRules.longFile))
   }
 
-  @Test func targetsDeclareWhatTheyImport() throws {
+  @Test func targetsDeclareWhatTheyImportFromLayersAbove() throws {
     let file = try #require(Repository.sources.first { $0.path == "Package.swift" })
     let manifest = Manifest(file)
     #expect(manifest.targets.count > 50, "the test does not understand Package.swift any more")
     expectNone(manifest.problems(in: Repository.sources))
+    expectNone(manifest.upwardDependencies)
   }
 
   @Test func documentsReferToWhatExists() {

@@ -2,7 +2,7 @@
 """Writes the table of attributes that pseudonymisation keeps (docs/formats/pseudonym.md).
 
     pip install pydicom==3.0.2 dicom-standard==0.1.0 dicom-anonymizer==2.1.0
-    cluster/pacs/allow_list.py PREFIX/standard > Sources/Dicom/AllowListTable.swift
+    cluster/pacs/allow_list.py PREFIX/standard > Sources/Pictures/Dicom/AllowListTable.swift
 
 PREFIX/standard is the folder of JSON files that dicom-standard installs.
 """

@@ -26,16 +26,16 @@ OLD = pathlib.Path(os.environ.get("SFMEDIR_BIN") or ROOT / ".build/release").res
 NEW = NEXT / "programs"
 VOTERS = ["witness-1", "mcs-2", "mcs-1"]
 LEVEL = 1000
-STATE = "Sources/MasterCloud/State"
+STATE = "Sources/Roles/MasterCloud/State"
 # File, pattern and replacement of each edit that makes the next version.
 EDITS = [
-    ("Sources/Base/Build.swift", r'"\d+\.\d+\.\d+"', '"99.0.0"'),
+    ("Sources/Core/Base/Build.swift", r'"\d+\.\d+\.\d+"', '"99.0.0"'),
     ("Protos/raft.proto", r"oneof command \{", r"\g<0>\n    SetQuota next_quota = 1000;"),
     (f"{STATE}/ClusterLevel.swift", r"(highest: UInt32 =) \d+", rf"\1 {LEVEL}"),
     (f"{STATE}/ClusterLevel.swift", r"switch command \{", rf"\g<0> case .nextQuota: {LEVEL}"),
     (f"{STATE}/StateMachine.swift", r"\.setQuota\(let quota\)", r"\g<0>, .nextQuota(let quota)"),
     (
-        "Sources/MasterCloud/Service/MasterService+Operators.swift",
+        "Sources/Roles/MasterCloud/Service/MasterService+Operators.swift",
         r"propose\(\.setQuota",
         "propose(.nextQuota",
     ),

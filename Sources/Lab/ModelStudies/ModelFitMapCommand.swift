@@ -15,7 +15,7 @@ struct ModelFitMapCommand: ToolCommand {
       of DIR and writes it as a source file.
 
       EXAMPLE
-        sfmedir-lab model fit-map --data pictures/ --out Sources/Similarity/FormatMap.swift
+        sfmedir-lab model fit-map --data pictures/ --out Sources/Pictures/Similarity/FormatMap.swift
 
       JSON: one line {"type":"map"} with path, pictures, dimensions, step, eigenvalues.
 

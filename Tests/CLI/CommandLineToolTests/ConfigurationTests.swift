@@ -35,6 +35,7 @@ import Testing
 
   @Test func theExampleFileIsValid() throws {
     let root = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
+      .deletingLastPathComponent()
       .deletingLastPathComponent().deletingLastPathComponent()
     let path = root.appendingPathComponent("cluster/config/cli.toml").path
     #expect(try ClientConfiguration.load(option: path).cluster == "hospital")

@@ -41,7 +41,7 @@ import Testing
   @Test func aConfinedProcessReachesNeitherKeysNorNetworkNorItsDaemon() async throws {
     let folder = try TemporaryDirectory()
     for name in ["key", "pictures/a", "work/a"] { try folder.write(name, [1]) }
-    let sources = String(#filePath).parentFolder + "/../../Sources/CSandbox"
+    let sources = String(#filePath).parentFolder + "/../../../Sources/Core/CSandbox"
     let (source, program) = (try folder.write("p.c", text: Self.probe), folder.path("probe"))
     let compiled = try await runProgram(
       "/usr/bin/cc", ["-I", sources, "-I", sources + "/include", source, "-o", program],

@@ -197,6 +197,7 @@ import Testing
 
   private static func example(_ role: Role) -> String {
     let root = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
+      .deletingLastPathComponent()
       .deletingLastPathComponent().deletingLastPathComponent()
     return root.appendingPathComponent("cluster/config/\(name(role)).toml").path
   }

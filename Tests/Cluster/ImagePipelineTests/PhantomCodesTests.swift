@@ -9,6 +9,7 @@ import Testing
   private func model() throws -> HashNetwork {
     let root = URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
       .deletingLastPathComponent()
+      .deletingLastPathComponent()
     let file = root.appending(path: "Models/default.safetensors")
     return try HashNetwork(safetensors: [UInt8](Data(contentsOf: file)))
   }

@@ -36,6 +36,7 @@ import Testing
   @Test func readsTheListOfTheProject() throws {
     let root = URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
       .deletingLastPathComponent()
+      .deletingLastPathComponent()
     let space = try CodeSpace(path: root.path + "/Models/classes.json")
     #expect(space.name == "radiology-1")
     // The position of a class determines its codeword and must never change.

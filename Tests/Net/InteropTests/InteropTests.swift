@@ -69,6 +69,7 @@ import Testing
     let folder = try TemporaryDirectory("interop")
     try Self.writeCertificates(servers.authority, folder)
     let root = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
+      .deletingLastPathComponent()
       .deletingLastPathComponent().deletingLastPathComponent().path
     // Debian's package python3-protobuf works only with this one. PATH may begin with another.
     let python = ProcessInfo.processInfo.environment["SFMEDIR_PYTHON"] ?? "/usr/bin/python3"

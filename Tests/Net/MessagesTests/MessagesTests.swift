@@ -140,28 +140,29 @@ import Testing
   /// The committed C and Swift files must match the schemas.
   @Test func generatedCodeIsFresh() async throws {
     let root = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
+      .deletingLastPathComponent()
       .deletingLastPathComponent().deletingLastPathComponent()
     let scratch = try TemporaryDirectory("generated")
     try await run("/bin/bash", [root.path + "/Protos/generate.sh", scratch.path])
-    let wire = root.appendingPathComponent("Sources/CWire").path
-    for name in try files(scratch.path("Sources/CWire")) {
+    let wire = root.appendingPathComponent("Sources/Net/CWire").path
+    for name in try files(scratch.path("Sources/Net/CWire")) {
       #expect(
         FileManager.default.contentsEqual(
-          atPath: "\(wire)/\(name)", andPath: scratch.path("Sources/CWire/\(name)")),
-        "Sources/CWire/\(name) is stale: run Protos/generate.sh")
+          atPath: "\(wire)/\(name)", andPath: scratch.path("Sources/Net/CWire/\(name)")),
+        "Sources/Net/CWire/\(name) is stale: run Protos/generate.sh")
     }
     // The descriptors of this program come from the committed C files, which were compared above.
     let generator = try #require(productsFolder()) + "/wiregen"
     let swift = scratch.path("swift")
     try FileManager.default.createDirectory(atPath: swift, withIntermediateDirectories: true)
     try await run(generator, [root.path + "/Protos/reasons.md", swift])
-    let committed = root.appendingPathComponent("Sources/Messages/Generated").path
+    let committed = root.appendingPathComponent("Sources/Net/Messages/Generated").path
     #expect(try files(swift) == files(committed))
     for name in try files(swift) {
       #expect(
         FileManager.default.contentsEqual(
           atPath: "\(swift)/\(name)", andPath: "\(committed)/\(name)"),
-        "Sources/Messages/Generated/\(name) is stale: run Protos/generate.sh")
+        "Sources/Net/Messages/Generated/\(name) is stale: run Protos/generate.sh")
     }
   }
 

@@ -12,6 +12,7 @@ import Testing
 @Suite(.timeLimit(.minutes(3))) struct FuzzSeedTests {
   private static func seeds() throws -> [(String, [UInt8])] {
     let folder = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
+      .deletingLastPathComponent()
       .deletingLastPathComponent().appendingPathComponent("Fuzz/Seeds")
     return try FileManager.default.contentsOfDirectory(atPath: folder.path).sorted().map {
       ($0, [UInt8](try Data(contentsOf: folder.appendingPathComponent($0))))

@@ -14,6 +14,7 @@ enum Fixture {
   static func defaultModelBytes() throws -> [UInt8] {
     let root = URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
       .deletingLastPathComponent()
+      .deletingLastPathComponent()
     let url = root.appending(path: "Models/default.safetensors")
     return Array(try Data(contentsOf: url))
   }

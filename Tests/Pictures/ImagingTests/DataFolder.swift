@@ -6,6 +6,7 @@ enum DataFolder {
     let environment = ProcessInfo.processInfo.environment["SFMEDIR_DATA"]
     let packageRoot = URL(fileURLWithPath: #filePath)
       .deletingLastPathComponent().deletingLastPathComponent().deletingLastPathComponent()
+      .deletingLastPathComponent()
     let url =
       environment.map { URL(fileURLWithPath: $0) }
       ?? packageRoot.deletingLastPathComponent().appendingPathComponent("shared/data")

@@ -19,6 +19,7 @@ import Testing
 
   private static func example(_ name: String) -> String {
     URL(fileURLWithPath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
+      .deletingLastPathComponent()
       .deletingLastPathComponent().path + "/cluster/config/\(name).toml"
   }
 

@@ -7,6 +7,7 @@ struct Runbook {
 
   init(_ name: String) throws {
     let root = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
+      .deletingLastPathComponent()
       .deletingLastPathComponent().deletingLastPathComponent().path
     lines = try String(contentsOfFile: "\(root)/cluster/runbooks/\(name).md", encoding: .utf8)
       .split(separator: "\n", omittingEmptySubsequences: false)

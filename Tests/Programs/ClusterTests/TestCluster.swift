@@ -62,6 +62,7 @@ final class TestCluster: Sendable {
 
   static var modelPath: String {
     URL(fileURLWithPath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
+      .deletingLastPathComponent()
       .deletingLastPathComponent().path + "/Models/default.safetensors"
   }
 

@@ -216,6 +216,7 @@ private struct GoldenEntropy: Entropy {
 
   @Test func theExampleConfigurationIsValid() throws {
     let root = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
+      .deletingLastPathComponent()
       .deletingLastPathComponent().deletingLastPathComponent()
     let path = root.appendingPathComponent("cluster/config/kce.toml").path
     let configuration = try KeyControlConfiguration(path: path)

@@ -46,7 +46,7 @@ class CostMeter:
         self._pictures.check(answers)
         size = sum(len(file) for answer in answers for file in answer.files) / len(queries)
         if costs["sent_bytes"] < size or not costs["tls_ms"]:
-            raise Failure("transport_meter.c missed traffic; adapt it to Sources/COpenSSL/tls.c")
+            raise Failure("transport_meter.c missed traffic; adapt it to Sources/Core/COpenSSL/tls.c")
         [cipher] = self._cluster.sfmedir(
             "bench", "cipher", "--bytes", round(size / RESULTS), program="sfmedir-lab")
         costs["decryption_ms"] = size / cipher["decrypt_mb_per_second"] / 1000

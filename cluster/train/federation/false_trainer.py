@@ -14,7 +14,7 @@ import threading
 
 
 def frames(source):
-    """Reads the frames of Sources/Campaigns/TrainerPipe.swift."""
+    """Reads the frames of Sources/Learning/Campaigns/TrainerPipe.swift."""
     while len(lengths := source.read(8)) == 8:
         header, bulk = struct.unpack(">II", lengths)
         yield json.loads(source.read(header)), source.read(bulk)
