@@ -28,22 +28,23 @@ import Testing
     return record
   }
 
-  private func publish(_ number: UInt8, _ change: (inout ModelRecord) -> Void = { _ in }) -> String?
+  private func publish(_ number: UInt8, _ change: (inout ModelRecord) -> Void = { _ in })
+    -> RPCError?
   {
     var record = record(number)
     change(&record)
     return rules.refusal { try $0.publish(record, by: "alice", at: $1) }
   }
 
-  private func activate(_ number: UInt8, drops: Bool = false) -> String? {
+  private func activate(_ number: UInt8, drops: Bool = false) -> RPCError? {
     rules.refusal { try $0.activate(.init(version: version(number), dropsClasses: drops), at: $1) }
   }
 
-  private func rollBack(_ number: UInt8) -> String? {
+  private func rollBack(_ number: UInt8) -> RPCError? {
     rules.refusal { try $0.rollBack(from: version(number), at: $1) }
   }
 
-  private func retire(_ space: String, _ report: ModelReport?, force: Bool = false) -> String? {
+  private func retire(_ space: String, _ report: ModelReport?, force: Bool = false) -> RPCError? {
     let daemons = [DaemonModels(node: "mo-1", role: "mo", report: report)]
     return rules.refusal {
       try $0.retire(.init(codeSpace: space, isForced: force), daemons: daemons, at: $1)
