@@ -61,9 +61,10 @@ documentation: ## build the API documentation of RPC, Raft and SegmentStore, in 
 	@cluster/documentation.sh RPC Raft SegmentStore
 
 lint: ## check the format of Swift files, and shell scripts
-	swift format lint --strict -r Package.swift Sources Tests cluster/bench/rpc/grpc-swift/Sources
+	swift format lint --strict -r Package.swift Sources Tests cluster/lab/bench/rpc/grpc-swift/Sources
 	@if command -v shellcheck >/dev/null; then \
-	  shellcheck -x cluster/*.sh cluster/*/*.sh cluster/*/*/*.sh .ci/run Protos/generate.sh; \
+	  shellcheck -x cluster/*.sh cluster/*/*.sh cluster/lab/*/*.sh cluster/lab/*/*/*.sh \
+	    .ci/run Protos/generate.sh; \
 	else echo 'lint: shellcheck is missing; shell scripts are not checked'; fi
 
 bench: build ## measure cipher and shadows on one core; IMAGES=DIR adds a whole cluster
@@ -73,13 +74,13 @@ bench: build ## measure cipher and shadows on one core; IMAGES=DIR adds a whole 
 
 bench-rpc: ## compare the RPC with gRPC C++ and gRPC Swift 2; ARGUMENTS='--rounds 9'
 	@cluster/install-dependencies.sh
-	@cluster/bench/rpc/setup.sh
+	@cluster/lab/bench/rpc/setup.sh
 	swift build -c release --product sfmedir-rpc-bench
-	@cluster/bench/rpc/run.py $(ARGUMENTS)
+	@cluster/lab/bench/rpc/run.py $(ARGUMENTS)
 
 bench-shadows: build ## compare both shadow schemes with zfec, ISA-L and numpy; ARGUMENTS='--rounds 5'
 	@cluster/install-dependencies.sh python3-zfec python3-numpy
-	@cluster/bench/shadows/run.py $(ARGUMENTS)
+	@cluster/lab/bench/shadows/run.py $(ARGUMENTS)
 
 bench-segments: build ## compare segment files with the raw disk; DIR=folder on that disk
 	@bin=$$(swift build -c release --show-bin-path) && $$bin/sfmedir-lab bench segments --dir "$(or $(DIR),$(CURDIR))" --json
@@ -88,27 +89,27 @@ bench-repair: build ## measure repair and queries while slaves fail; ARGUMENTS='
 	@bin=$$(swift build -c release --show-bin-path) && $$bin/sfmedir-lab bench repair --json $(ARGUMENTS)
 
 bench-metadata: build ## compare the masters' reads and writes with etcd; ARGUMENTS='--rounds 5'
-	@cluster/bench/masters/setup.sh
-	@cluster/bench/masters/metadata.py $(ARGUMENTS)
+	@cluster/lab/bench/masters/setup.sh
+	@cluster/lab/bench/masters/metadata.py $(ARGUMENTS)
 
 bench-model: build ## compare the hash network with PyTorch and ONNX; ARGUMENTS='--threads 2'
-	@cluster/python-environment.sh cluster/bench/model/.build-python cluster/bench/model/requirements.txt
-	@cluster/bench/model/run.py $(ARGUMENTS)
+	@cluster/python-environment.sh cluster/lab/bench/model/.build-python cluster/lab/bench/model/requirements.txt
+	@cluster/lab/bench/model/run.py $(ARGUMENTS)
 
 bench-failover: build ## measure the failover of masters and of etcd; ARGUMENTS='--kills 50'
 	@cluster/install-dependencies.sh etcd-server python3
-	@cluster/bench/masters/failover.py $(ARGUMENTS)
+	@cluster/lab/bench/masters/failover.py $(ARGUMENTS)
 
 bench-restart: build ## measure a master's start with a million images; ARGUMENTS='--records 100000'
 	@cluster/install-dependencies.sh python3
-	@cluster/bench/masters/restart.py $(ARGUMENTS)
+	@cluster/lab/bench/masters/restart.py $(ARGUMENTS)
 
 eval: build ## evaluate the models; DATA=folder with tmri, amri and kct, OUT=folder
-	@cluster/eval/run.sh '$(DATA)' $(OUT)
+	@cluster/lab/eval/run.sh '$(DATA)' $(OUT)
 
-PEERS = cluster/eval/peers
+PEERS = cluster/lab/eval/peers
 PAPER_OPTIONS = --data '$(DATA)' --out '$(OUT)' --only '$(ONLY)' --train '$(TRAIN)'
-paper paper-data check-paper: export PYTHONPATH = $(CURDIR)/cluster/eval:$(CURDIR)/cluster
+paper paper-data check-paper: export PYTHONPATH = $(CURDIR)/cluster/lab/eval:$(CURDIR)/cluster/lab
 
 paper: ## write the paper's tables beside ours; installs PyTorch (6 GB); DATA=folder with tmri
 	@cluster/install-dependencies.sh gcc python3-dev
@@ -124,7 +125,7 @@ paper-data: ## make DATA/tmri for 'make paper'; FROM=the downloaded tumour pictu
 
 check-paper: ## test the programs of 'make paper'; installs PyTorch (6 GB)
 	@cluster/python-environment.sh $(PEERS)/.build-python $(PEERS)/requirements.txt
-	@$(PEERS)/.build-python/bin/python -m unittest discover --buffer -s cluster/eval/tests
+	@$(PEERS)/.build-python/bin/python -m unittest discover --buffer -s cluster/lab/eval/tests
 
 SIMULATE = $(or $(SFMEDIR_BIN),.build/release)/sfmedir-lab simulate
 sim: ## simulate faults of consensus and federation; SEEDS=2000 ARGUMENTS='--from 4711'
@@ -149,20 +150,20 @@ chaos-ci: ## run a few chaos scenarios in two minutes; skip them without network
 check-pacs: ## test the gateway with real DICOM peers; DATA=folder with dicom, STEPS='store tls'
 	@cluster/install-dependencies.sh
 	@$(CHAOS_PROGRAMS)
-	@cluster/pacs/check.py '$(DATA)' $(STEPS)
+	@cluster/lab/pacs/check.py '$(DATA)' $(STEPS)
 
 check-reader: ## measure uploads while bombs and crashing files arrive; FILES=more such files
 	@cluster/install-dependencies.sh dcmtk
 	@$(CHAOS_PROGRAMS)
-	@cluster/pacs/bombs.py $(FILES)
+	@cluster/lab/pacs/bombs.py $(FILES)
 
 check-federation: ## train with five real owners, and attack them; DATA=folder with tmri, STEPS=faults
-	@cluster/train/federation.sh '$(DATA)' '$(or $(OUT),.build-federation)' $(STEPS)
+	@cluster/lab/train/federation.sh '$(DATA)' '$(or $(OUT),.build-federation)' $(STEPS)
 
 check-versions: ## upgrade and downgrade a cluster, with a build that has one more log command
 	@cluster/install-dependencies.sh
 	@$(CHAOS_PROGRAMS)
-	@cluster/versions/check.py
+	@cluster/lab/versions/check.py
 
 check-trust: ## attack real daemons, rewrap 1,000 images, and print the figures
 	@cluster/install-dependencies.sh
@@ -174,7 +175,7 @@ check-trust: ## attack real daemons, rewrap 1,000 images, and print the figures
 soak: ## run random calls, cancellations and disconnects; ARGUMENTS='--seconds 60 --seed 7'
 	@cluster/install-dependencies.sh
 	swift build -c release --product sfmedir-rpc-bench
-	@cluster/bench/rpc/soak.sh $(ARGUMENTS)
+	@cluster/lab/bench/rpc/soak.sh $(ARGUMENTS)
 
 fuzz: ## fuzz frames, headers, messages and connections; SECONDS=60
 	@cluster/install-dependencies.sh
@@ -227,5 +228,5 @@ machines-ec2: deb ## run the user data for EC2 with cloud-init on booted machine
 clean: ## delete all builds
 	rm -rf .build .build-asan .build-containers .build-coverage .build-deb .build-deb-debug \
 	  .build-fuzz .build-machines .build-tsan .build-versions .build-docs \
-	  .build-federation cluster/bench/masters/.build-etcd-load $(PEERS)/.build-* \
-	  cluster/bench/rpc/.build-grpc-cpp cluster/bench/rpc/grpc-swift/.build cluster/ec2/.build-tools
+	  .build-federation cluster/lab/bench/masters/.build-etcd-load $(PEERS)/.build-* \
+	  cluster/lab/bench/rpc/.build-grpc-cpp cluster/lab/bench/rpc/grpc-swift/.build cluster/ec2/.build-tools

@@ -523,8 +523,7 @@ for target in package.targets where target.swiftSettings == nil {
   if !isC { target.swiftSettings = house }
 }
 
-// SFMEDIR_PART keeps only what one part needs. The demo, and sanitizer and fuzz builds, take minutes
-// less.
+// SFMEDIR_PART keeps only what one part needs: the demo, sanitizer and fuzz builds take less time.
 let parts = [
   "demo": ["sfmedir"]
     + ["kce", "mcs", "scs", "mo", "mu", "pacs", "reader"].map { "sfmedir-\($0)" },

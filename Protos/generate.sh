@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Generates Sources/Net/CWire/*.pb-c.* and registry.c, then Sources/Net/Messages/Generated/*.swift, from
-# Protos/*.proto.
+# Generates the C files of Sources/Net/CWire, then Sources/Net/Messages/Generated, from
+# Protos/*.proto and Protos/reasons.md.
 # Usage: Protos/generate.sh [OUTPUT_ROOT]
 # The default output is the repository. A test generates the C files into another folder and
 # compares them with the committed ones.

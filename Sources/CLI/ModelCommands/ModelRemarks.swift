@@ -6,7 +6,8 @@ extension ModelFile {
   /// - Parameters:
   ///   - split: How the folder's pictures are split.
   ///   - dataset: The name of the folder.
-  package func remarks(split: SplitProtocol, of folder: PictureFolder, dataset: String) -> [String] {
+  package func remarks(split: SplitProtocol, of folder: PictureFolder, dataset: String) -> [String]
+  {
     if let codeSpace = metadata[Field.codeSpace], metadata[Field.dataset] != dataset {
       // It was trained on several data sets, so its classes and digest differ from this folder's.
       return [

@@ -8,7 +8,7 @@ struct RPCBench: AsyncParsableCommand {
     commandName: "sfmedir-rpc-bench",
     abstract: "Measure the RPC with an echo server and load generators.",
     discussion: """
-      cluster/bench/rpc/run.py compares it with gRPC. To run it manually:
+      cluster/lab/bench/rpc/run.py compares it with gRPC. To run it manually:
 
         sfmedir-rpc-bench serve --certs DIR            prints "listening PORT"
         sfmedir-rpc-bench load --certs DIR --port PORT --payload 1024 --concurrency 64

@@ -38,8 +38,8 @@ public enum Delegation {
   /// Whether a daemon may say for which person of its site it calls.
   public static func isAllowed(to role: Role) -> Bool { role == .imageOwner || role == .imageUser }
 
-  /// Whether the calls that serve this method name its caller. Masters call slaves, which must learn
-  /// neither who reads nor why.
+  /// Whether the calls that serve this method name its caller. Masters call slaves, which must
+  /// learn neither who reads nor why.
   public static func isPassedOn(by method: String) -> Bool {
     !method.hasPrefix("sfmedir.v1.MasterCloud/")
   }

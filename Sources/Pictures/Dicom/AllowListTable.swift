@@ -1,4 +1,4 @@
-// cluster/pacs/allow_list.py writes this file from the tables of the standard.
+// cluster/lab/pacs/allow_list.py writes this file from the tables of the standard.
 extension AllowList {
   /// Each line has a treatment, a type and tags.
   static let table = """

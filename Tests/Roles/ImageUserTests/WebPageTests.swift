@@ -9,7 +9,7 @@ import Testing
 @testable import Monitoring
 @testable import Transport
 
-/// A page, and a browser's requests to it. cluster/pacs/screenshots.py uses a real browser.
+/// A page, and a browser's requests to it. cluster/lab/pacs/screenshots.py uses a real browser.
 private final class Browser {
   let folder: TemporaryDirectory
   let group = EventLoopGroup(count: 1)

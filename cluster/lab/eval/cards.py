@@ -1,7 +1,7 @@
 """Writes the model cards in Models/ from the results of `make eval`: cards.py EVAL MODELS RUNS.
 
 EVAL has a file of JSON lines for each data set, MODELS the models, and RUNS the output of
-`cluster/train/models.sh`. Each data set and split gets a card.
+`cluster/lab/train/models.sh`. Each data set and split gets a card.
 """
 
 import hashlib
@@ -244,7 +244,7 @@ def card(name, rows, models, runs):
         paragraph(f"Training pictures: {SPLITS[split].format(group=about['group'])}"),
         "",
         "## Training",
-        "`cluster/train/models.sh` runs these commands.",
+        "`cluster/lab/train/models.sh` runs these commands.",
         "",
         *trainings(name, models, runs),
         *figures(rows),

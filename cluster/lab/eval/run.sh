@@ -8,7 +8,7 @@
 set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)
-root=$(cd "$here/../.." && pwd)
+root=$(cd "$here/../../.." && pwd)
 program=${SFMEDIR_BIN:-$root/.build/release}/sfmedir-lab
 data=${1:-} out=${2:-eval}
 

@@ -2,7 +2,7 @@
 """Writes the table of attributes that pseudonymisation keeps (docs/formats/pseudonym.md).
 
     pip install pydicom==3.0.2 dicom-standard==0.1.0 dicom-anonymizer==2.1.0
-    cluster/pacs/allow_list.py PREFIX/standard > Sources/Pictures/Dicom/AllowListTable.swift
+    cluster/lab/pacs/allow_list.py PREFIX/standard > Sources/Pictures/Dicom/AllowListTable.swift
 
 PREFIX/standard is the folder of JSON files that dicom-standard installs.
 """
@@ -86,7 +86,7 @@ def main():
     rows = collections.defaultdict(list)
     for tag, found in sorted(chosen.items()):
         rows[found, DicomDictionary[tag][0][:2]].append(f"{tag:08X}")
-    print("// cluster/pacs/allow_list.py writes this file from the tables of the standard.")
+    print("// cluster/lab/pacs/allow_list.py writes this file from the tables of the standard.")
     print("extension AllowList {\n  /// Each line has a treatment, a type and tags.")
     print('  static let table = """')
     for (found, vr), tags in sorted(rows.items()):

@@ -21,7 +21,7 @@ import time
 
 from peers import HOST, Hospital, run
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
+ROOT = pathlib.Path(__file__).resolve().parents[3]
 CT = "1.2.840.10008.5.1.4.1.1.2"
 JPEG_2000, HTJ2K = "1.2.840.10008.1.2.4.90", "1.2.840.10008.1.2.4.201"
 NUMBERS = itertools.count(1)

@@ -19,7 +19,7 @@ import time
 
 from peers import Failure, Hospital
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
+ROOT = pathlib.Path(__file__).resolve().parents[3]
 ENVIRONMENT = ROOT / ".build-pacs"
 PACKAGES = ["pynetdicom==3.0.4", "pydicom==3.0.2", "dicom-anonymizer==2.1.0", "numpy", "pillow",
             "pyjpegls==1.5.1", "pylibjpeg[libjpeg,openjpeg]==2.1.0"]

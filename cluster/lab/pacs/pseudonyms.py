@@ -2,7 +2,7 @@
 """Checks with pydicom what another site receives of DICOM files, and what their own site does.
 
     make check-pacs DATA=DIR STEPS=pseudonyms
-    SFMEDIR_BIN=.build/debug .build-pacs/bin/python cluster/pacs/pseudonyms.py [FOLDER]
+    SFMEDIR_BIN=.build/debug .build-pacs/bin/python cluster/lab/pacs/pseudonyms.py [FOLDER]
 
 It starts a cluster with two sites. It uploads files with markers in all attributes of DICOM PS3.15
 table E.1-1, and all files *.dcm below FOLDER.
@@ -30,7 +30,7 @@ except ImportError as error:
     print(f"SKIPPED: {error}\n{__doc__}")
     sys.exit(77)
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
+ROOT = pathlib.Path(__file__).resolve().parents[3]
 BIN = pathlib.Path(os.environ.get("SFMEDIR_BIN", ROOT / ".build/debug")).resolve()
 TABLE = {tag[0] << 16 | tag[1] for tag in ALL_TAGS}
 TEXT, NUMBER, DATE, TIME = "XMARKERX", "918273645", "20170623", "134759.8642"

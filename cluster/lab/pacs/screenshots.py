@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Tests the page and SIMILAR in Chromium, and writes screenshots.
 
-    SFMEDIR_BIN=FOLDER cluster/pacs/screenshots.py DATA OUT
+    SFMEDIR_BIN=FOLDER cluster/lab/pacs/screenshots.py DATA OUT
 
 DATA has originals/tmri (JPEG files) and dicom/mr_t1_series. Patients and reports are invented.
 Needs chromium, orthanc and orthanc-dicomweb from Debian, and pillow, playwright and pydicom

@@ -12,7 +12,7 @@ if [ $# -lt 2 ] || [ $# -gt 3 ] || [ "${3:-clean}" != clean ]; then
   printf 'usage: default.sh DATA OUT [clean]\n' >&2
   exit 64
 fi
-root=$(cd "$(dirname "$0")/../.." && pwd)
+root=$(cd "$(dirname "$0")/../../.." && pwd)
 program=${SFMEDIR_BIN:-$root/.build/release}/sfmedir
 data=$1 out=$2
 mkdir -p "$out"

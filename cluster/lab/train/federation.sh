@@ -5,7 +5,7 @@
 set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)
-root=$(cd "$here/../.." && pwd)
+root=$(cd "$here/../../.." && pwd)
 
 if [ $# -lt 2 ] || [ ! -d "$1" ]; then
   printf 'usage: federation.sh DATA OUT [STEP ...]\n' >&2
@@ -16,5 +16,5 @@ if [ -z "${SFMEDIR_BIN:-}" ]; then
   "$root/cluster/install-dependencies.sh"
   swift build --package-path "$root" -c release >&2
 fi
-export OPENBLAS_NUM_THREADS=1 PYTHONPATH=$root/cluster/chaos:$root/cluster/pacs
+export OPENBLAS_NUM_THREADS=1 PYTHONPATH=$root/cluster/chaos:$root/cluster/lab/pacs
 exec python3 "$here/federation/main.py" "$@"

@@ -9,9 +9,9 @@
 set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)
-root=$(cd "$here/../.." && pwd)
+root=$(cd "$here/../../.." && pwd)
 program=${SFMEDIR_BIN:-$root/.build/release}/sfmedir
-# shellcheck source=cluster/train/running.sh
+# shellcheck source=cluster/lab/train/running.sh
 . "$here/running.sh"
 
 first=(tmri-random-begin tmri-random-first tmri-group-clean amri-random kct-random)

@@ -54,8 +54,8 @@ struct CampaignStartCommand: ToolCommand {
       the sites pool what their labels teach the search (docs/design/heads.md).
 
       EXAMPLE
-        sfmedir campaign start cluster/train/terms.json
-        sfmedir campaign start cluster/train/head-terms.json
+        sfmedir campaign start cluster/lab/train/terms.json
+        sfmedir campaign start cluster/lab/train/head-terms.json
 
       JSON: one line {"type":"campaign"}, as in 'sfmedir campaign status'.
       """)

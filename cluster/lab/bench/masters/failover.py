@@ -2,7 +2,7 @@
 """Measures the time without writes after the leader is killed, for SFMedIR's masters and for etcd.
 
 etcd runs with its default timers and with short ones. The last line of standard output is a JSON
-object; cluster/bench/masters/README.md describes its keys. Exits with 1 if a system could not be
+object; README.md describes its keys. Exits with 1 if a system could not be
 measured. Its figures are null then."""
 
 import argparse

@@ -30,7 +30,7 @@ class ProgramFailed(Exception):
 def add_options(parser):
     parser.add_argument(
         "--program",
-        default=str(HERE.parents[2] / ".build/release/sfmedir"),
+        default=str(HERE.parents[3] / ".build/release/sfmedir"),
         help="the program sfmedir, with sfmedir-lab beside it",
     )
     parser.add_argument(

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Compares writes and linearizable reads of SFMedIR's masters with etcd, in alternating rounds.
 
-The last line of standard output is a JSON object; cluster/bench/masters/README.md describes its
+The last line of standard output is a JSON object; cluster/lab/bench/masters/README.md describes its
 keys. Exits with 1 if a system could not be measured. Its figures are null then."""
 
 import argparse

@@ -6,7 +6,7 @@ set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 source=$here/etcd_load.cc program=$here/.build-etcd-load/etcd-load
 
-"$here/../../install-dependencies.sh" g++ pkg-config libgrpc++-dev etcd-server python3
+"$here/../../../install-dependencies.sh" g++ pkg-config libgrpc++-dev etcd-server python3
 [ "$program" -nt "$source" ] && exit 0
 # After a failed build, no outdated program must be measured.
 rm -f "$program"

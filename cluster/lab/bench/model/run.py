@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Compares the hash network with PyTorch and ONNX Runtime, in alternating rounds on the same cores.
 
-The last line of standard output is a JSON object; cluster/bench/model/README.md describes its keys.
+The last line of standard output is a JSON object; README.md describes its keys.
 Exits with 1 if a program could not be measured."""
 
 import argparse
@@ -70,7 +70,7 @@ def parse_options():
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    program = str(HERE.parents[2] / ".build/release/sfmedir-lab")
+    program = str(HERE.parents[3] / ".build/release/sfmedir-lab")
     parser.add_argument("--program", default=program, help="the program sfmedir-lab")
     parser.add_argument("--net", default="atto40", choices=["atto40", "small32"])
     parser.add_argument(

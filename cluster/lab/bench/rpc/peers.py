@@ -18,7 +18,7 @@ import machine
 import tls_probe
 
 _HERE = pathlib.Path(__file__).resolve().parent
-_ROOT = _HERE.parents[2]
+_ROOT = _HERE.parents[3]
 _SWIFT_PEERS = _HERE / "grpc-swift/.build/release"
 # Programs start and connect within a second. A loaded machine needs more.
 _START_SECONDS = 60

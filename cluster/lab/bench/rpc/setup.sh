@@ -6,7 +6,7 @@
 set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)
-dependencies=$here/../../install-dependencies.sh
+dependencies=$here/../../../install-dependencies.sh
 
 say() { printf 'bench-rpc: %s\n' "$*" >&2; }
 

@@ -4,7 +4,7 @@
 # --seconds 60 --seed 7.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
-root=$(cd "$here/../../.." && pwd)
+root=$(cd "$here/../../../.." && pwd)
 folder=$(mktemp -d)
 trap 'rm -rf "$folder"' EXIT
 PYTHONPATH=$here PYTHONDONTWRITEBYTECODE=1 python3 -c \

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Compares both shadow schemes with zfec, ISA-L and the paper's algorithms in numpy, on one core.
 
-The last line of standard output is a JSON object; cluster/bench/shadows/README.md describes its
+The last line of standard output is a JSON object; cluster/lab/bench/shadows/README.md describes its
 keys. Exits with 1 if a program could not be measured. Its figures are null then."""
 
 import argparse
@@ -94,7 +94,7 @@ def parse_options():
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    program = str(HERE.parents[2] / ".build/release/sfmedir-lab")
+    program = str(HERE.parents[3] / ".build/release/sfmedir-lab")
     parser.add_argument("--program", default=program, help="the program sfmedir-lab")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument(

@@ -48,14 +48,15 @@ def parse_options():
     if options.train and "backbones" not in options.only:
         refuse("TRAIN has no effect unless ONLY includes backbones")
     if not options.data:
-        refuse("DATA must name a folder with the data sets; see cluster/eval/README.md")
+        refuse("DATA must name a folder with the data sets; see cluster/lab/eval/README.md")
     options.data = pathlib.Path(options.data).expanduser().resolve()
     options.out = pathlib.Path(options.out or "eval/paper").expanduser().resolve()
     options.sets = ["tmri", "amri", "kct"] if "models" in options.train else ["tmri"]
     for name in options.sets:
         forms = (f"{name}/manifest.csv", f"{name}.tar")
         if not any((options.data / form).is_file() for form in forms):
-            refuse(f"{options.data} has neither {' nor '.join(forms)}; see cluster/eval/README.md")
+            refuse(f"{options.data} has neither {' nor '.join(forms)};"
+                   " see cluster/lab/eval/README.md")
     return options
 
 

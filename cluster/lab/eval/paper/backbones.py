@@ -49,7 +49,7 @@ def measure(run):
 
 def committed_rows():
     """Returns the committed results by name, without those that had other settings."""
-    paths = sorted(running.ROOT.glob("cluster/eval/results/*.json"))
+    paths = sorted(running.ROOT.glob("cluster/lab/eval/results/*.json"))
     rows = {path.stem: json.loads(path.read_text()) for path in paths}
     return {name: row for name, row in rows.items() if row == row | backbone_row.plan(name)}
 
@@ -128,7 +128,7 @@ def _train_rows(run, names, work):
 
 def _train_models(run, work):
     sets, models = run.data.parent, run.out / "Models"
-    _call("the training of the models", [run.root / "cluster/train/models.sh", sets, work])
+    _call("the training of the models", [run.root / "cluster/lab/train/models.sh", sets, work])
     shutil.copytree(work / "Models", models, dirs_exist_ok=True)
     for name in SETS:
         command = [run.bin / "sfmedir-lab", "model", "eval"]

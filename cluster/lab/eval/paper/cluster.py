@@ -65,7 +65,8 @@ class Cluster:
         name = f"{program} {words[0]} {words[1]}"
         try:
             done = subprocess.run(
-                [self._program.with_name(program), *map(str, words), "--json"], stdin=subprocess.DEVNULL,
+                [self._program.with_name(program), *map(str, words), "--json"],
+                stdin=subprocess.DEVNULL,
                 capture_output=True, text=True, timeout=COMMAND_SECONDS, check=False,
                 env=os.environ | self._environment | (environment or {}))
         except (OSError, subprocess.TimeoutExpired) as problem:

@@ -13,7 +13,7 @@ sys.path.append(str(ROOT / "cluster/chaos"))
 import delays  # noqa: E402
 from disks import compile_library  # noqa: E402
 
-METER = ROOT / "cluster/eval/paper/transport_meter.c"
+METER = ROOT / "cluster/lab/eval/paper/transport_meter.c"
 # The layout of the counters in transport_meter.c.
 COUNTERS = struct.Struct("3Q")
 DELAY_MS = 1
@@ -46,7 +46,7 @@ class CostMeter:
         self._pictures.check(answers)
         size = sum(len(file) for answer in answers for file in answer.files) / len(queries)
         if costs["sent_bytes"] < size or not costs["tls_ms"]:
-            raise Failure("transport_meter.c missed traffic; adapt it to Sources/Core/COpenSSL/tls.c")
+            raise Failure("transport_meter.c missed traffic; adapt it to COpenSSL/tls.c")
         [cipher] = self._cluster.sfmedir(
             "bench", "cipher", "--bytes", round(size / RESULTS), program="sfmedir-lab")
         costs["decryption_ms"] = size / cipher["decrypt_mb_per_second"] / 1000

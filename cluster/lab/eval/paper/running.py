@@ -10,9 +10,9 @@ import time
 
 from bench import machine
 
-ROOT = pathlib.Path(__file__).resolve().parents[3]
+ROOT = pathlib.Path(__file__).resolve().parents[4]
 RELEASED_MODEL = "Models/tmri-group-adversarial.safetensors"
-# The rows in cluster/eval/results, the longest first. A third part of a name is another seed.
+# The rows in cluster/lab/eval/results, the longest first. A third part of a name is another seed.
 TRAININGS = [
     f"{backbone}-{split}"
     for backbone in ("vgg16", "densenet201", "densenet121", "convnext", "alexnet", "sfmedir")

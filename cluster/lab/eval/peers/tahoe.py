@@ -19,7 +19,7 @@ from paper.running import ROOT, Failure
 from paper.waiting import WAIT_SECONDS, wait_for
 
 # The script bin/tahoe has an absolute path in its first line, so it fails in a moved clone.
-PYTHON = ROOT / "cluster/eval/peers/.build-tahoe/bin/python"
+PYTHON = ROOT / "cluster/lab/eval/peers/.build-tahoe/bin/python"
 EPHEMERAL_PORTS = pathlib.Path("/proc/sys/net/ipv4/ip_local_port_range")
 HOST = "127.0.0.1"
 PROTOCOLS = ("HTTPS", "Foolscap")

@@ -1,4 +1,4 @@
-"""The findings of `sfmedir-lab bench theorems` become sections. Swift tests check their verdicts."""
+"""The findings of `bench theorems` become sections. Swift tests check their verdicts."""
 
 import json
 import pathlib

@@ -11,7 +11,7 @@ import time
 from peers import run
 
 HERE = pathlib.Path(__file__).resolve().parent
-ROOT = HERE.parents[2]
+ROOT = HERE.parents[3]
 PROGRAMS = pathlib.Path(os.environ.get("SFMEDIR_BIN") or ROOT / ".build/release").resolve()
 DEFAULT_MODEL = ROOT / "Models/default.safetensors"
 # The options of federated.sh that each stage has.

@@ -101,7 +101,7 @@ class Options {
   std::map<std::string, std::string> values_;
 };
 
-/// The certificates that cluster/bench/rpc/certificates.py makes.
+/// The certificates that cluster/lab/bench/rpc/certificates.py makes.
 struct Certificates {
   explicit Certificates(std::string folder) : folder(std::move(folder)) {}
 
