@@ -132,7 +132,7 @@ extension ImageOwner {
       return max(0, images.count - Int(reply.skipped))
     } catch let error as RPCError
       where error.code == .invalidArgument
-      || ["UnknownCodeSpace", "UnknownKeyVersion"].contains(error.reason)
+      || [.unknownCodeSpace, .unknownKeyVersion].contains(error.reason)
     {
       guard images.count > 1 else {
         logger.warning(

@@ -38,8 +38,8 @@ paper's: 5,472 of 6,400, 4,589 of 12,446 and 5,604 of 7,023 pictures.
 
 The **released** ConvNeXt is the fully trained one in `Models/`. Its settings were chosen with these
 test pictures, and differ between sets and splits (`cluster/lab/train/models.sh`). On the group
-split, the networks for Alzheimer MRI and kidney CT started from a hardened tumour network. No network on
-this page was trained in a federation."""
+split, the networks for Alzheimer MRI and kidney CT started from a hardened tumour network. No
+network on this page was trained in a federation."""
 METHOD = """\
 ### How the backbones were trained
 
