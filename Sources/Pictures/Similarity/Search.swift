@@ -100,12 +100,14 @@ public struct Search: Sendable {
   /// The encoder finds copies that the descriptors miss, so the two nearest patients stay first. An
   /// attack on the encoder can choose no other patient.
   private static func rankByDescriptors(_ matches: inout [Match], in sample: PictureSample) {
-    let third =
-      sample.nearest(3, by: matches.map(\.distance)).last.map { matches[$0].distance } ?? 0
+    let fused = matches.map { $0.isPostponed ? .infinity : $0.distance }
+    let nearest = sample.nearest(3, by: fused)
+    let patients = nearest.prefix(2).map { matches[$0].patient }
+    let limit = nearest.last.map { fused[$0] } ?? 0
     for (at, match) in matches.enumerated() {
       matches[at].distance =
-        match.distance < third
-        ? match.distance / third * Match.descriptorOffset
+        fused[at] <= limit && patients.contains(match.patient)
+        ? fused[at] / limit * Match.descriptorOffset
         : Float(match.descriptorDistance) + Match.descriptorOffset
     }
   }

@@ -130,10 +130,7 @@ extension ImageOwner {
       let reply = try await ask(
         MasterCloudMethods.setCodes, SetCodesRequest(images: images), .background())
       return max(0, images.count - Int(reply.skipped))
-    } catch let error as RPCError
-      where error.code == .invalidArgument
-      || [.unknownCodeSpace, .unknownKeyVersion].contains(error.reason)
-    {
+    } catch let error as RPCError where error.code == .invalidArgument {
       guard images.count > 1 else {
         logger.warning(
           "the masters refuse the new codes of an image",

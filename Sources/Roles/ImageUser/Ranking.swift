@@ -101,7 +101,9 @@ extension ImageUser {
     }
     // After a change of the encoder, the index has the former one's embeddings for a while.
     let encoder = analysed.models.encoder.flatMap { $0.id == index.encoder ? $0 : nil }
-    let head = try await head(for: analysed, header, snapshot)
+    var head = try await head(for: analysed, header, snapshot)
+    // Only the encoder compares regions.
+    if header.region != nil, head?.ranksByDescriptors == true { head = nil }
     let encoded = analysed.embedding.flatMap { embedding in
       encoder.map {
         Search.Encoded(embedding, spread: $0.configuration.spread, head: head)

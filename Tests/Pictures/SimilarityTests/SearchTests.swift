@@ -161,6 +161,12 @@ extension DescriptorSet {
     let stored = examples(embeddingKnows: false)
     let head = try Head(key: "diagnosis", stored, spread: 1)
     #expect(head.ranksByDescriptors && head.validation.precision == 1)
+    let scanner = try Head(key: "scanner", stored, spread: 1)
+    let useless = try Head(key: "diagnosis", examples(embeddingKnows: true), spread: 1)
+    let chosen = [[scanner], [scanner, head], [scanner, useless]].map {
+      Head.choose(among: $0, for: stored[0].embedding, preferring: "diagnosis")?.key
+    }
+    #expect(chosen == ["scanner", "diagnosis", nil])
     var set = DescriptorSet()
     for example in stored {
       set.append(

@@ -47,9 +47,9 @@ struct QueryCommand: ToolCommand {
       with --by-code: distance), image_id, owner, frame (from 0), slice (from 1), slices, \
       modality, plane, patient, labels, file_name, format, width, height, frames, file_bytes, \
       dicom, with --out path, and error if the original is missing; then one {"type":"summary"} \
-      with results, problems, remarks, own_kind, encoder, head, ranked_images, stored_images, \
-      images_to_embed, unreadable_pictures, index_problem, montage, seconds. With --open only one \
-      line {"type":"page"} with link, valid_seconds, cases.
+      with results, problems, remarks, own_kind, encoder, head, by_descriptors, ranked_images, \
+      stored_images, images_to_embed, unreadable_pictures, index_problem, montage, seconds. With \
+      --open only one line {"type":"page"} with link, valid_seconds, cases.
 
       Exit codes: 0; 1 some originals are missing; 65 the query is not an image; see \
       docs/command-line.md.
@@ -223,6 +223,7 @@ struct QueryCommand: ToolCommand {
       summary["own_kind"] = .string(querySummary.ownKind?.kind ?? "")
       summary["encoder"] = .string(querySummary.encoder)
       summary["head"] = .string(querySummary.head?.key ?? "")
+      summary["by_descriptors"] = .bool(querySummary.head?.byDescriptors ?? false)
       summary["images_to_embed"] = JSONValue(querySummary.imagesToEmbed)
       summary["ranked_images"] = JSONValue(querySummary.rankedImages)
       summary["stored_images"] = JSONValue(querySummary.storedImages)

@@ -243,7 +243,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case noKey = "NoKey"
   /// the owner or user does not have this key or version
   case keyMissing = "KeyMissing"
-  /// the image was sealed with a different key of the same number: an old key store was restored
+  /// two keys have the same name and version, as after the restore of an old key store; or a campaign lists another key for this owner
   case otherKey = "OtherKey"
   /// the key store is an [older copy](../docs/formats/key-delivery.md)
   case keyStoreBehind = "KeyStoreBehind"
@@ -663,7 +663,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .slaveInUse: "drain it with 'sfmedir node drain', or declare it lost with 'sfmedir node replace'"
     case .slaveAnswers: "wait a few seconds or stop its daemon, then run the command again"
     case .diskNearlyFull: "too few slaves accept shadows; 'sfmedir status' shows why. 'spare_slaves' may be too high"
-    case .stateOutdated: "restore a newer copy, or accept the loss with 'sfmedir node accept-state'"
+    case .stateOutdated: "an operator restores a newer copy, or accepts the loss with 'sfmedir node accept-state'"
     case .noSuchMaster: "'sfmedir node masters' lists the masters and the witness"
     case .leads: "'sfmedir node transfer' lets another master lead"
     case .badChange: "nothing was changed; 'sfmedir status' lists all nodes"

@@ -68,7 +68,7 @@ extension Head {
     -> Head?
   {
     let unit = query.unit
-    let distances = heads.filter(\.isUsable).map { head in
+    let distances = heads.map { head in
       let nearest = stride(from: 0, to: head.anchors.count, by: Embedding.count).map {
         Matrix.squaredDistance(head.anchors[$0..<$0 + Embedding.count], unit[...])
       }.min()
@@ -78,6 +78,10 @@ extension Head {
       // Up to this share the query is clearly of the labelled kind.
       (entry.head.key == preferred && entry.share < 0.7 ? 0 : 1, entry.share, entry.head.key)
     }
-    return distances.filter { $0.share <= 1 }.min { rank($0) < rank($1) }?.head
+    let reaching = distances.filter { $0.share <= 1 }
+    // A key such as the scanner must not take the encoder away from the other keys of its pictures.
+    return reaching.filter { head, _ in
+      head.isUsable && (!head.ranksByDescriptors || head.key == preferred || reaching.count == 1)
+    }.min { rank($0) < rank($1) }?.head
   }
 }

@@ -33,7 +33,9 @@ enum CaseText {
     ]
     notes += summary.remarks.compactMap { texts[$0] }
     if summary.imagesToEmbed > 0 { notes.append("New pictures were compared only roughly.") }
-    if let head = summary.head { notes.append("Ranked with the label \(head.key).") }
+    if let head = summary.head, !head.byDescriptors {
+      notes.append("Ranked with the label \(head.key).")
+    }
     if hasGaps || !summary.problem.isEmpty || summary.unreadablePictures > 0 {
       notes.append("Some cases were not available.")
     }

@@ -118,5 +118,8 @@ extension NodeKeys {
 }
 
 extension FederationError: RPCErrorConvertible {
-  public var rpcError: RPCError { RPCError(reason, text) }
+  public var rpcError: RPCError {
+    // Unlike an officer's, a member's signature is only a part of its message.
+    RPCError(reason == .badSignature ? .invalidArgument : reason.status, text, reason: reason)
+  }
 }

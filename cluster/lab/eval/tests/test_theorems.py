@@ -23,7 +23,7 @@ FINDING = {
 class TheoremTests(unittest.TestCase):
     def measure(self, script):
         self.folder = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
-        program = self.folder / "sfmedir"
+        program = self.folder / "sfmedir-lab"
         program.write_text(f"#!/bin/sh\n{script}\n")
         program.chmod(0o755)
         with mock.patch.object(Run, "say"):
