@@ -174,10 +174,12 @@ query_some() {
   for ((index = 0; index < ${#files[@]} && answered < queries; index += stride)); do
     query=${files[index]}
     answered=$((answered + 1))
-    printf '\n%s\n' "${query##*/}"
-    "$sfmedir" query "$query" -k 5 --out "results/$answered" --montage "montage-$answered.png"
+    "$sfmedir" query "$query" -k 5 --out "results/$answered" --montage "montage-$answered.png" \
+      >"query-$answered.txt"
+    if [ "$answered" -eq 1 ]; then cat query-1.txt; fi
     [ -s "montage-$answered.png" ] || fail "montage-$answered.png is missing"
   done
+  printf 'query-1.txt to query-%s.txt have the results of all queries\n' "$answered"
 }
 
 # Fetch every original and compare it with its file.
@@ -203,7 +205,7 @@ get_all() {
 bring_back() {
   step 'Restarting the master'
   local tries commit applied=
-  "$sfmedir" dev restart --dir "$work/cluster" "$master"
+  "$sfmedir" dev restart --dir "$work/cluster" "$master" >/dev/null
   commit=$(state | { grep '"leads":true' || true; } | number commit_index)
   [ -n "$commit" ] || fail 'no master leads'
   for ((tries = 0; tries < 100; tries++)); do
@@ -226,10 +228,12 @@ remove_one() {
   if "$sfmedir" ls --json | grep -q "$id"; then fail 'the removed image is still listed'; fi
   printf 'it can no longer be fetched or listed\n'
   # The audit and the erasure need all nodes.
-  "$sfmedir" dev restart --dir "$work/cluster" "$victim"
+  "$sfmedir" dev restart --dir "$work/cluster" "$victim" >/dev/null
   "$sfmedir" audit --image "$id"
   step 'Erasing it from all disks'
-  "$sfmedir" rm --erase --receipt receipt.txt "$id"
+  "$sfmedir" rm --erase --receipt receipt.txt "$id" >/dev/null
+  [ -s receipt.txt ] || fail 'the receipt is missing'
+  printf 'all nodes have confirmed; the signed receipt is receipt.txt\n'
 }
 
 victim=scs-3
