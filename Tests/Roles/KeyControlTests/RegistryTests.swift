@@ -67,28 +67,35 @@ import Testing
 
   @Test func classesAreNotLostSilently() {
     #expect(publish(2) { ($0.classes, $0.codewords) = (["b"], [1]) } == nil)
-    #expect([activate(2), activate(2, drops: true)] == [.fewerClasses, nil])
+    #expect(activate(2)?.reason == .fewerClasses)
+    #expect(activate(2, drops: true) == nil)
   }
 
   @Test func aRepeatedRollbackGoesBackOnce() {
     #expect(
       [publish(2), publish(3), activate(2), activate(3), activate(3)].allSatisfy { $0 == nil })
-    #expect([rollBack(2), rollBack(3), rollBack(3)] == [.notCurrent, nil, nil])
+    #expect(rollBack(2)?.reason == .notCurrent)
+    #expect(rollBack(3) == nil)
+    #expect(rollBack(3) == nil)
     #expect(rules.contents.catalog.current?.generation == 2)
-    #expect([rollBack(2), rollBack(1), activate(9)] == [nil, .noPreviousModel, .unknownModel])
+    #expect(rollBack(2) == nil)
+    #expect(rollBack(1)?.reason == .noPreviousModel)
+    #expect(activate(9)?.reason == .unknownModel)
   }
 
   @Test func aSpaceIsRetiredWhenNobodyNeedsIt() {
     #expect(publish(2) { $0.codeSpace = "new" } == nil)
     #expect(publish(3) { $0.codeSpace = "third" }?.reason == .tooManySpaces)
-    #expect([retire("old", nil, force: true), activate(2)] == [.spaceIsCurrent, nil])
+    #expect(retire("old", nil, force: true)?.reason == .spaceIsCurrent)
+    #expect(activate(2) == nil)
     let reports: [ModelReport?] = [
       nil, ModelReport(codeSpace: "old", isCounted: true), ModelReport(codeSpace: "new"),
       ModelReport(codeSpace: "new", isCounted: true, imagesWithoutCode: 1),
     ]
     for report in reports { #expect(retire("old", report)?.reason == .spaceInUse) }
     #expect(retire("old", ModelReport(codeSpace: "new", isCounted: true)) == nil)
-    #expect([rollBack(2), activate(1)] == [.noPreviousModel, .spaceRetired])
+    #expect(rollBack(2)?.reason == .noPreviousModel)
+    #expect(activate(1)?.reason == .spaceRetired)
     #expect(publish(3) { $0.codeSpace = "third" } == nil)
     #expect(retire("third", nil, force: true) == nil)
     #expect(rules.contents.codeSpaces(beside: ["new", "own"]) == ["new", "own", "third", "old"])
