@@ -1,4 +1,6 @@
 // swift-tools-version: 6.2
+// A manifest cannot be split, so its targets are set densely.
+// swift-format-ignore-file
 import PackageDescription
 
 let house: [SwiftSetting] = [
@@ -20,7 +22,7 @@ let vectorized: [CSetting] = [.unsafeFlags(["-O3"])]
 func library(_ name: String) -> LinkerSetting { .linkedLibrary(name) }
 
 /// Puts modules into Sources/NAME, and their tests into Tests/NAME.
-func layer(_ name: String, _ targets: [Target]) -> [Target] {
+func layer(_ name: String, _ targets: Target...) -> [Target] {
   for target in targets {
     target.path = "\(target.isTest ? "Tests" : "Sources")/\(name)/\(target.name)"
   }
@@ -53,468 +55,258 @@ let package = Package(
 // Ids, time, secrets, files, processes, and the inner loops in C.
 package.targets += layer(
   "Core",
-  [
-    .target(
-      name: "COpenSSL", cSettings: optimized, linkerSettings: ["ssl", "crypto"].map(library)),
-    .target(name: "CSystem", cSettings: vectorized),
-    .target(name: "CSandbox"),
-    .target(name: "CKernels", cSettings: vectorized),
-    .target(name: "CSQLite", linkerSettings: [library("sqlite3")]),
-    .target(name: "Base", dependencies: ["COpenSSL", "CSystem"], swiftSettings: fast),
-    .target(name: "Processes", dependencies: ["Base"]),
-    .target(name: "SQLite", dependencies: ["CSQLite"], swiftSettings: fast),
-    .testTarget(name: "BaseTests", dependencies: ["Base", "TestSupport"]),
-  ])
+  .target(name: "COpenSSL", cSettings: optimized, linkerSettings: ["ssl", "crypto"].map(library)),
+  .target(name: "CSystem", cSettings: vectorized),
+  .target(name: "CSandbox"),
+  .target(name: "CKernels", cSettings: vectorized),
+  .target(name: "CSQLite", linkerSettings: [library("sqlite3")]),
+  .target(name: "Base", dependencies: ["COpenSSL", "CSystem"], swiftSettings: fast),
+  .target(name: "Processes", dependencies: ["Base"]),
+  .target(name: "SQLite", dependencies: ["CSQLite"], swiftSettings: fast),
+  .testTarget(name: "BaseTests", dependencies: ["Base", "TestSupport"]))
 
 // The messages of Protos/, TLS, RPC and metrics.
 package.targets += layer(
   "Net",
-  [
-    .target(name: "CWire", cSettings: optimized, linkerSettings: [library("protobuf-c")]),
-    .target(name: "Messages", dependencies: ["CWire"], swiftSettings: fast),
-    .target(
-      name: "Transport", dependencies: ["Base", "COpenSSL", "CSystem"], swiftSettings: onLoops),
-    .target(
-      name: "Monitoring", dependencies: ["Base", "Transport", metrics], swiftSettings: onLoops),
-    .target(
-      name: "RPC", dependencies: ["Base", "CWire", "Messages", "Monitoring", "Transport", logging],
-      swiftSettings: onLoops),
-    .testTarget(
-      name: "InteropTests", dependencies: ["Base", "Messages", "RPC", "TestSupport", logging]),
-    .testTarget(name: "MessagesTests", dependencies: ["Base", "CWire", "Messages", "TestSupport"]),
-    .testTarget(
-      name: "MonitoringTests",
-      dependencies: ["Base", "Monitoring", "TestSupport", "Transport", metrics]),
-    .testTarget(
-      name: "RPCTests",
-      dependencies: [
-        "Base", "CSystem", "CWire", "Messages", "Monitoring", "RPC", "RPCTesting", "TestSupport",
-        "Transport", logging,
-      ]),
-    .testTarget(name: "TransportTests", dependencies: ["Base", "TestSupport", "Transport"]),
-  ])
+  .target(name: "CWire", cSettings: optimized, linkerSettings: [library("protobuf-c")]),
+  .target(name: "Messages", dependencies: ["CWire"], swiftSettings: fast),
+  .target(name: "Transport", dependencies: ["Base", "COpenSSL", "CSystem"], swiftSettings: onLoops),
+  .target(name: "Monitoring", dependencies: ["Base", "Transport", metrics], swiftSettings: onLoops),
+  .target(name: "RPC", dependencies: ["Base", "CWire", "Messages", "Monitoring", "Transport",
+    logging], swiftSettings: onLoops),
+  .testTarget(name: "InteropTests", dependencies: ["Base", "Messages", "RPC", "TestSupport",
+    logging]),
+  .testTarget(name: "MessagesTests", dependencies: ["Base", "CWire", "Messages", "TestSupport"]),
+  .testTarget(name: "MonitoringTests", dependencies: ["Base", "Monitoring", "TestSupport",
+    "Transport", metrics]),
+  .testTarget(name: "RPCTests", dependencies: ["Base", "CSystem", "CWire", "Messages", "Monitoring",
+    "RPC", "RPCTesting", "TestSupport", "Transport", logging]),
+  .testTarget(name: "TransportTests", dependencies: ["Base", "TestSupport", "Transport"]))
 
 // Segment files, cipher, shadows and the replicated log.
 package.targets += layer(
   "Storage",
-  [
-    .target(name: "CISAL", cSettings: optimized, linkerSettings: [library("isal")]),
-    .target(name: "SegmentStore", dependencies: ["Base", metrics], swiftSettings: fast),
-    .target(
-      name: "Shadows", dependencies: ["Base", "CISAL", "CKernels", "COpenSSL"],
-      swiftSettings: fast),
-    .target(name: "ImageCipher", dependencies: ["Base", "CKernels"], swiftSettings: fast),
-    // Generic over the identifier: without this its users search through unspecialised code.
-    .target(
-      name: "HammingIndex", dependencies: ["CKernels"],
-      swiftSettings: fast + [.unsafeFlags(["-cross-module-optimization"])]),
-    .target(name: "Raft", swiftSettings: fast),
-    .target(
-      name: "Replication", dependencies: ["Base", "Raft", "SegmentStore"], swiftSettings: fast),
-    .target(
-      name: "Consensus",
-      dependencies: ["Base", "Messages", "RPC", "Raft", "Replication", "SegmentStore", logging]),
-    .testTarget(
-      name: "ConsensusTests",
-      dependencies: [
-        "Base", "Consensus", "Messages", "Raft", "Replication", "TestSupport", logging,
-      ]),
-    .testTarget(
-      name: "HammingIndexTests", dependencies: ["Base", "HammingIndex"], swiftSettings: fast),
-    .testTarget(
-      name: "ImageCipherTests", dependencies: ["Base", "CKernels", "ImageCipher", "TestSupport"],
-      swiftSettings: fast),
-    .testTarget(
-      name: "RaftTests", dependencies: ["Raft"], exclude: ["Transcripts"], swiftSettings: fast),
-    .testTarget(
-      name: "ReplicationTests",
-      dependencies: ["Base", "Raft", "Replication", "SegmentStore", "Simulator"]),
-    .testTarget(
-      name: "SegmentStoreTests", dependencies: ["Base", "CSystem", "SegmentStore", "Simulator"],
-      swiftSettings: fast),
-    .testTarget(
-      name: "ShadowsTests", dependencies: ["Base", "CISAL", "CKernels", "Shadows"],
-      resources: [.copy("Resources")]),
-  ])
+  .target(name: "CISAL", cSettings: optimized, linkerSettings: [library("isal")]),
+  .target(name: "SegmentStore", dependencies: ["Base", metrics], swiftSettings: fast),
+  .target(name: "Shadows", dependencies: ["Base", "CISAL", "CKernels", "COpenSSL"],
+    swiftSettings: fast),
+  .target(name: "ImageCipher", dependencies: ["Base", "CKernels"], swiftSettings: fast),
+  // Generic over the identifier: without this its users search through unspecialised code.
+  .target(name: "HammingIndex", dependencies: ["CKernels"], swiftSettings: fast +
+    [.unsafeFlags(["-cross-module-optimization"])]),
+  .target(name: "Raft", swiftSettings: fast),
+  .target(name: "Replication", dependencies: ["Base", "Raft", "SegmentStore"], swiftSettings: fast),
+  .target(name: "Consensus", dependencies: ["Base", "Messages", "RPC", "Raft", "Replication",
+    "SegmentStore", logging]),
+  .testTarget(name: "ConsensusTests", dependencies: ["Base", "Consensus", "Messages", "Raft",
+    "Replication", "TestSupport", logging]),
+  .testTarget(name: "HammingIndexTests", dependencies: ["Base", "HammingIndex"],
+    swiftSettings: fast),
+  .testTarget(name: "ImageCipherTests", dependencies: ["Base", "CKernels", "ImageCipher",
+    "TestSupport"], swiftSettings: fast),
+  .testTarget(name: "RaftTests", dependencies: ["Raft"], exclude: ["Transcripts"],
+    swiftSettings: fast),
+  .testTarget(name: "ReplicationTests", dependencies: ["Base", "Raft", "Replication",
+    "SegmentStore", "Simulator"]),
+  .testTarget(name: "SegmentStoreTests", dependencies: ["Base", "CSystem", "SegmentStore",
+    "Simulator"], swiftSettings: fast),
+  .testTarget(name: "ShadowsTests", dependencies: ["Base", "CISAL", "CKernels", "Shadows"],
+    resources: [.copy("Resources")]))
 
 // File formats, both networks and the ranking.
 package.targets += layer(
   "Pictures",
-  [
-    .target(name: "CZlib", linkerSettings: [library("z")]),
-    .target(
-      name: "CImage", cSettings: [.unsafeFlags(["-O3", "-isystem", "/usr/include/nifti"])],
-      linkerSettings: ["png", "jpeg", "tiff", "nifti2"].map(library)),
-    .target(
-      name: "CDicom", cxxSettings: [.unsafeFlags(["-O2"])],
-      linkerSettings: ["dcmjpeg", "oflog", "ofstd", "charls", "openjp2"].map(library)),
-    .target(name: "COpenBLAS", cSettings: vectorized, linkerSettings: [library("openblas")]),
-    .target(name: "Dicom", dependencies: ["Base", "CZlib"], swiftSettings: fast),
-    .target(
-      name: "DicomNetwork", dependencies: ["Base", "Dicom", "Transport"], swiftSettings: onLoops),
-    .target(
-      name: "Imaging", dependencies: ["Base", "CDicom", "CImage", "Dicom"], swiftSettings: fast),
-    .target(
-      name: "DeepHash", dependencies: ["Base", "CKernels", "COpenBLAS"], swiftSettings: fast),
-    .target(
-      name: "ImageEncoder", dependencies: ["Base", "CKernels", "COpenBLAS", "DeepHash"],
-      swiftSettings: fast),
-    .target(
-      name: "Similarity",
-      dependencies: ["Base", "CKernels", "COpenBLAS", "DeepHash", "ImageEncoder", "Imaging"],
-      swiftSettings: fast),
-    .target(
-      name: "PictureReading",
-      dependencies: [
-        "Base", "ImageEncoder", "Imaging", "Messages", "Monitoring", "Processes", "RPC",
-        "Similarity", logging,
-      ], swiftSettings: fast),
-    .testTarget(
-      name: "DeepHashTests",
-      dependencies: ["Base", "CAllocationCount", "CKernels", "DeepHash", "HashTraining"],
-      resources: [.copy("Resources")]),
-    .testTarget(
-      name: "DicomNetworkTests", dependencies: ["Base", "Dicom", "DicomNetwork", "Transport"]),
-    .testTarget(name: "DicomTests", dependencies: ["Base", "Dicom"]),
-    .testTarget(name: "ImagingTests", dependencies: ["Dicom", "Imaging"], swiftSettings: fast),
-    .testTarget(
-      name: "PictureReadingTests",
-      dependencies: [
-        "ImageTestSupport", "Imaging", "Messages", "PictureReading", "RPC", "Similarity",
-        "TestSupport",
-      ]),
-    .testTarget(
-      name: "SimilarityTests",
-      dependencies: ["Base", "CKernels", "DeepHash", "ImageEncoder", "Imaging", "Similarity"],
-      resources: [.copy("Resources")]),
-  ])
+  .target(name: "CZlib", linkerSettings: [library("z")]),
+  .target(name: "CImage", cSettings: [.unsafeFlags(["-O3", "-isystem", "/usr/include/nifti"])],
+    linkerSettings: ["png", "jpeg", "tiff", "nifti2"].map(library)),
+  .target(name: "CDicom", cxxSettings: [.unsafeFlags(["-O2"])], linkerSettings: ["dcmjpeg", "oflog",
+    "ofstd", "charls", "openjp2"].map(library)),
+  .target(name: "COpenBLAS", cSettings: vectorized, linkerSettings: [library("openblas")]),
+  .target(name: "Dicom", dependencies: ["Base", "CZlib"], swiftSettings: fast),
+  .target(name: "DicomNetwork", dependencies: ["Base", "Dicom", "Transport"],
+    swiftSettings: onLoops),
+  .target(name: "Imaging", dependencies: ["Base", "CDicom", "CImage", "Dicom"],
+    swiftSettings: fast),
+  .target(name: "DeepHash", dependencies: ["Base", "CKernels", "COpenBLAS"], swiftSettings: fast),
+  .target(name: "ImageEncoder", dependencies: ["Base", "CKernels", "COpenBLAS", "DeepHash"],
+    swiftSettings: fast),
+  .target(name: "Similarity", dependencies: ["Base", "CKernels", "COpenBLAS", "DeepHash",
+    "ImageEncoder", "Imaging"], swiftSettings: fast),
+  .target(name: "PictureReading", dependencies: ["Base", "ImageEncoder", "Imaging", "Messages",
+    "Monitoring", "Processes", "RPC", "Similarity", logging], swiftSettings: fast),
+  .testTarget(name: "DeepHashTests", dependencies: ["Base", "CAllocationCount", "CKernels",
+    "DeepHash", "HashTraining"], resources: [.copy("Resources")]),
+  .testTarget(name: "DicomNetworkTests", dependencies: ["Base", "Dicom", "DicomNetwork",
+    "Transport"]),
+  .testTarget(name: "DicomTests", dependencies: ["Base", "Dicom"]),
+  .testTarget(name: "ImagingTests", dependencies: ["Dicom", "Imaging"], swiftSettings: fast),
+  .testTarget(name: "PictureReadingTests", dependencies: ["ImageTestSupport", "Imaging", "Messages",
+    "PictureReading", "RPC", "Similarity", "TestSupport"]),
+  .testTarget(name: "SimilarityTests", dependencies: ["Base", "CKernels", "DeepHash",
+    "ImageEncoder", "Imaging", "Similarity"], resources: [.copy("Resources")]))
 
 // What all daemons share: identities, keys, audit, configuration, sealed records.
 package.targets += layer(
   "Cluster",
-  [
-    .target(name: "CSyslog", linkerSettings: ["ssl", "crypto"].map(library)),
-    .target(
-      name: "Enrollment", dependencies: ["Base", "COpenSSL", "Messages", "RPC", logging, crypto]),
-    .target(
-      name: "Audit", dependencies: ["Base", "CSyslog", "Messages", "Monitoring", "RPC", logging],
-      swiftSettings: onLoops),
-    .target(
-      name: "DaemonSupport",
-      dependencies: [
-        "Audit", "Base", "CSystem", "Enrollment", "Messages", "Monitoring", "RPC", "SegmentStore",
-        logging, toml,
-      ]),
-    .target(
-      name: "ImagePipeline",
-      dependencies: [
-        "Base", "DeepHash", "Dicom", "Enrollment", "ImageCipher", "ImageEncoder", "Imaging",
-        "Messages", "PictureReading", "RPC", "Similarity", logging,
-      ]),
-    .testTarget(
-      name: "AuditTests",
-      dependencies: ["Audit", "Base", "Messages", "RPC", "RPCTesting", "TestSupport"]),
-    .testTarget(
-      name: "DaemonSupportTests",
-      dependencies: [
-        "Base", "CSystem", "DaemonSupport", "Enrollment", "Messages", "Monitoring", "RPC",
-        "SegmentStore", "TestSupport", logging,
-      ]),
-    .testTarget(
-      name: "EnrollmentTests",
-      dependencies: ["Base", "CWire", "Enrollment", "Messages", "RPC", "TestSupport", logging]),
-    .testTarget(
-      name: "ImagePipelineTests",
-      dependencies: [
-        "Base", "DeepHash", "Enrollment", "ImageCipher", "ImagePipeline", "ImageTestSupport",
-        "Imaging", "Messages", "RPC", "Similarity", "TestSupport",
-      ]),
-  ])
+  .target(name: "CSyslog", linkerSettings: ["ssl", "crypto"].map(library)),
+  .target(name: "Enrollment", dependencies: ["Base", "COpenSSL", "Messages", "RPC", logging,
+    crypto]),
+  .target(name: "Audit", dependencies: ["Base", "CSyslog", "Messages", "Monitoring", "RPC",
+    logging], swiftSettings: onLoops),
+  .target(name: "DaemonSupport", dependencies: ["Audit", "Base", "CSystem", "Enrollment",
+    "Messages", "Monitoring", "RPC", "SegmentStore", logging, toml]),
+  .target(name: "ImagePipeline", dependencies: ["Base", "DeepHash", "Dicom", "Enrollment",
+    "ImageCipher", "ImageEncoder", "Imaging", "Messages", "PictureReading", "RPC", "Similarity",
+    logging]),
+  .testTarget(name: "AuditTests", dependencies: ["Audit", "Base", "Messages", "RPC", "RPCTesting",
+    "TestSupport"]),
+  .testTarget(name: "DaemonSupportTests", dependencies: ["Base", "CSystem", "DaemonSupport",
+    "Enrollment", "Messages", "Monitoring", "RPC", "SegmentStore", "TestSupport", logging]),
+  .testTarget(name: "EnrollmentTests", dependencies: ["Base", "CWire", "Enrollment", "Messages",
+    "RPC", "TestSupport", logging]),
+  .testTarget(name: "ImagePipelineTests", dependencies: ["Base", "DeepHash", "Enrollment",
+    "ImageCipher", "ImagePipeline", "ImageTestSupport", "Imaging", "Messages", "RPC", "Similarity",
+    "TestSupport"]))
 
 // Training, the secure sum and the rollout of models.
 package.targets += layer(
   "Learning",
-  [
-    .target(name: "Campaigns", dependencies: ["Base"], swiftSettings: fast),
-    .target(
-      name: "Federation", dependencies: ["Base", "Messages", "Shadows", crypto], swiftSettings: fast
-    ),
-    .target(
-      name: "HashTraining",
-      dependencies: [
-        "Base", "CKernels", "Campaigns", "DeepHash", "Dicom", "ImageEncoder", "Imaging",
-        "Similarity",
-      ], swiftSettings: fast),
-    .target(
-      name: "ModelRollout",
-      dependencies: [
-        "Base", "Campaigns", "DaemonSupport", "Enrollment", "ImageEncoder", "ImagePipeline",
-        "Messages", "RPC", "Similarity", logging,
-      ]),
-    .testTarget(
-      name: "FederationTests",
-      dependencies: ["Base", "Federation", "Messages", "Shadows", "Simulator"],
-      exclude: ["Reference"], resources: [.copy("Resources")]),
-    .testTarget(
-      name: "HashTrainingTests",
-      dependencies: ["Base", "Campaigns", "DeepHash", "Dicom", "HashTraining", "Imaging"]),
-    .testTarget(
-      name: "ModelRolloutTests",
-      dependencies: [
-        "Base", "Campaigns", "Enrollment", "ImagePipeline", "ImageTestSupport", "Messages",
-        "ModelRollout", "RPC", "Similarity", "TestSupport",
-      ]),
-  ])
+  .target(name: "Campaigns", dependencies: ["Base"], swiftSettings: fast),
+  .target(name: "Federation", dependencies: ["Base", "Messages", "Shadows", crypto],
+    swiftSettings: fast
+  ),
+  .target(name: "HashTraining", dependencies: ["Base", "CKernels", "Campaigns", "DeepHash", "Dicom",
+    "ImageEncoder", "Imaging", "Similarity"], swiftSettings: fast),
+  .target(name: "ModelRollout", dependencies: ["Base", "Campaigns", "DaemonSupport", "Enrollment",
+    "ImageEncoder", "ImagePipeline", "Messages", "RPC", "Similarity", logging]),
+  .testTarget(name: "FederationTests", dependencies: ["Base", "Federation", "Messages", "Shadows",
+    "Simulator"], exclude: ["Reference"], resources: [.copy("Resources")]),
+  .testTarget(name: "HashTrainingTests", dependencies: ["Base", "Campaigns", "DeepHash", "Dicom",
+    "HashTraining", "Imaging"]),
+  .testTarget(name: "ModelRolloutTests", dependencies: ["Base", "Campaigns", "Enrollment",
+    "ImagePipeline", "ImageTestSupport", "Messages", "ModelRollout", "RPC", "Similarity",
+    "TestSupport"]))
 
 // The roles, which meet only through Protos/.
 package.targets += layer(
   "Roles",
-  [
-    .target(
-      name: "KeyControl",
-      dependencies: [
-        "Base", "Campaigns", "DaemonSupport", "Enrollment", "Federation", "Messages", "Monitoring",
-        "RPC", "Shadows", logging,
-      ]),
-    .target(
-      name: "MasterCloud",
-      dependencies: [
-        "Base", "Consensus", "Enrollment", "HammingIndex", "Messages", "Monitoring", "RPC", "Raft",
-        "Replication", "SQLite", "Shadows", logging,
-      ]),
-    .target(
-      name: "SlaveCloud",
-      dependencies: ["Base", "Messages", "Monitoring", "RPC", "SegmentStore", logging]),
-    .target(
-      name: "ImageOwner",
-      dependencies: [
-        "Base", "Campaigns", "DaemonSupport", "Enrollment", "Federation", "ImageCipher",
-        "ImageEncoder", "ImagePipeline", "Messages", "Monitoring", "PictureReading", "Processes",
-        "RPC", "Similarity", logging,
-      ]),
-    .target(
-      name: "Catalogue",
-      dependencies: [
-        "Base", "Dicom", "Enrollment", "ImageCipher", "ImagePipeline", "Messages", "RPC", "SQLite",
-        "Similarity",
-      ], swiftSettings: fast),
-    .target(
-      name: "ImageUser",
-      dependencies: [
-        "Base", "Catalogue", "Dicom", "Enrollment", "ImageCipher", "ImageEncoder", "ImagePipeline",
-        "Imaging", "Messages", "Monitoring", "PictureReading", "RPC", "Similarity", logging,
-      ],
-      resources: ["ohif.js", "page.css", "page.html", "page.js", "viewport.js"].map {
-        .embedInCode("Page/\($0)")
-      }),
-    .target(
-      name: "Gateway",
-      dependencies: [
-        "Base", "DaemonSupport", "Dicom", "DicomNetwork", "Enrollment", "Messages", "Monitoring",
-        "RPC", logging,
-      ]),
-    .testTarget(
-      name: "GatewayTests",
-      dependencies: [
-        "Base", "DaemonSupport", "Dicom", "DicomNetwork", "Gateway", "Messages", "RPC", "Simulator",
-        "TestSupport",
-      ]),
-    .testTarget(
-      name: "ImageOwnerTests",
-      dependencies: [
-        "Base", "Campaigns", "DaemonSupport", "Dicom", "Enrollment", "Federation", "ImageCipher",
-        "ImageOwner", "ImagePipeline", "ImageTestSupport", "Imaging", "Messages", "Monitoring",
-        "PictureReading", "RPC", "Similarity", "TestSupport",
-      ]),
-    .testTarget(
-      name: "ImageUserTests",
-      dependencies: [
-        "Base", "Catalogue", "Dicom", "Enrollment", "ImageCipher", "ImageEncoder", "ImagePipeline",
-        "ImageTestSupport", "ImageUser", "Imaging", "Messages", "Monitoring", "RPC", "Similarity",
-        "TestSupport", "Transport",
-      ]),
-    .testTarget(
-      name: "KeyControlTests",
-      dependencies: [
-        "Audit", "Base", "Campaigns", "DaemonSupport", "Enrollment", "Federation", "KeyControl",
-        "Messages", "Monitoring", "RPC", "Simulator", "TestSupport", logging,
-      ], resources: [.copy("Resources")]),
-    .testTarget(
-      name: "MasterCloudTests",
-      dependencies: [
-        "Base", "Consensus", "Enrollment", "MasterCloud", "Messages", "RPC", "RPCTesting", "Raft",
-        "Replication", "SQLite", "SegmentStore", "Shadows", "SlaveCloud", "TestSupport", logging,
-      ]),
-    .testTarget(
-      name: "SlaveCloudTests",
-      dependencies: [
-        "Base", "Enrollment", "Messages", "RPC", "RPCTesting", "SegmentStore", "SlaveCloud",
-        "TestSupport", logging,
-      ]),
-  ])
+  .target(name: "KeyControl", dependencies: ["Base", "Campaigns", "DaemonSupport", "Enrollment",
+    "Federation", "Messages", "Monitoring", "RPC", "Shadows", logging]),
+  .target(name: "MasterCloud", dependencies: ["Base", "Consensus", "Enrollment", "HammingIndex",
+    "Messages", "Monitoring", "RPC", "Raft", "Replication", "SQLite", "Shadows", logging]),
+  .target(name: "SlaveCloud", dependencies: ["Base", "Messages", "Monitoring", "RPC",
+    "SegmentStore", logging]),
+  .target(name: "ImageOwner", dependencies: ["Base", "Campaigns", "DaemonSupport", "Enrollment",
+    "Federation", "ImageCipher", "ImageEncoder", "ImagePipeline", "Messages", "Monitoring",
+    "PictureReading", "Processes", "RPC", "Similarity", logging]),
+  .target(name: "Catalogue", dependencies: ["Base", "Dicom", "Enrollment", "ImageCipher",
+    "ImagePipeline", "Messages", "RPC", "SQLite", "Similarity"], swiftSettings: fast),
+  .target(name: "ImageUser", dependencies: ["Base", "Catalogue", "Dicom", "Enrollment",
+    "ImageCipher", "ImageEncoder", "ImagePipeline", "Imaging", "Messages", "Monitoring",
+    "PictureReading", "RPC", "Similarity", logging], resources: ["ohif.js", "page.css", "page.html",
+    "page.js", "viewport.js"].map { .embedInCode("Page/\($0)") }),
+  .target(name: "Gateway", dependencies: ["Base", "DaemonSupport", "Dicom", "DicomNetwork",
+    "Enrollment", "Messages", "Monitoring", "RPC", logging]),
+  .testTarget(name: "GatewayTests", dependencies: ["Base", "DaemonSupport", "Dicom", "DicomNetwork",
+    "Gateway", "Messages", "RPC", "Simulator", "TestSupport"]),
+  .testTarget(name: "ImageOwnerTests", dependencies: ["Base", "Campaigns", "DaemonSupport", "Dicom",
+    "Enrollment", "Federation", "ImageCipher", "ImageOwner", "ImagePipeline", "ImageTestSupport",
+    "Imaging", "Messages", "Monitoring", "PictureReading", "RPC", "Similarity", "TestSupport"]),
+  .testTarget(name: "ImageUserTests", dependencies: ["Base", "Catalogue", "Dicom", "Enrollment",
+    "ImageCipher", "ImageEncoder", "ImagePipeline", "ImageTestSupport", "ImageUser", "Imaging",
+    "Messages", "Monitoring", "RPC", "Similarity", "TestSupport", "Transport"]),
+  .testTarget(name: "KeyControlTests", dependencies: ["Audit", "Base", "Campaigns", "DaemonSupport",
+    "Enrollment", "Federation", "KeyControl", "Messages", "Monitoring", "RPC", "Simulator",
+    "TestSupport", logging], resources: [.copy("Resources")]),
+  .testTarget(name: "MasterCloudTests", dependencies: ["Base", "Consensus", "Enrollment",
+    "MasterCloud", "Messages", "RPC", "RPCTesting", "Raft", "Replication", "SQLite", "SegmentStore",
+    "Shadows", "SlaveCloud", "TestSupport", logging]),
+  .testTarget(name: "SlaveCloudTests", dependencies: ["Base", "Enrollment", "Messages", "RPC",
+    "RPCTesting", "SegmentStore", "SlaveCloud", "TestSupport", logging]))
 
 // The command line.
 package.targets += layer(
   "CLI",
-  [
-    .target(
-      name: "Terminal", dependencies: ["Base", "Imaging", "Messages", "RPC", argumentParser],
-      swiftSettings: cold),
-    .target(
-      name: "ClusterClient",
-      dependencies: [
-        "Base", "DaemonSupport", "Dicom", "Enrollment", "ImagePipeline", "Imaging", "Messages",
-        "RPC", "Terminal", argumentParser, crypto, logging,
-      ], swiftSettings: cold),
-    .target(
-      name: "DevCluster",
-      dependencies: [
-        "Base", "ClusterClient", "Enrollment", "ImageEncoder", "Messages", "Processes", "RPC",
-        "Similarity", "Terminal", logging,
-      ], swiftSettings: cold),
-    .target(
-      name: "ModelCommands",
-      dependencies: [
-        "Base", "Campaigns", "DeepHash", "HashTraining", "ImageEncoder", "Imaging", "Similarity",
-        "Terminal",
-        argumentParser,
-      ], swiftSettings: cold),
-    .target(
-      name: "SearchBench",
-      dependencies: [
-        "Base", "DevCluster", "HashTraining", "ImageCipher", "ImageEncoder", "ModelCommands",
-        "Processes", "Similarity", "Terminal", argumentParser,
-      ]),
-    .target(
-      name: "CommandLineTool",
-      dependencies: [
-        "Audit", "Base", "Campaigns", "ClusterClient", "DevCluster", "Dicom", "Enrollment",
-        "ImagePipeline", "Imaging", "Messages", "ModelCommands", "ModelRollout", "Processes", "RPC",
-        "SearchBench", "SegmentStore", "Similarity", "Terminal", argumentParser, logging,
-      ], swiftSettings: cold),
-    .testTarget(
-      name: "CommandLineToolTests",
-      dependencies: [
-        "Base", "Campaigns", "ClusterClient", "CommandLineTool", "DaemonSupport", "DeepHash",
-        "DevCluster", "HashTraining", "Messages", "ModelCommands", "RPC", "Terminal", "TestSupport",
-        argumentParser, logging,
-      ]),
-  ])
+  .target(name: "Terminal", dependencies: ["Base", "Imaging", "Messages", "RPC", argumentParser],
+    swiftSettings: cold),
+  .target(name: "ClusterClient", dependencies: ["Base", "DaemonSupport", "Dicom", "Enrollment",
+    "ImagePipeline", "Imaging", "Messages", "RPC", "Terminal", argumentParser, crypto, logging],
+    swiftSettings: cold),
+  .target(name: "DevCluster", dependencies: ["Base", "ClusterClient", "Enrollment", "ImageEncoder",
+    "Messages", "Processes", "RPC", "Similarity", "Terminal", logging], swiftSettings: cold),
+  .target(name: "ModelCommands", dependencies: ["Base", "Campaigns", "DeepHash", "HashTraining",
+    "ImageEncoder", "Imaging", "Similarity", "Terminal", argumentParser], swiftSettings: cold),
+  .target(name: "SearchBench", dependencies: ["Base", "DevCluster", "HashTraining", "ImageCipher",
+    "ImageEncoder", "ModelCommands", "Processes", "Similarity", "Terminal", argumentParser]),
+  .target(name: "CommandLineTool", dependencies: ["Audit", "Base", "Campaigns", "ClusterClient",
+    "DevCluster", "Dicom", "Enrollment", "ImagePipeline", "Imaging", "Messages", "ModelCommands",
+    "ModelRollout", "Processes", "RPC", "SearchBench", "SegmentStore", "Similarity", "Terminal",
+    argumentParser, logging], swiftSettings: cold),
+  .testTarget(name: "CommandLineToolTests", dependencies: ["Base", "Campaigns", "ClusterClient",
+    "CommandLineTool", "DaemonSupport", "DeepHash", "DevCluster", "HashTraining", "Messages",
+    "ModelCommands", "RPC", "Terminal", "TestSupport", argumentParser, logging]))
 
 // Main files.
 package.targets += layer(
   "Programs",
-  [
-    .executableTarget(name: "sfmedir", dependencies: ["CommandLineTool", "DaemonSupport"]),
-    .executableTarget(
-      name: "sfmedir-kce",
-      dependencies: [
-        "Base", "DaemonSupport", "Enrollment", "KeyControl", "Messages", "RPC", argumentParser,
-      ]),
-    .executableTarget(
-      name: "sfmedir-mcs",
-      dependencies: [
-        "Base", "DaemonSupport", "Enrollment", "MasterCloud", "Messages", "RPC", "Raft",
-        "Replication", "SQLite", "Shadows", argumentParser, logging,
-      ]),
-    .executableTarget(
-      name: "sfmedir-scs",
-      dependencies: [
-        "Base", "DaemonSupport", "Messages", "RPC", "SegmentStore", "SlaveCloud", logging,
-        argumentParser,
-      ]),
-    .executableTarget(
-      name: "sfmedir-mo",
-      dependencies: [
-        "Base", "DaemonSupport", "ImageOwner", "ImagePipeline", "ModelRollout", "Monitoring",
-        "PictureReading", "RPC", argumentParser, logging,
-      ]),
-    .executableTarget(
-      name: "sfmedir-mu",
-      dependencies: [
-        "Base", "DaemonSupport", "ImagePipeline", "ImageUser", "Messages", "ModelRollout",
-        "Monitoring", "PictureReading", "RPC", argumentParser, logging,
-      ]),
-    .executableTarget(
-      name: "sfmedir-pacs",
-      dependencies: ["Base", "DaemonSupport", "Gateway", "Messages", "RPC", argumentParser]),
-    .executableTarget(
-      name: "sfmedir-reader",
-      dependencies: ["Base", "CSandbox", "CSystem", "PictureReading", argumentParser]),
-    .executableTarget(
-      name: "sfmedir-trainer",
-      dependencies: [
-        "Base", "CSandbox", "Campaigns", "HashTraining", "ModelCommands", argumentParser,
-      ], swiftSettings: cold),
-    .testTarget(
-      name: "ClusterTests",
-      dependencies: [
-        "Base", "Dicom", "Enrollment", "ImageCipher", "ImageEncoder", "ImagePipeline",
-        "ImageTestSupport", "Imaging", "KeyControl", "Messages", "RPC", "Similarity", "TestSupport",
-        logging,
-      ], exclude: ["hub.py"]),
-  ])
+  .executableTarget(name: "sfmedir", dependencies: ["CommandLineTool", "DaemonSupport"]),
+  .executableTarget(name: "sfmedir-kce", dependencies: ["Base", "DaemonSupport", "Enrollment",
+    "KeyControl", "Messages", "RPC", argumentParser]),
+  .executableTarget(name: "sfmedir-mcs", dependencies: ["Base", "DaemonSupport", "Enrollment",
+    "MasterCloud", "Messages", "RPC", "Raft", "Replication", "SQLite", "Shadows", argumentParser,
+    logging]),
+  .executableTarget(name: "sfmedir-scs", dependencies: ["Base", "DaemonSupport", "Messages", "RPC",
+    "SegmentStore", "SlaveCloud", logging, argumentParser]),
+  .executableTarget(name: "sfmedir-mo", dependencies: ["Base", "DaemonSupport", "ImageOwner",
+    "ImagePipeline", "ModelRollout", "Monitoring", "PictureReading", "RPC", argumentParser,
+    logging]),
+  .executableTarget(name: "sfmedir-mu", dependencies: ["Base", "DaemonSupport", "ImagePipeline",
+    "ImageUser", "Messages", "ModelRollout", "Monitoring", "PictureReading", "RPC", argumentParser,
+    logging]),
+  .executableTarget(name: "sfmedir-pacs", dependencies: ["Base", "DaemonSupport", "Gateway",
+    "Messages", "RPC", argumentParser]),
+  .executableTarget(name: "sfmedir-reader", dependencies: ["Base", "CSandbox", "CSystem",
+    "PictureReading", argumentParser]),
+  .executableTarget(name: "sfmedir-trainer", dependencies: ["Base", "CSandbox", "Campaigns",
+    "HashTraining", "ModelCommands", argumentParser], swiftSettings: cold),
+  .testTarget(name: "ClusterTests", dependencies: ["Base", "Dicom", "Enrollment", "ImageCipher",
+    "ImageEncoder", "ImagePipeline", "ImageTestSupport", "Imaging", "KeyControl", "Messages", "RPC",
+    "Similarity", "TestSupport", logging], exclude: ["hub.py"]))
 
 // Benchmarks, simulations and tools. No package contains them.
 package.targets += layer(
   "Lab",
-  [
-    .target(name: "CAllocationCount", cSettings: optimized),
-    .target(
-      name: "Benchmarks",
-      dependencies: [
-        "Base", "CKernels", "Catalogue", "ClusterClient", "DeepHash", "DevCluster", "Enrollment",
-        "Federation", "HashTraining", "ImageCipher", "ImagePipeline", "Imaging", "Messages",
-        "ModelCommands", "RPC", "SearchBench", "SegmentStore", "Shadows", "Similarity", "Terminal",
-        argumentParser, histogram,
-      ]),
-    .target(
-      name: "ModelStudies",
-      dependencies: [
-        "Base", "DeepHash", "HashTraining", "Imaging", "ModelCommands", "Similarity", "Terminal",
-        argumentParser,
-      ], swiftSettings: cold),
-    .target(
-      name: "Simulator",
-      dependencies: ["Base", "Federation", "Raft", "Replication", "SegmentStore"],
-      swiftSettings: fast),
-    .executableTarget(
-      name: "sfmedir-lab",
-      dependencies: ["Base", "Benchmarks", "ModelStudies", "Simulator", argumentParser]),
-    .executableTarget(
-      name: "sfmedir-rpc-bench",
-      dependencies: ["Base", "CAllocationCount", "Messages", "RPC", argumentParser, logging],
-      swiftSettings: onLoops),
-    .executableTarget(name: "wiregen", dependencies: ["CWire"]),
-    .testTarget(
-      name: "LabTests",
-      dependencies: [
-        "Base", "Benchmarks", "DeepHash", "HashTraining", "ModelCommands", "ModelStudies",
-        "Terminal", "TestSupport", argumentParser,
-      ]),
-    .testTarget(
-      name: "RPCBenchTests", dependencies: ["RPC", "TestSupport", "sfmedir-rpc-bench"],
-      resources: [.copy("Resources/allocations.json")]),
-    .testTarget(name: "SimulatorTests", dependencies: ["Base", "Raft", "Simulator"]),
-  ])
+  .target(name: "CAllocationCount", cSettings: optimized),
+  .target(name: "Benchmarks", dependencies: ["Base", "CKernels", "Catalogue", "ClusterClient",
+    "DeepHash", "DevCluster", "Enrollment", "Federation", "HashTraining", "ImageCipher",
+    "ImagePipeline", "Imaging", "Messages", "ModelCommands", "RPC", "SearchBench", "SegmentStore",
+    "Shadows", "Similarity", "Terminal", argumentParser, histogram]),
+  .target(name: "ModelStudies", dependencies: ["Base", "DeepHash", "HashTraining", "Imaging",
+    "ModelCommands", "Similarity", "Terminal", argumentParser], swiftSettings: cold),
+  .target(name: "Simulator", dependencies: ["Base", "Federation", "Raft", "Replication",
+    "SegmentStore"], swiftSettings: fast),
+  .executableTarget(name: "sfmedir-lab", dependencies: ["Base", "Benchmarks", "ModelStudies",
+    "Simulator", argumentParser]),
+  .executableTarget(name: "sfmedir-rpc-bench", dependencies: ["Base", "CAllocationCount",
+    "Messages", "RPC", argumentParser, logging], swiftSettings: onLoops),
+  .executableTarget(name: "wiregen", dependencies: ["CWire"]),
+  .testTarget(name: "LabTests", dependencies: ["Base", "Benchmarks", "DeepHash", "HashTraining",
+    "ModelCommands", "ModelStudies", "Terminal", "TestSupport", argumentParser]),
+  .testTarget(name: "RPCBenchTests", dependencies: ["RPC", "TestSupport", "sfmedir-rpc-bench"],
+    resources: [.copy("Resources/allocations.json")]),
+  .testTarget(name: "SimulatorTests", dependencies: ["Base", "Raft", "Simulator"]))
 
 // Test doubles, and the rules of this repository.
 package.targets += [
   .testTarget(name: "TidyTests", path: "Tests/TidyTests", swiftSettings: fast),
-  .target(
-    name: "TestSupport",
-    dependencies: ["Base", "CWire", "Enrollment", "Messages", "RPC", logging],
-    path: "Tests/Support/TestSupport", swiftSettings: fast),
-  .target(
-    name: "RPCTesting", dependencies: ["Base", "RPC", logging], path: "Tests/Support/RPCTesting",
-    swiftSettings: onLoops),
-  .target(
-    name: "ImageTestSupport",
-    dependencies: [
-      "Base", "DeepHash", "Dicom", "Enrollment", "ImageEncoder", "ImagePipeline", "Imaging",
-      "MasterCloud", "Messages", "PictureReading", "RPC", "RPCTesting", "SegmentStore",
-      "Similarity", "SlaveCloud", "TestSupport", logging,
-    ], path: "Tests/Support/ImageTestSupport"),
+  .target(name: "TestSupport", dependencies: ["Base", "CWire", "Enrollment", "Messages", "RPC",
+    logging], path: "Tests/Support/TestSupport", swiftSettings: fast),
+  .target(name: "RPCTesting", dependencies: ["Base", "RPC", logging],
+    path: "Tests/Support/RPCTesting", swiftSettings: onLoops),
+  .target(name: "ImageTestSupport", dependencies: ["Base", "DeepHash", "Dicom", "Enrollment",
+    "ImageEncoder", "ImagePipeline", "Imaging", "MasterCloud", "Messages", "PictureReading", "RPC",
+    "RPCTesting", "SegmentStore", "Similarity", "SlaveCloud", "TestSupport", logging],
+    path: "Tests/Support/ImageTestSupport"),
 ]
 
 // Swift targets without settings get the common ones. C targets are named like CZlib.
@@ -537,9 +329,7 @@ let parts = [
   ],
   "pictures": ["DicomTests", "ImagingTests"],
   "raft": ["RaftTests"],
-  "simulator": [
-    "RaftTests", "ReplicationTests", "SegmentStoreTests", "SimulatorTests",
-  ],
+  "simulator": ["RaftTests", "ReplicationTests", "SegmentStoreTests", "SimulatorTests"],
 ]
 if let part = Context.environment["SFMEDIR_PART"], var pending = parts[part] {
   var needed: Set<String> = []
