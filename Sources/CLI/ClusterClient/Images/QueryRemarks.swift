@@ -72,13 +72,14 @@ package enum QueryRemarks {
       + "--any-kind compares all."
   }
 
-  /// How to interpret the results.
+  /// How to interpret the results, in one or two lines.
   package static func note(_ summary: QuerySummary) -> String {
     guard let head = summary.head else { return appearanceOnly }
     let how =
       head.byDescriptors
       ? "mainly by the hash network, which knows" : "with what was learned from"
-    return "\(appearanceOnly) Ranked \(how) the label \(printable(head.key)); --no-head omits this."
+    return
+      "\(appearanceOnly)\nRanked \(how) the label \(printable(head.key)); --no-head omits this."
   }
 }
 

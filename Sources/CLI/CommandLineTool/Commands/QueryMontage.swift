@@ -31,7 +31,8 @@ enum QueryMontage {
       title: printable(name),
       subtitle: summary.byCode
         ? "\(count) by hash codes" : count + (header.everySeries ? "" : ", one per patient"),
-      remarks: [QueryRemarks.note(summary)] + [QueryRemarks.ownKind(summary)].compactMap { $0 }
+      remarks: QueryRemarks.note(summary).split(separator: "\n").map(String.init)
+        + [QueryRemarks.ownKind(summary)].compactMap { $0 }
         + QueryRemarks.warnings(summary, of: printable(name)))
   }
 

@@ -19,7 +19,8 @@ def train_successor(consortium):
     """Returns the versions of the default model and of a campaign's model in its code space."""
     space = json.loads((ROOT / "Models/classes.json").read_text())
     classes = {entry["pictures"][0].removeprefix("tmri/"): {"name": entry["name"], "number": number}
-               for number, entry in enumerate(space["classes"]) if entry["kind"] == "tumour MRI"}
+               for number, entry in enumerate(space["classes"])
+               if entry["pictures"][0].startswith("tmri/")}
     for site in consortium.sites:
         rows = consortium.pictures.of_site(site.number, training=200, held_out=4)
         site.give([row | {"class": classes[row["class"]]["name"]} for row in rows])
