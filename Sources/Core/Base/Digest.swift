@@ -89,3 +89,20 @@ public enum HKDF {
       info: Array(info.utf8), byteCount: byteCount)
   }
 }
+
+/// An incremental SHA-256 that is shared by reference.
+package final class RunningDigest {
+  private var hasher: SHA256Hasher? = SHA256Hasher()
+
+  package init() {}
+
+  package func update(_ bytes: [UInt8]) { hasher?.update(bytes) }
+
+  /// Call this once only.
+  package func finish() -> [UInt8] {
+    switch hasher.take() {
+    case .some(let hasher): return hasher.finalize()
+    case .none: preconditionFailure("finish() was called twice")
+    }
+  }
+}

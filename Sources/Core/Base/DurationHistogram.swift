@@ -4,6 +4,9 @@ public struct DurationHistogram: Sendable, Equatable {
   /// seconds. Few bounds keep the pages short.
   public static let bounds: [UInt64] = (0..<11).map { 64_000 << (2 * UInt64($0)) }
 
+  /// The flushes of all segment files of this process.
+  public static let ofFlushes = Locked(DurationHistogram())
+
   /// The last count has no upper bound.
   public private(set) var counts = [UInt64](repeating: 0, count: Self.bounds.count + 1)
   public private(set) var sumNanoseconds: UInt64 = 0
@@ -18,8 +21,13 @@ public struct DurationHistogram: Sendable, Equatable {
     self.sumNanoseconds = sumNanoseconds
   }
 
+  /// The index in ``counts``.
+  public static func place(of nanoseconds: UInt64) -> Int {
+    bounds.firstIndex { nanoseconds <= $0 } ?? bounds.count
+  }
+
   public mutating func record(nanoseconds: UInt64) {
-    counts[Self.bounds.firstIndex { nanoseconds <= $0 } ?? Self.bounds.count] += 1
+    counts[Self.place(of: nanoseconds)] += 1
     sumNanoseconds &+= nanoseconds
   }
 }

@@ -15,3 +15,12 @@ public enum ExitStatus: Int32, Sendable, CaseIterable {
   /// The code that shells report for a program that SIGINT ended.
   case interrupted = 130
 }
+
+/// An error that knows the exit status of a daemon that it ends.
+public protocol ExitStatusConvertible: Error {
+  var exitStatus: ExitStatus { get }
+}
+
+extension DiskError: ExitStatusConvertible {
+  public var exitStatus: ExitStatus { .inputOutput }
+}

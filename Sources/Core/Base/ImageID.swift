@@ -40,3 +40,28 @@ public struct ImageID: Hashable, Sendable, Comparable, CustomStringConvertible {
     (left.high, left.low) < (right.high, right.low)
   }
 }
+
+extension ImageID {
+  /// The first hexadecimal digits of an id, as people type them.
+  public struct Prefix: Sendable {
+    /// Tables show so many. A mistyped id then hardly ever names another image.
+    public static let shownDigits = 12
+
+    public let digits: String
+    /// All ids that begin with the digits.
+    public let range: ClosedRange<ImageID>
+
+    /// Nil unless the text has 12 to 32 hexadecimal digits.
+    public init?(_ digits: String) {
+      let missing = 2 * ImageID.byteCount - digits.utf8.count
+      guard missing >= 0, digits.utf8.count >= Self.shownDigits,
+        let first = ImageID(hex: digits + String(repeating: "0", count: missing)),
+        let last = ImageID(hex: digits + String(repeating: "f", count: missing))
+      else { return nil }
+      (self.digits, range) = (digits.lowercased(), first...last)
+    }
+
+    /// Nil if digits are missing.
+    public var whole: ImageID? { range.lowerBound == range.upperBound ? range.lowerBound : nil }
+  }
+}

@@ -12,6 +12,7 @@ public enum JSONValue: Equatable, Sendable {
 
   public init(_ value: some BinaryInteger) { self = .integer(Int64(clamping: value)) }
   public init(_ value: Bool) { self = .bool(value) }
+  public init(_ texts: [String]) { self = .array(texts.map(JSONValue.string)) }
 
   /// A measured number with three decimal places. More would only be noise.
   public init(_ value: Double) {

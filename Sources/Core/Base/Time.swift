@@ -6,6 +6,12 @@ public protocol Clock: Sendable {
   func monotonicNanoseconds() -> UInt64
   /// Milliseconds since 1970.
   func wallMilliseconds() -> UInt64
+  /// Returns when this much of the clock's time has passed. Throws if the task is cancelled.
+  func sleep(for duration: Duration) async throws
+}
+
+extension Clock {
+  public func sleep(for duration: Duration) async throws { try await Task.sleep(for: duration) }
 }
 
 /// The machine's clocks.

@@ -1,9 +1,10 @@
 import Base
 import Foundation
+import TestScheduling
 import TestSupport
 import Testing
 
-@Suite struct AtomicFileTests {
+@Suite(.calls) struct AtomicFileTests {
   private func names(_ folder: TemporaryDirectory) throws -> [String] {
     try FileManager.default.contentsOfDirectory(atPath: folder.path).sorted()
   }
@@ -45,9 +46,9 @@ import Testing
   @Test func errorsNameTheFinalPath() throws {
     let folder = try TemporaryDirectory()
     let path = folder.path("none/f")
-    #expect(throws: DiskError(operation: .open, path: path, code: ENOENT)) { try AtomicFile(path) }
+    #expect(throws: DiskError(.create, path, code: ENOENT)) { try AtomicFile(path) }
     let taken = try folder.write("f", [1])
-    #expect(throws: DiskError(operation: .rename, path: taken, code: EEXIST)) {
+    #expect(throws: DiskError.exists(path: taken)) {
       try AtomicFile(taken).commit(replacing: false)
     }
     #expect(try names(folder) == ["f"])

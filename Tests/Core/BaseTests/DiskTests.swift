@@ -1,9 +1,10 @@
 import Base
 import Foundation
+import TestScheduling
 import TestSupport
 import Testing
 
-@Suite struct SystemDiskTests {
+@Suite(.calls) struct SystemDiskTests {
   private let disk = SystemDisk()
   private let temporary: TemporaryDirectory
   private var folder: String { temporary.path }
@@ -53,7 +54,7 @@ import Testing
       try disk.createDirectory("\(folder)/a")
     }
     let text = "\(DiskError(operation: .rename, path: "p", code: ENOSPC))"
-    #expect(text == "cannot rename p: No space left on device (errno 28)")
+    #expect(text == "cannot rename p: No space left on device")
   }
 
   @Test func aLockExcludesOthersUntilReleased() throws {

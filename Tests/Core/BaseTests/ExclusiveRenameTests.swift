@@ -1,9 +1,10 @@
 import Base
 import Glibc
+import TestScheduling
 import TestSupport
 import Testing
 
-@Suite struct ExclusiveRenameTests {
+@Suite(.calls) struct ExclusiveRenameTests {
   /// Tests each way separately, because a file system may support only one.
   @Test(arguments: ExclusiveRename.allCases) func aNameIsTakenOnce(by way: ExclusiveRename) throws {
     let folder = try TemporaryDirectory()

@@ -1,8 +1,9 @@
 import Base
 import Foundation
+import TestScheduling
 import Testing
 
-@Suite struct JSONTests {
+@Suite(.calls) struct JSONTests {
   @Test func escapes() {
     let object: JSONObject = ["a\"b": "q\"\\\n\r\t\u{1}\u{7F}\u{2028}é/😀"]
     #expect(

@@ -1,7 +1,8 @@
 import Base
+import TestScheduling
 import Testing
 
-@Suite(.timeLimit(.minutes(5))) struct MonitorTests {
+@Suite(.calls) struct MonitorTests {
   @Test func aWaitReturnsTheValueOfAnotherThread() {
     let monitor = Monitor<Int?>(nil)
     let failure = startDetachedThread { monitor.withLockSignalling { $0 = 7 } }

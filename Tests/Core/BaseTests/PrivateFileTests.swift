@@ -1,9 +1,10 @@
 import Base
 import Foundation
+import TestScheduling
 import TestSupport
 import Testing
 
-@Suite struct PrivateFileTests {
+@Suite(.calls) struct PrivateFileTests {
   private func mode(_ path: String) -> mode_t {
     var status = stat()
     return stat(path, &status) == 0 ? status.st_mode & 0o777 : 0
@@ -28,20 +29,20 @@ import Testing
   @Test func refusesUnsafeReadsAndWrites() throws {
     let folder = try TemporaryDirectory()
     let path = try folder.write("f", [1, 2, 3])
-    #expect(throws: PrivateFile.Failure.exists(path: path)) {
+    #expect(throws: DiskError.exists(path: path)) {
       try PrivateFile.write([9], to: path, replacing: false)
     }
     #expect(try folder.read("f") == [1, 2, 3])
-    #expect(throws: PrivateFile.Failure.tooLarge(path: path, maximumBytes: 2)) {
+    #expect(throws: DiskError.tooLarge(path: path, maximumBytes: 2)) {
       try PrivateFile.read(path, maximumBytes: 2)
     }
     chmod(path, 0o604)
-    #expect(throws: PrivateFile.Failure.exposed(path: path)) {
+    #expect(throws: DiskError.exposed(path: path)) {
       try PrivateFile.read(path, maximumBytes: 9)
     }
     #expect(try PrivateFile.read(path, maximumBytes: 9, secret: false) == [1, 2, 3])
-    #expect(throws: PrivateFile.Failure.self) { try PrivateFile.read(folder.path, maximumBytes: 9) }
-    #expect(throws: PrivateFile.Failure.missing(path: folder.path("x"))) {
+    #expect(throws: DiskError.self) { try PrivateFile.read(folder.path, maximumBytes: 9) }
+    #expect(throws: DiskError.missing(path: folder.path("x"))) {
       try PrivateFile.read(folder.path("x"), maximumBytes: 9)
     }
     let names = try FileManager.default.contentsOfDirectory(atPath: folder.path)
@@ -56,7 +57,7 @@ import Testing
     #expect(try !PrivateFile.isThere(file + "/below"))
     // A loop of links also stops root, who may examine every folder.
     #expect(symlink("loop", folder.path("loop")) == 0)
-    #expect(throws: PrivateFile.Failure.self) { try PrivateFile.isThere(folder.path("loop/file")) }
+    #expect(throws: DiskError.self) { try PrivateFile.isThere(folder.path("loop/file")) }
   }
 
   @Test func privateFoldersAreForTheirOwnerOnly() throws {
@@ -64,10 +65,10 @@ import Testing
     try PrivateFile.makePrivateDirectory(folder.path("a/b/c"))
     #expect(mode(folder.path("a/b/c")) == 0o700)
     chmod(folder.path("a/b/c"), 0o750)
-    #expect(throws: PrivateFile.Failure.exposed(path: folder.path("a/b/c"))) {
+    #expect(throws: DiskError.exposed(path: folder.path("a/b/c"))) {
       try PrivateFile.makePrivateDirectory(folder.path("a/b/c"))
     }
     try folder.write("file", [1])
-    #expect(throws: PrivateFile.Failure.self) { try PrivateFile.makeDirectory(folder.path("file")) }
+    #expect(throws: DiskError.self) { try PrivateFile.makeDirectory(folder.path("file")) }
   }
 }

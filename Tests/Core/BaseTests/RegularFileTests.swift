@@ -1,15 +1,16 @@
 import Base
 import Glibc
+import TestScheduling
 import TestSupport
 import Testing
 
-@Suite struct RegularFileTests {
+@Suite(.calls) struct RegularFileTests {
   @Test func filesAreReadUpToTheLimit() throws {
     let folder = try TemporaryDirectory()
     let bytes = (0..<300_000).map { UInt8(truncatingIfNeeded: $0 &* 31) }
     let path = try folder.write("file", bytes)
     #expect(try RegularFile.contents(of: path, maximumBytes: bytes.count) == bytes)
-    #expect(throws: RegularFile.Failure.tooLarge(maximumBytes: bytes.count - 1)) {
+    #expect(throws: DiskError.tooLarge(path: path, maximumBytes: bytes.count - 1)) {
       try RegularFile.contents(of: path, maximumBytes: bytes.count - 1)
     }
     let empty = try folder.write("empty", [])
@@ -23,15 +24,15 @@ import Testing
     let pipe = folder.path("pipe")
     #expect(mkfifo(pipe, 0o600) == 0)
     for path in [pipe, folder.path, "/dev/zero"] {
-      #expect(throws: RegularFile.Failure.notAFile) {
+      #expect(throws: DiskError.notAFile(path: path)) {
         try RegularFile.contents(of: path, maximumBytes: 1 << 20)
       }
     }
-    let missing = RegularFile.Failure.unreadable(code: ENOENT)
+    let missing = DiskError.missing(path: folder.path("none"))
     #expect(throws: missing) {
       try RegularFile.contents(of: folder.path("none"), maximumBytes: 1)
     }
-    #expect(missing.description == "No such file or directory")
+    #expect(missing.description.hasSuffix("/none does not exist") && missing.code == ENOENT)
   }
 
   @Test func aFileThatIsLongerThanItsSizeIsReadUpToTheLimit() throws {
@@ -39,7 +40,7 @@ import Testing
     #expect(try RegularFile(path).sizeBytes == 0)
     let text = try RegularFile.contents(of: path, maximumBytes: 1 << 20)
     #expect(text.starts(with: "Name:".utf8) && text.last == 0x0A)
-    #expect(throws: RegularFile.Failure.tooLarge(maximumBytes: 20)) {
+    #expect(throws: DiskError.tooLarge(path: path, maximumBytes: 20)) {
       try RegularFile.contents(of: path, maximumBytes: 20)
     }
   }

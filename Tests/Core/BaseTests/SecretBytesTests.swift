@@ -1,8 +1,9 @@
 import Base
+import TestScheduling
 import TestSupport
 import Testing
 
-@Suite struct SecretBytesTests {
+@Suite(.calls) struct SecretBytesTests {
   /// Runs in its own process, which has locked no other memory.
   @Test func secretsAreInLockedMemory() async {
     await #expect(processExitsWith: .success) {

@@ -1,8 +1,9 @@
 import Base
+import TestScheduling
 import TestSupport
 import Testing
 
-@Suite struct ServiceCredentialsTests {
+@Suite(.calls) struct ServiceCredentialsTests {
   @Test func aServiceFindsTheCredentialsThatItGot() throws {
     let folder = try TemporaryDirectory()
     let path = try folder.write("seal-key", [1])

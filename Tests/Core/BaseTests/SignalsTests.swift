@@ -1,9 +1,10 @@
 import Base
 import Glibc
+import TestScheduling
 import TestSupport
 import Testing
 
-@Suite struct SignalsTests {
+@Suite(.calls) struct SignalsTests {
   @Test func theNewestReceiverGetsEachSignal() async {
     let received = Locked<[Int32]>([])
     Signals.receive([SIGUSR1], evenIfIgnored: true) { _ in Issue.record("an earlier receiver") }

@@ -1,7 +1,8 @@
 import Base
+import TestScheduling
 import Testing
 
-@Suite struct SplitMix64Tests {
+@Suite(.calls) struct SplitMix64Tests {
   /// Synthetic pictures, splits of data and simulations depend on these numbers.
   @Test func theNumbersMatchThePublishedOnes() {
     var random = SplitMix64(seed: 1_234_567)

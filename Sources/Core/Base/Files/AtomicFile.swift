@@ -21,7 +21,9 @@ public final class AtomicFile {
     // A short name, because that of the target may already have the maximum length.
     temporaryPath =
       "\(path.parentFolder)/\(Self.prefix)\(SystemEntropy().bytes(8).hex)\(Self.suffix)"
-    file = try SystemDisk().create(temporaryPath, mode: mode, named: path)
+    do { file = try SystemDisk().create(temporaryPath, mode: mode, named: path) } catch {
+      throw DiskError(.create, path, code: error.code)
+    }
   }
 
   deinit {
@@ -56,7 +58,8 @@ public final class AtomicFile {
       }
     } else {
       let code = ExclusiveRename.take(path, for: temporaryPath)
-      guard code == 0 else { throw DiskError(operation: .rename, path: path, code: code) }
+      if code == EEXIST { throw .exists(path: path) }
+      guard code == 0 else { throw DiskError(.create, path, code: code) }
     }
     try SystemDisk().synchronizeDirectory(path.parentFolder)
   }

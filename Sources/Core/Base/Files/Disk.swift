@@ -1,40 +1,5 @@
 import Glibc
 
-/// A failed disk operation, with its path and error number.
-public struct DiskError: Error, Sendable, Equatable, CustomStringConvertible {
-  public enum Operation: String, Sendable {
-    case open, read, write, synchronize, truncate, preallocate, size, examine, rename, remove, lock
-    case listDirectory, createDirectory, synchronizeDirectory, freeSpace
-  }
-
-  public let operation: Operation
-  public let path: String
-  /// The `errno` value.
-  public let code: Int32
-
-  public init(operation: Operation, path: String, code: Int32) {
-    self.operation = operation
-    self.path = path
-    self.code = code
-  }
-
-  public var description: String {
-    "cannot \(verb) \(path): \(systemErrorText(code))"
-  }
-
-  private var verb: String {
-    switch operation {
-    case .preallocate: "reserve space for"
-    case .size: "get the size of"
-    case .listDirectory: "list"
-    case .createDirectory: "create"
-    case .synchronizeDirectory: "synchronize"
-    case .freeSpace: "get the free space of"
-    default: operation.rawValue
-    }
-  }
-}
-
 /// How a file is opened.
 public enum DiskOpenMode: Sendable {
   /// For reading. The file must exist.

@@ -2,12 +2,12 @@ import CSystem
 import Glibc
 import Synchronization
 
-/// Returns the system's text for an error number, and the number.
+/// Returns the system's text for an error number.
 func systemErrorText(_ code: Int32) -> String {
   var buffer = [CChar](repeating: 0, count: 256)
   guard strerror_r(code, &buffer, buffer.count) == 0 else { return "error number \(code)" }
   let text = buffer.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }
-  return "\(String(decoding: text, as: UTF8.self)) (errno \(code))"
+  return String(decoding: text, as: UTF8.self)
 }
 
 /// Runs a system call that returns -1 on failure. Repeats it while signals interrupt it.

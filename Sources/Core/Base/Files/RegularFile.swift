@@ -3,21 +3,7 @@ import Glibc
 /// A file that is read from its start. Refuses pipes and devices, which might never end, because
 /// the file may come from others.
 public final class RegularFile: Sendable {
-  public enum Failure: Error, Equatable, Sendable, CustomStringConvertible {
-    case notAFile
-    case tooLarge(maximumBytes: Int)
-    /// - Parameter code: the `errno` value.
-    case unreadable(code: Int32)
-
-    public var description: String {
-      switch self {
-      case .notAFile: "it is not a regular file"
-      case .tooLarge(let maximumBytes): "it has more than \(maximumBytes) bytes"
-      case .unreadable(let code): String(cString: strerror(code))
-      }
-    }
-  }
-
+  public let path: String
   /// The size when the file was opened.
   public let sizeBytes: Int
   /// Whether other users than the owner may read or write the file.
@@ -25,17 +11,19 @@ public final class RegularFile: Sendable {
   private let descriptor: Int32
 
   /// Opens the file. Follows links.
-  public init(_ path: String) throws(Failure) {
+  public init(_ path: String) throws(DiskError) {
     // Nonblocking, because opening a named pipe would otherwise wait for a writer.
     let descriptor = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK)
-    guard descriptor >= 0 else { throw .unreadable(code: errno) }
+    guard descriptor >= 0 else {
+      throw errno == ENOENT ? .missing(path: path) : DiskError(.open, path)
+    }
     var status = stat()
     let code = fstat(descriptor, &status) == 0 ? 0 : errno
     guard code == 0, status.st_mode & S_IFMT == S_IFREG else {
       close(descriptor)
-      throw code == 0 ? .notAFile : .unreadable(code: code)
+      throw code == 0 ? .notAFile(path: path) : DiskError(.examine, path, code: code)
     }
-    self.descriptor = descriptor
+    (self.path, self.descriptor) = (path, descriptor)
     sizeBytes = status.st_size
     isExposed = status.st_mode & 0o077 != 0
   }
@@ -43,7 +31,7 @@ public final class RegularFile: Sendable {
   deinit { close(descriptor) }
 
   /// Returns the next `count` bytes, or fewer at the end of the file.
-  public func next(_ count: Int) throws(Failure) -> [UInt8] {
+  public func next(_ count: Int) throws(DiskError) -> [UInt8] {
     var code: Int32 = 0
     let bytes = [UInt8](unsafeUninitializedCapacity: count) { buffer, filled in
       while filled < count {
@@ -54,18 +42,18 @@ public final class RegularFile: Sendable {
         filled += got
       }
     }
-    if code != 0 { throw .unreadable(code: code) }
+    if code != 0 { throw DiskError(.read, path, code: code) }
     return bytes
   }
 
   /// Reads the whole file.
-  public static func contents(of path: String, maximumBytes: Int) throws(Failure) -> [UInt8] {
+  public static func contents(of path: String, maximumBytes: Int) throws(DiskError) -> [UInt8] {
     try RegularFile(path).contents(maximumBytes: maximumBytes)
   }
 
   /// Reads the whole file. Call it before ``next(_:)``.
-  public func contents(maximumBytes: Int) throws(Failure) -> [UInt8] {
-    guard sizeBytes <= maximumBytes else { throw .tooLarge(maximumBytes: maximumBytes) }
+  public func contents(maximumBytes: Int) throws(DiskError) -> [UInt8] {
+    guard sizeBytes <= maximumBytes else { throw .tooLarge(path: path, maximumBytes: maximumBytes) }
     // Reads one byte more than the size, to find the end of the file. Files in /proc report the
     // size 0, and some return all of their content only to the first call.
     let expected = max(sizeBytes + 1, 4096)
@@ -76,7 +64,9 @@ public final class RegularFile: Sendable {
       bytes += piece
       isAtEnd = piece.count < 64 << 10
     }
-    guard bytes.count <= maximumBytes else { throw .tooLarge(maximumBytes: maximumBytes) }
+    guard bytes.count <= maximumBytes else {
+      throw .tooLarge(path: path, maximumBytes: maximumBytes)
+    }
     return bytes
   }
 }

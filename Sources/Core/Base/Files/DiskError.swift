@@ -1,0 +1,71 @@
+import Glibc
+
+/// A failed operation on a file, with its path and error number.
+public struct DiskError: Error, Sendable, Equatable, CustomStringConvertible {
+  public enum Operation: String, Sendable {
+    case open, read, write, synchronize, truncate, preallocate, size, examine, rename, remove, lock
+    case listDirectory, createDirectory, synchronizeDirectory, freeSpace, create, replace
+    /// Of processes.
+    case start, signal, end
+  }
+
+  public let operation: Operation
+  public let path: String
+  /// The `errno` value.
+  public let code: Int32
+
+  /// Completes a sentence about the file, if the error number would not explain it.
+  private var problem: String?
+
+  public init(operation: Operation, path: String, code: Int32) {
+    (self.operation, self.path, self.code) = (operation, path, code)
+  }
+
+  /// By default the error of a system call that has just failed.
+  public init(_ operation: Operation, _ path: String, code: Int32 = errno) {
+    self.init(operation: operation, path: path, code: code)
+  }
+
+  private init(_ operation: Operation, _ path: String, _ code: Int32, _ problem: String) {
+    self.init(operation, path, code: code)
+    self.problem = problem
+  }
+
+  public static func missing(path: String) -> Self { Self(.open, path, ENOENT, "does not exist") }
+
+  public static func exists(path: String) -> Self {
+    Self(.create, path, EEXIST, "exists already and is not overwritten")
+  }
+
+  public static func notAFile(path: String) -> Self {
+    Self(.read, path, EINVAL, "is not a regular file")
+  }
+
+  /// Other users than the owner may read or write the file.
+  public static func exposed(path: String) -> Self {
+    Self(.open, path, EPERM, "is accessible to other users; run: chmod go= \(path)")
+  }
+
+  public static func tooLarge(path: String, maximumBytes: Int) -> Self {
+    Self(.read, path, EFBIG, "has more than \(maximumBytes) bytes")
+  }
+
+  public var description: String {
+    problem.map { "\(path) \($0)" } ?? "cannot \(verb) \(path): \(reason)"
+  }
+
+  /// For messages that name the file themselves.
+  public var reason: String { problem.map { "it \($0)" } ?? systemErrorText(code) }
+
+  private var verb: String {
+    switch operation {
+    case .preallocate: "reserve space for"
+    case .size: "get the size of"
+    case .listDirectory: "list"
+    case .createDirectory: "create"
+    case .synchronizeDirectory: "synchronize"
+    case .freeSpace: "get the free space of"
+    default: operation.rawValue
+    }
+  }
+}

@@ -1,0 +1,28 @@
+/// Ends the pause of one waiter, usually a ``Worker``. A signal during a step ends the pause that
+/// follows it.
+public final class Wakeup: Sendable {
+  private let state = Locked<(isSet: Bool, pause: Task<Void, Never>?)>((false, nil))
+
+  public init() {}
+
+  public func signal() {
+    state.withLock { state in
+      state.isSet = true
+      return state.pause
+    }?.cancel()
+  }
+
+  /// Returns at a signal, after the duration, or when the task is cancelled.
+  public func wait(atMost duration: Duration, on clock: any Clock) async {
+    let pause = state.withLock { state -> Task<Void, Never>? in
+      if !state.isSet { state.pause = Task { try? await clock.sleep(for: duration) } }
+      return state.pause
+    }
+    await withTaskCancellationHandler {
+      await pause?.value
+    } onCancel: {
+      pause?.cancel()
+    }
+    state.withLock { $0 = (false, nil) }
+  }
+}

@@ -1,0 +1,150 @@
+import Logging
+
+/// A background job of a daemon: when its step runs. ``Workers`` runs it.
+public struct Worker: Sendable {
+  /// When the step must run again.
+  public enum Next: Sendable {
+    /// After the worker's interval.
+    case idle
+    /// At once.
+    case busy
+    case after(Duration)
+    /// Never.
+    case done
+  }
+
+  /// What an operator sees of a worker.
+  public struct Status: Sendable, Equatable {
+    public let name: String
+    /// Whether a step is running.
+    public var isBusy = false
+    /// Ended steps, including the failed ones.
+    public var steps: UInt64 = 0
+    public var failures: UInt64 = 0
+    /// The error of the last step; empty if it succeeded.
+    public var problem = ""
+    /// When the present series of failures began, in milliseconds since 1970; 0 without one.
+    public var failingSinceMilliseconds: UInt64 = 0
+  }
+
+  let name: String
+  let interval: Duration
+  let delay: Duration
+  let wakeup: Wakeup
+  let backoff: Backoff
+  let priority: TaskPriority?
+  let severity: Logger.Level
+
+  /// - Parameters:
+  ///   - name: unique in the daemon. Logs, metrics and `sfmedir status` show it.
+  ///   - delay: the pause before the first step.
+  ///   - wakeup: ends a pause early.
+  ///   - backoff: the pauses after failures. By default they grow from a second to the interval,
+  ///     but to 5 s at least and to 30 s at most.
+  ///   - severity: the level at which failures are logged.
+  public init(
+    _ name: String, every interval: Duration, after delay: Duration = .zero,
+    wakeOn wakeup: Wakeup = Wakeup(), backoff: Backoff? = nil, priority: TaskPriority? = nil,
+    severity: Logger.Level = .warning
+  ) {
+    (self.name, self.interval, self.delay) = (name, interval, delay)
+    (self.wakeup, self.priority, self.severity) = (wakeup, priority, severity)
+    let longest = min(max(interval, .seconds(5)), .seconds(30))
+    self.backoff = backoff ?? Backoff(first: min(interval, .seconds(1)), longest: longest)
+  }
+}
+
+/// Runs the background jobs of a daemon, with its clock and its log.
+///
+/// A step that throws is retried with backoff. Each new error is logged once.
+public final class Workers: Sendable {
+  public let clock: any Clock
+  public let logger: Logger
+  /// All groups of a daemon share it.
+  private let board: Locked<[String: Worker.Status]>
+  private let tasks = Locked<[Task<Void, Never>]>([])
+
+  public convenience init(clock: any Clock = SystemClock(), logger: Logger) {
+    self.init(clock, logger, Locked([:]))
+  }
+
+  private init(_ clock: any Clock, _ logger: Logger, _ board: Locked<[String: Worker.Status]>) {
+    (self.clock, self.logger, self.board) = (clock, logger, board)
+  }
+
+  /// Makes a group of workers that needs its own ``stop()``.
+  public func group() -> Workers { Workers(clock, logger, board) }
+
+  /// The running workers of all groups, sorted by name.
+  public var statuses: [Worker.Status] {
+    board.withLock { $0.values }.sorted { $0.name < $1.name }
+  }
+
+  /// Repeats the step until it returns `.done`, or until ``stop()``. Steps never overlap.
+  public func start(_ worker: Worker, _ step: sending @escaping () async throws -> Worker.Next) {
+    board.withLock { $0[worker.name] = Worker.Status(name: worker.name, isBusy: true) }
+    let task = Task(priority: worker.priority) {
+      await run(worker, step)
+      board.withLock { $0[worker.name] = nil }
+    }
+    tasks.withLock { $0.append(task) }
+  }
+
+  /// Cancels the workers of this group and waits for them. Others can be started afterwards.
+  public func stop() async {
+    // A step may start further workers until it has ended.
+    while case let running = tasks.withLock({ exchange(&$0, with: []) }), !running.isEmpty {
+      for task in running { task.cancel() }
+      for task in running { await task.value }
+    }
+  }
+
+  private func run(_ worker: Worker, _ step: () async throws -> Worker.Next) async {
+    var (pause, failures) = (worker.delay, 0)
+    while true {
+      board.withLock { $0[worker.name]?.isBusy = false }
+      if pause > .zero { await worker.wakeup.wait(atMost: pause, on: clock) }
+      if Task.isCancelled { return }
+      board.withLock { $0[worker.name]?.isBusy = true }
+      do {
+        let next = try await step()
+        failures = 0
+        record(nil, of: worker)
+        switch next {
+        case .idle: pause = worker.interval
+        case .busy: pause = .zero
+        case .after(let duration): pause = duration
+        case .done: return
+        }
+      } catch {
+        if Task.isCancelled { return }
+        failures += 1
+        record("\(error)", of: worker)
+        pause = worker.backoff.delay(afterFailures: failures)
+      }
+    }
+  }
+
+  private func record(_ problem: String?, of worker: Worker) {
+    let now = clock.wallMilliseconds()
+    let before = board.withLock { board in
+      var status = board[worker.name] ?? Worker.Status(name: worker.name)
+      defer { board[worker.name] = status }
+      status.steps += 1
+      if problem == nil {
+        status.failingSinceMilliseconds = 0
+      } else {
+        status.failures += 1
+        if status.problem.isEmpty { status.failingSinceMilliseconds = now }
+      }
+      return exchange(&status.problem, with: problem ?? "")
+    }
+    if let problem, problem != before {
+      logger.log(
+        level: worker.severity, "background job failed; it will be retried",
+        metadata: ["job": "\(worker.name)", "reason": "\(problem)"])
+    } else if problem == nil, !before.isEmpty {
+      logger.notice("background job works again", metadata: ["job": "\(worker.name)"])
+    }
+  }
+}
