@@ -13,7 +13,7 @@ if ! command -v protoc-c >/dev/null; then
   echo "generate.sh: protoc-c is missing; run cluster/install-dependencies.sh" >&2
   exit 1
 fi
-files=(common rpc health reflection keys trust models kce federation member
+files=(common rpc health daemon keys trust models kce federation member
   scs mcs mo mu pacs reader raft audit echo)
 protoc-c --proto_path="$root/Protos" --c_out="$wire" "${files[@]/%/.proto}"
 for name in "${files[@]}"; do mv "$wire/$name.pb-c.h" "$wire/include/"; done

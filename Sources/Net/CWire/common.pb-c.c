@@ -412,6 +412,96 @@ void   sfmedir__v1__slave_entry__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__slave_entry__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   sfmedir__v1__completion_request__init
+                     (Sfmedir__V1__CompletionRequest         *message)
+{
+  static const Sfmedir__V1__CompletionRequest init_value = SFMEDIR__V1__COMPLETION_REQUEST__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__completion_request__get_packed_size
+                     (const Sfmedir__V1__CompletionRequest *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__completion_request__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__completion_request__pack
+                     (const Sfmedir__V1__CompletionRequest *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__completion_request__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__completion_request__pack_to_buffer
+                     (const Sfmedir__V1__CompletionRequest *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__completion_request__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__CompletionRequest *
+       sfmedir__v1__completion_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__CompletionRequest *)
+     protobuf_c_message_unpack (&sfmedir__v1__completion_request__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__completion_request__free_unpacked
+                     (Sfmedir__V1__CompletionRequest *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__completion_request__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__completion_reply__init
+                     (Sfmedir__V1__CompletionReply         *message)
+{
+  static const Sfmedir__V1__CompletionReply init_value = SFMEDIR__V1__COMPLETION_REPLY__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__completion_reply__get_packed_size
+                     (const Sfmedir__V1__CompletionReply *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__completion_reply__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__completion_reply__pack
+                     (const Sfmedir__V1__CompletionReply *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__completion_reply__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__completion_reply__pack_to_buffer
+                     (const Sfmedir__V1__CompletionReply *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__completion_reply__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__CompletionReply *
+       sfmedir__v1__completion_reply__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__CompletionReply *)
+     protobuf_c_message_unpack (&sfmedir__v1__completion_reply__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__completion_reply__free_unpacked
+                     (Sfmedir__V1__CompletionReply *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__completion_reply__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 #define sfmedir__v1__empty__field_descriptors NULL
 #define sfmedir__v1__empty__field_indices_by_name NULL
 #define sfmedir__v1__empty__number_ranges NULL
@@ -1239,6 +1329,95 @@ const ProtobufCMessageDescriptor sfmedir__v1__slave_entry__descriptor =
   sfmedir__v1__slave_entry__field_indices_by_name,
   1,  sfmedir__v1__slave_entry__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__slave_entry__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__completion_request__field_descriptors[2] =
+{
+  {
+    "digits",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CompletionRequest, digits),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "maximum_age_milliseconds",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CompletionRequest, maximum_age_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__completion_request__field_indices_by_name[] = {
+  0,   /* field[0] = digits */
+  1,   /* field[1] = maximum_age_milliseconds */
+};
+static const ProtobufCIntRange sfmedir__v1__completion_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__completion_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.CompletionRequest",
+  "CompletionRequest",
+  "Sfmedir__V1__CompletionRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__CompletionRequest),
+  2,
+  sfmedir__v1__completion_request__field_descriptors,
+  sfmedir__v1__completion_request__field_indices_by_name,
+  1,  sfmedir__v1__completion_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__completion_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__completion_reply__field_descriptors[1] =
+{
+  {
+    "image_ids",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__CompletionReply, n_image_ids),
+    offsetof(Sfmedir__V1__CompletionReply, image_ids),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__completion_reply__field_indices_by_name[] = {
+  0,   /* field[0] = image_ids */
+};
+static const ProtobufCIntRange sfmedir__v1__completion_reply__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__completion_reply__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.CompletionReply",
+  "CompletionReply",
+  "Sfmedir__V1__CompletionReply",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__CompletionReply),
+  1,
+  sfmedir__v1__completion_reply__field_descriptors,
+  sfmedir__v1__completion_reply__field_indices_by_name,
+  1,  sfmedir__v1__completion_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__completion_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCEnumValue sfmedir__v1__picture_remark__enum_values_by_number[6] =

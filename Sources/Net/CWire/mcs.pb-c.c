@@ -5928,7 +5928,7 @@ const ProtobufCEnumDescriptor sfmedir__v1__shadow_state__descriptor =
   sfmedir__v1__shadow_state__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__master_cloud__method_descriptors[28] =
+static const ProtobufCMethodDescriptor sfmedir__v1__master_cloud__method_descriptors[29] =
 {
   { "PutImage", &sfmedir__v1__put_image_header__descriptor, &sfmedir__v1__put_image_reply__descriptor },
   { "HasImages", &sfmedir__v1__has_images_request__descriptor, &sfmedir__v1__has_images_reply__descriptor },
@@ -5946,6 +5946,7 @@ static const ProtobufCMethodDescriptor sfmedir__v1__master_cloud__method_descrip
   { "CountCodes", &sfmedir__v1__empty__descriptor, &sfmedir__v1__count_codes_reply__descriptor },
   { "SetWithheld", &sfmedir__v1__set_withheld_request__descriptor, &sfmedir__v1__empty__descriptor },
   { "ListImages", &sfmedir__v1__list_images_request__descriptor, &sfmedir__v1__list_images_reply__descriptor },
+  { "CompleteID", &sfmedir__v1__completion_request__descriptor, &sfmedir__v1__completion_reply__descriptor },
   { "ClusterStatus", &sfmedir__v1__empty__descriptor, &sfmedir__v1__cluster_status_reply__descriptor },
   { "ExplainImage", &sfmedir__v1__explain_image_request__descriptor, &sfmedir__v1__explain_image_reply__descriptor },
   { "ListEndangered", &sfmedir__v1__list_endangered_request__descriptor, &sfmedir__v1__list_endangered_reply__descriptor },
@@ -5960,34 +5961,35 @@ static const ProtobufCMethodDescriptor sfmedir__v1__master_cloud__method_descrip
   { "ListOwners", &sfmedir__v1__empty__descriptor, &sfmedir__v1__list_owners_reply__descriptor },
 };
 const unsigned sfmedir__v1__master_cloud__method_indices_by_name[] = {
-  23,        /* AcceptState */
-  20,        /* AddSlave */
+  24,        /* AcceptState */
+  21,        /* AddSlave */
   11,        /* CheckExcluded */
-  16,        /* ClusterStatus */
-  24,        /* CopyState */
+  17,        /* ClusterStatus */
+  16,        /* CompleteID */
+  25,        /* CopyState */
   13,        /* CountCodes */
   7,        /* DeleteImage */
-  17,        /* ExplainImage */
+  18,        /* ExplainImage */
   3,        /* FetchImage */
   5,        /* FetchRegions */
   1,        /* HasImages */
-  18,        /* ListEndangered */
+  19,        /* ListEndangered */
   15,        /* ListImages */
-  25,        /* ListMasters */
-  27,        /* ListOwners */
+  26,        /* ListMasters */
+  28,        /* ListOwners */
   9,        /* ListRecords */
   0,        /* PutImage */
-  21,        /* RemoveSlave */
+  22,        /* RemoveSlave */
   6,        /* ReportResults */
   10,        /* ResealImage */
   8,        /* RestoreImage */
   2,        /* SearchImages */
   12,        /* SetCodes */
-  22,        /* SetQuota */
-  19,        /* SetSlaveCondition */
+  23,        /* SetQuota */
+  20,        /* SetSlaveCondition */
   14,        /* SetWithheld */
   4,        /* StreamChanges */
-  26         /* UpgradeCluster */
+  27         /* UpgradeCluster */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__master_cloud__descriptor =
 {
@@ -5996,7 +5998,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__master_cloud__descriptor =
   "MasterCloud",
   "Sfmedir__V1__MasterCloud",
   "sfmedir.v1",
-  28,
+  29,
   sfmedir__v1__master_cloud__method_descriptors,
   sfmedir__v1__master_cloud__method_indices_by_name
 };
@@ -6128,13 +6130,21 @@ void sfmedir__v1__master_cloud__list_images(ProtobufCService *service,
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
   service->invoke(service, 15, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
+void sfmedir__v1__master_cloud__complete_id(ProtobufCService *service,
+                                            const Sfmedir__V1__CompletionRequest *input,
+                                            Sfmedir__V1__CompletionReply_Closure closure,
+                                            void *closure_data)
+{
+  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
+  service->invoke(service, 16, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
 void sfmedir__v1__master_cloud__cluster_status(ProtobufCService *service,
                                                const Sfmedir__V1__Empty *input,
                                                Sfmedir__V1__ClusterStatusReply_Closure closure,
                                                void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 16, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 17, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__explain_image(ProtobufCService *service,
                                               const Sfmedir__V1__ExplainImageRequest *input,
@@ -6142,7 +6152,7 @@ void sfmedir__v1__master_cloud__explain_image(ProtobufCService *service,
                                               void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 17, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 18, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__list_endangered(ProtobufCService *service,
                                                 const Sfmedir__V1__ListEndangeredRequest *input,
@@ -6150,7 +6160,7 @@ void sfmedir__v1__master_cloud__list_endangered(ProtobufCService *service,
                                                 void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 18, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 19, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__set_slave_condition(ProtobufCService *service,
                                                     const Sfmedir__V1__SetSlaveConditionRequest *input,
@@ -6158,7 +6168,7 @@ void sfmedir__v1__master_cloud__set_slave_condition(ProtobufCService *service,
                                                     void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 19, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 20, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__add_slave(ProtobufCService *service,
                                           const Sfmedir__V1__SlaveEntry *input,
@@ -6166,7 +6176,7 @@ void sfmedir__v1__master_cloud__add_slave(ProtobufCService *service,
                                           void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 20, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 21, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__remove_slave(ProtobufCService *service,
                                              const Sfmedir__V1__RemoveSlaveRequest *input,
@@ -6174,7 +6184,7 @@ void sfmedir__v1__master_cloud__remove_slave(ProtobufCService *service,
                                              void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 21, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 22, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__set_quota(ProtobufCService *service,
                                           const Sfmedir__V1__SetQuotaRequest *input,
@@ -6182,7 +6192,7 @@ void sfmedir__v1__master_cloud__set_quota(ProtobufCService *service,
                                           void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 22, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 23, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__accept_state(ProtobufCService *service,
                                              const Sfmedir__V1__Empty *input,
@@ -6190,7 +6200,7 @@ void sfmedir__v1__master_cloud__accept_state(ProtobufCService *service,
                                              void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 23, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 24, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__copy_state(ProtobufCService *service,
                                            const Sfmedir__V1__Empty *input,
@@ -6198,7 +6208,7 @@ void sfmedir__v1__master_cloud__copy_state(ProtobufCService *service,
                                            void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 24, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 25, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__list_masters(ProtobufCService *service,
                                              const Sfmedir__V1__Empty *input,
@@ -6206,7 +6216,7 @@ void sfmedir__v1__master_cloud__list_masters(ProtobufCService *service,
                                              void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 25, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 26, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__upgrade_cluster(ProtobufCService *service,
                                                 const Sfmedir__V1__Empty *input,
@@ -6214,7 +6224,7 @@ void sfmedir__v1__master_cloud__upgrade_cluster(ProtobufCService *service,
                                                 void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 26, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 27, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__list_owners(ProtobufCService *service,
                                             const Sfmedir__V1__Empty *input,
@@ -6222,7 +6232,7 @@ void sfmedir__v1__master_cloud__list_owners(ProtobufCService *service,
                                             void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 27, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 28, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__master_cloud__init (Sfmedir__V1__MasterCloud_Service *service,
                                       Sfmedir__V1__MasterCloud_ServiceDestroy destroy)

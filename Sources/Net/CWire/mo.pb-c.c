@@ -3082,7 +3082,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__node_status_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descriptors[10] =
+static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descriptors[11] =
 {
   { "StoreImage", &sfmedir__v1__store_image_header__descriptor, &sfmedir__v1__store_image_reply__descriptor },
   { "CheckImages", &sfmedir__v1__check_images_request__descriptor, &sfmedir__v1__check_images_reply__descriptor },
@@ -3093,15 +3093,17 @@ static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descript
   { "WithholdPatient", &sfmedir__v1__withhold_request__descriptor, &sfmedir__v1__withhold_reply__descriptor },
   { "LabelImages", &sfmedir__v1__label_images_request__descriptor, &sfmedir__v1__label_images_reply__descriptor },
   { "ListOwnImages", &sfmedir__v1__list_own_images_request__descriptor, &sfmedir__v1__list_own_images_reply__descriptor },
+  { "CompleteID", &sfmedir__v1__completion_request__descriptor, &sfmedir__v1__completion_reply__descriptor },
   { "OwnerStatus", &sfmedir__v1__empty__descriptor, &sfmedir__v1__node_status_reply__descriptor },
 };
 const unsigned sfmedir__v1__image_owner__method_indices_by_name[] = {
   1,        /* CheckImages */
   2,        /* CheckInstances */
+  9,        /* CompleteID */
   7,        /* LabelImages */
   8,        /* ListOwnImages */
   5,        /* MoveImage */
-  9,        /* OwnerStatus */
+  10,        /* OwnerStatus */
   3,        /* RemoveImage */
   4,        /* RestoreImage */
   0,        /* StoreImage */
@@ -3114,7 +3116,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__image_owner__descriptor =
   "ImageOwner",
   "Sfmedir__V1__ImageOwner",
   "sfmedir.v1",
-  10,
+  11,
   sfmedir__v1__image_owner__method_descriptors,
   sfmedir__v1__image_owner__method_indices_by_name
 };
@@ -3190,13 +3192,21 @@ void sfmedir__v1__image_owner__list_own_images(ProtobufCService *service,
   assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
   service->invoke(service, 8, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
+void sfmedir__v1__image_owner__complete_id(ProtobufCService *service,
+                                           const Sfmedir__V1__CompletionRequest *input,
+                                           Sfmedir__V1__CompletionReply_Closure closure,
+                                           void *closure_data)
+{
+  assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
+  service->invoke(service, 9, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
 void sfmedir__v1__image_owner__owner_status(ProtobufCService *service,
                                             const Sfmedir__V1__Empty *input,
                                             Sfmedir__V1__NodeStatusReply_Closure closure,
                                             void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
-  service->invoke(service, 9, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 10, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__image_owner__init (Sfmedir__V1__ImageOwner_Service *service,
                                      Sfmedir__V1__ImageOwner_ServiceDestroy destroy)

@@ -2331,24 +2331,26 @@ const ProtobufCEnumDescriptor sfmedir__v1__likeness__descriptor =
   sfmedir__v1__likeness__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descriptors[7] =
+static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descriptors[8] =
 {
   { "OpenPage", &sfmedir__v1__query_images_header__descriptor, &sfmedir__v1__open_page_reply__descriptor },
   { "Similar", &sfmedir__v1__similar_header__descriptor, &sfmedir__v1__similar_header__descriptor },
   { "QueryImages", &sfmedir__v1__query_images_header__descriptor, &sfmedir__v1__query_reply__descriptor },
   { "GetImage", &sfmedir__v1__get_image_request__descriptor, &sfmedir__v1__get_image_header__descriptor },
   { "ListSeries", &sfmedir__v1__list_series_request__descriptor, &sfmedir__v1__list_series_reply__descriptor },
+  { "CompleteID", &sfmedir__v1__completion_request__descriptor, &sfmedir__v1__completion_reply__descriptor },
   { "MasterStatus", &sfmedir__v1__empty__descriptor, &sfmedir__v1__cluster_status_reply__descriptor },
   { "UserStatus", &sfmedir__v1__empty__descriptor, &sfmedir__v1__node_status_reply__descriptor },
 };
 const unsigned sfmedir__v1__image_user__method_indices_by_name[] = {
+  5,        /* CompleteID */
   3,        /* GetImage */
   4,        /* ListSeries */
-  5,        /* MasterStatus */
+  6,        /* MasterStatus */
   0,        /* OpenPage */
   2,        /* QueryImages */
   1,        /* Similar */
-  6         /* UserStatus */
+  7         /* UserStatus */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__image_user__descriptor =
 {
@@ -2357,7 +2359,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__image_user__descriptor =
   "ImageUser",
   "Sfmedir__V1__ImageUser",
   "sfmedir.v1",
-  7,
+  8,
   sfmedir__v1__image_user__method_descriptors,
   sfmedir__v1__image_user__method_indices_by_name
 };
@@ -2401,13 +2403,21 @@ void sfmedir__v1__image_user__list_series(ProtobufCService *service,
   assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
   service->invoke(service, 4, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
+void sfmedir__v1__image_user__complete_id(ProtobufCService *service,
+                                          const Sfmedir__V1__CompletionRequest *input,
+                                          Sfmedir__V1__CompletionReply_Closure closure,
+                                          void *closure_data)
+{
+  assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
+  service->invoke(service, 5, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
 void sfmedir__v1__image_user__master_status(ProtobufCService *service,
                                             const Sfmedir__V1__Empty *input,
                                             Sfmedir__V1__ClusterStatusReply_Closure closure,
                                             void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
-  service->invoke(service, 5, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__image_user__user_status(ProtobufCService *service,
                                           const Sfmedir__V1__Empty *input,
@@ -2415,7 +2425,7 @@ void sfmedir__v1__image_user__user_status(ProtobufCService *service,
                                           void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
-  service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 7, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__image_user__init (Sfmedir__V1__ImageUser_Service *service,
                                     Sfmedir__V1__ImageUser_ServiceDestroy destroy)

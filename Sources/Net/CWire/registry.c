@@ -5,7 +5,7 @@
 #include "common.pb-c.h"
 #include "rpc.pb-c.h"
 #include "health.pb-c.h"
-#include "reflection.pb-c.h"
+#include "daemon.pb-c.h"
 #include "keys.pb-c.h"
 #include "trust.pb-c.h"
 #include "models.pb-c.h"
@@ -32,6 +32,8 @@ static const sfm_registered_message messages[] = {
   {"common", &sfmedir__v1__study_tokens__descriptor},
   {"common", &sfmedir__v1__image_record__descriptor},
   {"common", &sfmedir__v1__slave_entry__descriptor},
+  {"common", &sfmedir__v1__completion_request__descriptor},
+  {"common", &sfmedir__v1__completion_reply__descriptor},
   {"rpc", &sfmedir__v1__hello__descriptor},
   {"rpc", &sfmedir__v1__metadata_entry__descriptor},
   {"rpc", &sfmedir__v1__request_header__descriptor},
@@ -41,18 +43,8 @@ static const sfm_registered_message messages[] = {
   {"rpc", &sfmedir__v1__go_away__descriptor},
   {"health", &grpc__health__v1__health_check_request__descriptor},
   {"health", &grpc__health__v1__health_check_response__descriptor},
-  {"reflection", &sfmedir__v1__method_description__descriptor},
-  {"reflection", &sfmedir__v1__list_methods_reply__descriptor},
-  {"reflection", &sfmedir__v1__field_description__descriptor},
-  {"reflection", &sfmedir__v1__message_description__descriptor},
-  {"reflection", &sfmedir__v1__enum_value_description__descriptor},
-  {"reflection", &sfmedir__v1__enum_description__descriptor},
-  {"reflection", &sfmedir__v1__describe_types_request__descriptor},
-  {"reflection", &sfmedir__v1__describe_types_reply__descriptor},
-  {"reflection", &sfmedir__v1__status_count__descriptor},
-  {"reflection", &sfmedir__v1__method_figures__descriptor},
-  {"reflection", &sfmedir__v1__method_metrics_reply__descriptor},
-  {"reflection", &sfmedir__v1__version_reply__descriptor},
+  {"daemon", &sfmedir__v1__worker_status__descriptor},
+  {"daemon", &sfmedir__v1__daemon_status_reply__descriptor},
   {"keys", &sfmedir__v1__known_key__descriptor},
   {"keys", &sfmedir__v1__key_inventory__descriptor},
   {"keys", &sfmedir__v1__signed_inventory__descriptor},
@@ -344,10 +336,7 @@ const char *sfm_oneof_name(const ProtobufCMessageDescriptor *message,
 static const sfm_registered_method methods[] = {
   {"health", &grpc__health__v1__health__descriptor, "Check", 0, 0, 1},
   {"health", &grpc__health__v1__health__descriptor, "Watch", 0, 1, 1},
-  {"reflection", &sfmedir__v1__reflection__descriptor, "ListMethods", 0, 0, 1},
-  {"reflection", &sfmedir__v1__reflection__descriptor, "DescribeTypes", 0, 0, 1},
-  {"reflection", &sfmedir__v1__reflection__descriptor, "Version", 0, 0, 1},
-  {"reflection", &sfmedir__v1__reflection__descriptor, "MethodMetrics", 0, 0, 1},
+  {"daemon", &sfmedir__v1__daemon__descriptor, "DaemonStatus", 0, 0, 1},
   {"trust", &sfmedir__v1__trust__descriptor, "Report", 0, 0, 2},
   {"trust", &sfmedir__v1__trust__descriptor, "Progress", 0, 0, 1},
   {"trust", &sfmedir__v1__trust__descriptor, "CreateToken", 0, 0, 0},
@@ -428,6 +417,7 @@ static const sfm_registered_method methods[] = {
   {"mcs", &sfmedir__v1__master_cloud__descriptor, "CountCodes", 0, 0, 1},
   {"mcs", &sfmedir__v1__master_cloud__descriptor, "SetWithheld", 0, 0, 2},
   {"mcs", &sfmedir__v1__master_cloud__descriptor, "ListImages", 0, 0, 1},
+  {"mcs", &sfmedir__v1__master_cloud__descriptor, "CompleteID", 0, 0, 1},
   {"mcs", &sfmedir__v1__master_cloud__descriptor, "ClusterStatus", 0, 0, 1},
   {"mcs", &sfmedir__v1__master_cloud__descriptor, "ExplainImage", 0, 0, 1},
   {"mcs", &sfmedir__v1__master_cloud__descriptor, "ListEndangered", 0, 0, 1},
@@ -449,12 +439,14 @@ static const sfm_registered_method methods[] = {
   {"mo", &sfmedir__v1__image_owner__descriptor, "WithholdPatient", 0, 0, 2},
   {"mo", &sfmedir__v1__image_owner__descriptor, "LabelImages", 0, 0, 2},
   {"mo", &sfmedir__v1__image_owner__descriptor, "ListOwnImages", 0, 0, 1},
+  {"mo", &sfmedir__v1__image_owner__descriptor, "CompleteID", 0, 0, 1},
   {"mo", &sfmedir__v1__image_owner__descriptor, "OwnerStatus", 0, 0, 1},
   {"mu", &sfmedir__v1__image_user__descriptor, "OpenPage", 1, 0, 1},
   {"mu", &sfmedir__v1__image_user__descriptor, "Similar", 1, 1, 1},
   {"mu", &sfmedir__v1__image_user__descriptor, "QueryImages", 1, 1, 1},
   {"mu", &sfmedir__v1__image_user__descriptor, "GetImage", 0, 1, 1},
   {"mu", &sfmedir__v1__image_user__descriptor, "ListSeries", 0, 1, 1},
+  {"mu", &sfmedir__v1__image_user__descriptor, "CompleteID", 0, 0, 1},
   {"mu", &sfmedir__v1__image_user__descriptor, "MasterStatus", 0, 0, 1},
   {"mu", &sfmedir__v1__image_user__descriptor, "UserStatus", 0, 0, 1},
   {"pacs", &sfmedir__v1__pacs_gateway__descriptor, "GatewayStatus", 0, 0, 1},

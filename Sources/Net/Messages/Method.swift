@@ -8,8 +8,18 @@ public enum Idempotency: Sendable {
   case noSideEffects
 }
 
+/// A ``Method`` whose types are known only at run time.
+public protocol AnyMethod: Sendable {
+  associatedtype Request: WireMessage
+  associatedtype Reply: WireMessage
+  var name: String { get }
+  var clientStreams: Bool { get }
+  var serverStreams: Bool { get }
+  var idempotency: Idempotency { get }
+}
+
 /// A method: its full name, its types, and which sides stream.
-public struct Method<Request: WireMessage, Reply: WireMessage>: Sendable {
+public struct Method<Request: WireMessage, Reply: WireMessage>: AnyMethod {
   /// For example "sfmedir.v1.MasterCloud/HasImages".
   public let name: String
   public let clientStreams: Bool

@@ -1,5 +1,4 @@
 import Base
-import Messages
 
 extension ImageRecord {
   /// Changes with each reseal and each re-coding. Both name the revision that they replace, so that

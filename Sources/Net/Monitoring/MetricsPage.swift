@@ -1,3 +1,5 @@
+import Base
+
 /// The figures of a daemon in Prometheus's text format 0.0.4.
 ///
 /// Samples with the same name form a family, whose kind and help are those of its first sample.

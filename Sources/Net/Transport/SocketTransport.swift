@@ -26,9 +26,9 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
   private var recentEvents = 0
   private var readIsScheduled = false
   private lazy var name = Self.peerName(descriptor)
-  /// For tests only.
-  private let faults = TransportFaults.ofProcess
-  private var held = HeldBytes()
+  #if FAULT_INJECTION
+    private var held = HeldBytes()
+  #endif
 
   /// The most reads in one turn, so that a fast peer does not block the loop's other connections.
   private static let readsPerTurn = 64
@@ -243,26 +243,31 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
   }
 
   /// The number of output bytes that may be sent now.
-  private func releasedBytes(_ faults: TransportFaults) -> Int {
-    let now = loop.nowNanoseconds()
-    held.release(now: now)
-    let delay = faults.delay(to: name, now: now).map { delay in
-      let jitter = loop.jitter(in: 0...1) * Double(delay.jitterMilliseconds)
-      return UInt64((Double(delay.milliseconds) + jitter) * 1e6)
-    }
-    if let due = held.note(total: output.count, now: now, delayNanoseconds: delay) {
-      _ = loop.schedule(atNanoseconds: due) { [weak self] in
-        self?.flush()
-        self?.endOutputIfLingering()
+  private func releasedBytes() -> Int {
+    #if FAULT_INJECTION
+      guard let faults = TransportFaults.ofProcess else { return .max }
+      let now = loop.nowNanoseconds()
+      held.release(now: now)
+      let delay = faults.delay(to: name, now: now).map { delay in
+        let jitter = loop.jitter(in: 0...1) * Double(delay.jitterMilliseconds)
+        return UInt64((Double(delay.milliseconds) + jitter) * 1e6)
       }
-    }
-    return held.released
+      if let due = held.note(total: output.count, now: now, delayNanoseconds: delay) {
+        _ = loop.schedule(atNanoseconds: due) { [weak self] in
+          self?.flush()
+          self?.endOutputIfLingering()
+        }
+      }
+      return held.released
+    #else
+      .max
+    #endif
   }
 
   override func flush() {
     guard isEstablished else { return }
     var failure: TLSStream.Outcome?
-    var mayLeave = faults.map(releasedBytes) ?? .max
+    var mayLeave = releasedBytes()
     repeat {
       let sent = tls.send()
       guard case .done = sent else {
@@ -274,10 +279,10 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
         limit: min(Self.pieceBytes, mayLeave),
         { bytes, more in
           let outcome = tls.encrypt(bytes, more: more && mayLeave > bytes.count)
-          if faults != nil {
+          mayLeave -= bytes.count
+          #if FAULT_INJECTION
             held.took(bytes.count)
-            mayLeave -= bytes.count
-          }
+          #endif
           if case .done = outcome {} else { failure = outcome }
         })
       && failure == nil

@@ -1,11 +1,12 @@
 import Foundation
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import RPC
 
 /// Runs a client in Python that was written only from docs/formats/wire.md (Tests/Interop).
-@Suite(.timeLimit(.minutes(10))) struct InteropTests {
+@Suite(.calls) struct InteropTests {
   /// The names of all scenarios. The test fails if one is missing in the output.
   static let scenarios: Set = [
     "worked examples",

@@ -2,10 +2,11 @@ import Base
 import CWire
 import Foundation
 import Messages
+import TestScheduling
 import TestSupport
 import Testing
 
-@Suite struct MessagesTests {
+@Suite(.computes) struct MessagesTests {
   private static func record(_ entropy: SeededEntropy) -> ImageRecord {
     ImageRecord(
       imageID: entropy.bytes(16),

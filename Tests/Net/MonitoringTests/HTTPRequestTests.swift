@@ -1,9 +1,10 @@
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import Monitoring
 
-@Suite struct HTTPRequestTests {
+@Suite(.calls) struct HTTPRequestTests {
   private func read(_ text: String, by size: Int = .max) -> HTTPRequestReader.Result? {
     var reader = HTTPRequestReader()
     var rest = Array(text.utf8)[...]

@@ -1,9 +1,10 @@
-import CoreMetrics
+import Base
+import TestScheduling
 import Testing
 
 @testable import Monitoring
 
-@Suite struct MetricsPageTests {
+@Suite(.calls) struct MetricsPageTests {
   @Test func samplesOfOneNameAreOneFamily() {
     var page = MetricsPage()
     page.gauge("b_bytes", "Size.", 1.5, [("disk", "a")])
@@ -62,30 +63,6 @@ import Testing
         #"a_seconds_bucket{b="c",le="+Inf"} 4"#, #"a_seconds_sum{b="c"} 3600.000128002"#,
         #"a_seconds_count{b="c"} 4"#,
       ])
-  }
-
-  @Test func valuesOfSwiftMetricsAreShown() {
-    let registry = MetricsRegistry()
-    let counter = Counter(label: "my.calls", dimensions: [("the-kind", "a")], factory: registry)
-    counter.increment(by: 2)
-    Counter(label: "my.calls", dimensions: [("the-kind", "a")], factory: registry).increment()
-    Timer(label: "1_seconds", factory: registry).recordNanoseconds(2_000_000_000)
-    Meter(label: "level", factory: registry).set(7)
-    let sizes = Recorder(label: "sizes", dimensions: [], aggregate: true, factory: registry)
-    sizes.record(3)
-    sizes.record(4)
-    var page = MetricsPage()
-    registry.collect(into: &page)
-    for line in [
-      #"my_calls{the_kind="a"} 3"#, "_1_seconds_count 1", "_1_seconds_sum 2", "level 7",
-      "sizes_sum 7", "sizes_count 2", "# TYPE sizes summary",
-    ] {
-      #expect(page.text.split(separator: "\n").contains { $0 == line }, "\(line)")
-    }
-    counter.destroy()
-    page = MetricsPage()
-    registry.collect(into: &page)
-    #expect(!page.text.contains("my_calls"))
   }
 
   @Test func theProcessShowsItsMemoryAndDescriptors() {

@@ -1,11 +1,12 @@
 import Base
+import TestScheduling
 import TestSupport
 import Testing
 import Transport
 
 @testable import Monitoring
 
-@Suite(.timeLimit(.minutes(2))) struct MetricsServerTests {
+@Suite(.calls) struct MetricsServerTests {
   private let group = EventLoopGroup(count: 1)
   private let request = "GET /metrics HTTP/1.1\r\nHost: a\r\n\r\n"
 

@@ -1,12 +1,13 @@
 import Base
 import Messages
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import RPC
 
 /// Peers that follow the protocol in order to harm the server.
-@Suite(.serialized, .timeLimit(.minutes(3))) struct AbuseCallTests {
+@Suite(.calls, .serialized) struct AbuseCallTests {
   private static let bulk = FrameType.bulk.rawValue
   private static let message = FrameType.message.rawValue
   private static let cancel = FrameType.cancel.rawValue

@@ -1,12 +1,13 @@
 import Base
 import Messages
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import RPC
 
 /// Attacks below the protocol: handshakes, sockets, and the number of connections.
-@Suite(.serialized, .timeLimit(.minutes(3))) struct AbuseTests {
+@Suite(.calls, .serialized) struct AbuseTests {
   private static let quickHandshake = ConnectionLimits { $0.handshakeMilliseconds = 300 }
 
   @Test func slowHandshakesTimeOut() async throws {

@@ -1,9 +1,10 @@
 import Base
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
-@Suite struct AdmissionGateTests {
+@Suite(.calls) struct AdmissionGateTests {
   private func entering(_ gate: AdmissionGate, _ bytes: Int = 0) -> Task<AdmissionPass, any Error> {
     Task { try await gate.enter(sizeBytes: bytes) }
   }

@@ -1,11 +1,12 @@
 import Base
 import Messages
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import RPC
 
-@Suite(.timeLimit(.minutes(5))) struct BalancerTests {
+@Suite(.calls) struct BalancerTests {
   private static let second: UInt64 = 1_000_000_000
 
   private func ready(_ count: Int, _ policy: HealthPolicy = HealthPolicy()) -> Balancer {
@@ -167,7 +168,7 @@ import Testing
   }
 }
 
-@Suite(.stopsServers, .timeLimit(.minutes(2))) struct BalancingTests {
+@Suite(.calls, .stopsServers) struct BalancingTests {
   @Test func callsAvoidABusyServer() async throws {
     let holds = Locked(false)
     let held = Locked<Int?>(nil)

@@ -1,11 +1,12 @@
 import Base
 import Messages
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import RPC
 
-@Suite(.stopsServers, .timeLimit(.minutes(2))) struct CallTests {
+@Suite(.calls, .stopsServers) struct CallTests {
   static func echoRoutes(_ router: inout Router) {
     router.unary(SlaveCloudMethods.listShadows) { request, context in
       ListShadowsReply(names: [request.after, Array(context.identity.uri.utf8)])

@@ -1,12 +1,13 @@
 import Base
 import Messages
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import RPC
 
 /// One identity cannot use what others need.
-@Suite(.stopsServers, .timeLimit(.minutes(2))) struct CallerLimitTests {
+@Suite(.calls, .stopsServers) struct CallerLimitTests {
   @Test func oneCallerCannotUseAllConnections() async throws {
     let target = try AttackedServer(configure: {
       ($0.maximumConnections, $0.maximumConnectionsOfCaller) = (12, 4)

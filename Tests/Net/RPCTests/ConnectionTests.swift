@@ -1,12 +1,13 @@
 import Base
 import Messages
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import RPC
 @testable import Transport
 
-@Suite(.stopsServers, .timeLimit(.minutes(2))) struct ConnectionTests {
+@Suite(.calls, .stopsServers) struct ConnectionTests {
   private func statusError(_ channel: Channel) async -> RPCError? {
     await failure { try await channel.unary(SlaveCloudMethods.slaveStatus) }
   }

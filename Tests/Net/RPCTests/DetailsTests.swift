@@ -1,11 +1,12 @@
 import Base
 import Messages
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import RPC
 
-@Suite(.stopsServers, .timeLimit(.minutes(2))) struct DetailsTests {
+@Suite(.calls, .stopsServers) struct DetailsTests {
   private static func entry(_ key: String, _ bytes: Int) -> MetadataEntry {
     MetadataEntry(key: key, value: [UInt8](repeating: 7, count: bytes))
   }
@@ -98,7 +99,7 @@ import Testing
   }
 }
 
-@Suite(.timeLimit(.minutes(5))) struct GoAwayTests {
+@Suite(.calls) struct GoAwayTests {
   /// The others continue.
   @Test func callsAboveTheLastStreamWereNotStarted() throws {
     let scripted = ScriptedConnection(.client)

@@ -1,5 +1,6 @@
 import Base
 import Messages
+import TestScheduling
 import TestSupport
 import Testing
 
@@ -54,7 +55,7 @@ private func onLoop<Result: Sendable>(
   }
 }
 
-@Suite(.timeLimit(.minutes(5))) struct FairnessTests {
+@Suite(.calls) struct FairnessTests {
   private static let deadline = SystemClock().monotonicNanoseconds() + 3_600_000_000_000
 
   /// A small call waits only for the output in the transport and for one piece of the transfer.

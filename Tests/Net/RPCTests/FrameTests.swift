@@ -1,10 +1,11 @@
 import Base
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import RPC
 
-@Suite struct FrameTests {
+@Suite(.calls) struct FrameTests {
   private static func decode(
     _ bytes: [UInt8], cuts: [Int], maximum: Int = 1 << 20
   ) throws(ProtocolViolation) -> [Frame] {

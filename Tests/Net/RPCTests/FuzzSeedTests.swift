@@ -2,6 +2,7 @@ import Base
 import CWire
 import Foundation
 import Messages
+import TestScheduling
 import TestSupport
 import Testing
 
@@ -9,7 +10,7 @@ import Testing
 
 /// Runs the fuzzer's program (Tests/Fuzz) without libFuzzer: with all stored inputs and with a
 /// fixed number of mutated ones.
-@Suite(.timeLimit(.minutes(3))) struct FuzzSeedTests {
+@Suite(.computes) struct FuzzSeedTests {
   private static func seeds() throws -> [(String, [UInt8])] {
     let folder = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
       .deletingLastPathComponent()

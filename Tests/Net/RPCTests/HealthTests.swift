@@ -1,11 +1,12 @@
 import Base
 import Messages
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import RPC
 
-@Suite(.stopsServers, .timeLimit(.minutes(5))) struct HealthTests {
+@Suite(.calls, .stopsServers) struct HealthTests {
   private static let service = "sfmedir.v1.MasterCloud"
   private let health: HealthService
   private let harness: Harness

@@ -1,6 +1,7 @@
 import Base
 import Logging
 import Messages
+import TestScheduling
 import TestSupport
 import Testing
 
@@ -62,7 +63,7 @@ private final class InProcessHarness: Sendable {
   func stop() async { await server.shutdown(graceMilliseconds: 0) }
 }
 
-@Suite(.timeLimit(.minutes(2))) struct InProcessTests {
+@Suite(.calls) struct InProcessTests {
   @Test(arguments: [1, 2]) func callsOfEveryShapeWork(_ loops: Int) async throws {
     let harness = try InProcessHarness(loops: loops)
     let channel = harness.channel()

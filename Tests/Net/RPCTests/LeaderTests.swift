@@ -1,11 +1,12 @@
 import Base
 import Messages
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import RPC
 
-@Suite(.timeLimit(.minutes(5))) struct LeaderPlanTests {
+@Suite(.calls) struct LeaderPlanTests {
   private func denial(_ term: UInt64, _ node: String = "") -> RPCError {
     RPCError.notLeader(node: node, term: term).answered
   }
@@ -126,7 +127,7 @@ import Testing
   }
 }
 
-@Suite(.stopsServers, .timeLimit(.minutes(2))) struct LeaderTests {
+@Suite(.calls, .stopsServers) struct LeaderTests {
   private let leader = Locked<Int?>(nil)
   /// The servers that were called, in order.
   private let asked = Locked<[Int]>([])

@@ -1,12 +1,13 @@
 import Base
 import Messages
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import RPC
 
 /// The server's limits hold in whatever order a peer sends its frames.
-@Suite(.stopsServers, .timeLimit(.minutes(2))) struct LoadTests {
+@Suite(.calls, .stopsServers) struct LoadTests {
   private static let echo = SlaveCloudMethods.listShadows.name
 
   @Test func theHandlerLimitHoldsIfAllHeadersArriveFirst() async throws {

@@ -1,12 +1,13 @@
 import Base
 import Messages
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import RPC
 
 /// Certificates and revocations are replaced while calls run.
-@Suite(.stopsServers, .timeLimit(.minutes(5))) struct ReloadTests {
+@Suite(.calls, .stopsServers) struct ReloadTests {
   /// A server whose handlers count their calls and wait for the gate.
   private static func harness(
     _ gate: Gate, _ began: Locked<Int>, log: CapturedLog? = nil

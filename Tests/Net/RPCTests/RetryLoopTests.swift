@@ -1,9 +1,10 @@
 import Base
+import TestScheduling
 import Testing
 
 @testable import RPC
 
-@Suite struct RetryLoopTests {
+@Suite(.calls) struct RetryLoopTests {
   private func context(seconds: UInt64) -> CallContext {
     CallContext(
       method: "m", caller: nil,

@@ -1,12 +1,13 @@
 import Base
 import Messages
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import RPC
 
 /// Which calls are repeated and when, without sockets or clocks.
-@Suite(.timeLimit(.minutes(5))) struct RetryPlanTests {
+@Suite(.calls) struct RetryPlanTests {
   @Test func onlySafeCallsAreRepeated() {
     let notFound = RPCError(.notFound, "gone").answered
     let full = RPCError(.imageTooLarge, "too large").answered

@@ -1,12 +1,13 @@
 import Base
 import Messages
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import RPC
 
 /// Retries over real connections. RetryPlanTests checks the rules without connections.
-@Suite(.stopsServers, .timeLimit(.minutes(2))) struct RetryTests {
+@Suite(.calls, .stopsServers) struct RetryTests {
   /// Each layer repeats only its own calls. When two layers repeated the same call, it took ten
   /// minutes.
   @Test func theCommandLineRepeatsOnlyWhatNoDaemonAnswered() {

@@ -1,8 +1,9 @@
+import TestScheduling
 import Testing
 
 @testable import RPC
 
-@Suite struct ShortenedTests {
+@Suite(.calls) struct ShortenedTests {
   /// The limit counts bytes: one character may have any number of combining marks.
   @Test func textIsCutBetweenScalars() {
     let accents = "e" + String(repeating: "\u{301}", count: 1000)

@@ -1,6 +1,7 @@
 import Base
 import Logging
 import Messages
+import TestScheduling
 import TestSupport
 import Testing
 
@@ -81,7 +82,7 @@ private final class SimulatedPair: @unchecked Sendable {
   }
 }
 
-@Suite(.timeLimit(.minutes(2))) struct SimulatedNetworkTests {
+@Suite(.calls) struct SimulatedNetworkTests {
   @Test func simulatedDeadlinesPassWithoutWaiting() {
     let pair = SimulatedPair { router, time in
       router.unary(SlaveCloudMethods.slaveStatus) { _, _ in

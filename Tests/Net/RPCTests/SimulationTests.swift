@@ -2,6 +2,7 @@ import Base
 import Foundation
 import Glibc
 import Messages
+import TestScheduling
 import TestSupport
 import Testing
 
@@ -11,7 +12,7 @@ import Testing
 /// Runs the RPC on a faulty network that is simulated from a seed. A failure prints the seed and
 /// the events. `SFMEDIR_SEED=<seed> swift test --filter SimulationTests` repeats it, and
 /// `SFMEDIR_SIMULATIONS=<count>` sets the number of random seeds.
-@Suite(.serialized, .timeLimit(.minutes(10))) struct SimulationTests {
+@Suite(.calls, .serialized) struct SimulationTests {
   private static let givenSeed = number("SFMEDIR_SEED")
   private static let freshSeeds = number("SFMEDIR_SIMULATIONS") ?? 30
 

@@ -2,6 +2,7 @@ import Base
 import CWire
 import Logging
 import Messages
+import TestScheduling
 import TestSupport
 import Testing
 
@@ -9,7 +10,7 @@ import Testing
 @testable import Transport
 
 /// Compares data structures with simple models under random operations. The seed is printed.
-@Suite struct StructureTests {
+@Suite(.calls) struct StructureTests {
   @Test func theStreamTableBehavesLikeADictionary() {
     let entropy = SeededEntropy.announced()
     let scripted = ScriptedConnection(.server)

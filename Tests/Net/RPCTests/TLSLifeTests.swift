@@ -1,5 +1,6 @@
 import Base
 import Messages
+import TestScheduling
 import TestSupport
 import Testing
 
@@ -7,7 +8,7 @@ import Testing
 @testable import Transport
 
 /// Certificates are replaced, revoked or expire while connections are open.
-@Suite(.stopsServers, .serialized, .timeLimit(.minutes(3))) struct TLSLifeTests {
+@Suite(.calls, .stopsServers, .serialized) struct TLSLifeTests {
   private func status(_ channel: Channel) async throws(RPCError) {
     _ = try await channel.unary(SlaveCloudMethods.slaveStatus)
   }

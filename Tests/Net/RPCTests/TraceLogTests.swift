@@ -1,12 +1,13 @@
 import Base
 import Logging
 import Messages
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import RPC
 
-@Suite(.stopsServers, .timeLimit(.minutes(5))) struct TraceLogTests {
+@Suite(.calls, .stopsServers) struct TraceLogTests {
   private let log = CapturedLog()
 
   private func harness() throws -> Harness {

@@ -1,11 +1,12 @@
 import Base
 import Messages
+import TestScheduling
 import Testing
 
 @testable import RPC
 
 /// W3C Trace Context, level 1: sections 3.2 (traceparent) and 3.3 (tracestate).
-@Suite struct TraceTests {
+@Suite(.calls) struct TraceTests {
   private static let trace = "0af7651916cd43dd8448eb211c80319c"
   private static let span = "b7ad6b7169203331"
 

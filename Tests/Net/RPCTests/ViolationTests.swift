@@ -1,5 +1,6 @@
 import Base
 import Messages
+import TestScheduling
 import TestSupport
 import Testing
 
@@ -8,7 +9,7 @@ import Testing
 
 /// Tests each row of the table of violations in docs/formats/wire.md on both sides: the message of
 /// the go-away, the end of the connection, and frames that look similar but are valid.
-@Suite struct ViolationTests {
+@Suite(.calls) struct ViolationTests {
   private static let (hello, header, message, bulk, trailer) = (
     FrameType.hello.rawValue, FrameType.header.rawValue, FrameType.message.rawValue,
     FrameType.bulk.rawValue, FrameType.trailer.rawValue

@@ -1,11 +1,12 @@
 import Base
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import Transport
 
 /// Timers and the decision whether an idle loop sleeps.
-@Suite struct LoopTests {
+@Suite(.calls) struct LoopTests {
   @Test func timersFireInOrderUnlessCancelled() {
     let entropy = SeededEntropy.announced()
     var queue = TimerQueue()

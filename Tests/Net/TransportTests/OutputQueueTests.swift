@@ -1,11 +1,12 @@
 import Base
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import Transport
 
 /// Compares the queue with an array under random operations. The seed is printed.
-@Suite struct OutputQueueTests {
+@Suite(.calls) struct OutputQueueTests {
   @Test func outputKeepsItsOrder() {
     let entropy = SeededEntropy.announced()
     let buffers = LoopBuffers()

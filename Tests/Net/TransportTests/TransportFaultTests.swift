@@ -1,11 +1,12 @@
 import Base
 import Foundation
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import Transport
 
-@Suite struct TransportFaultTests {
+@Suite(.calls) struct TransportFaultTests {
   @Test func invalidLinesDelayNothing() {
     let delays = TransportFaults.delays(
       in: "10.1.0.2 40 20\n* 5 0\nten 1\n10.1.0.3 1 1 1\n10.1.0.4 -1 0\n10.1.0.5 99999999 0\n\n")

@@ -81,6 +81,9 @@ struct  Sfmedir__V1__AuditEntry
 struct  Sfmedir__V1__AuditFilter
 {
   ProtobufCMessage base;
+  /*
+   * An id, or its first bytes.
+   */
   ProtobufCBinaryData image_id;
   /*
    * NAME, SITE/NAME or a URI.

@@ -24,6 +24,8 @@ typedef struct Sfmedir__V1__RecodedImage Sfmedir__V1__RecodedImage;
 typedef struct Sfmedir__V1__StudyTokens Sfmedir__V1__StudyTokens;
 typedef struct Sfmedir__V1__ImageRecord Sfmedir__V1__ImageRecord;
 typedef struct Sfmedir__V1__SlaveEntry Sfmedir__V1__SlaveEntry;
+typedef struct Sfmedir__V1__CompletionRequest Sfmedir__V1__CompletionRequest;
+typedef struct Sfmedir__V1__CompletionReply Sfmedir__V1__CompletionReply;
 
 
 /* --- enums --- */
@@ -186,8 +188,8 @@ struct  Sfmedir__V1__SearchablePicture
    */
   ProtobufCBinaryData sealed_embedding;
   /*
-   * The encoder for which the owner has chosen and embedded the key slices: the first 8 bytes of the
-   * SHA-256 of its file. 0: none yet.
+   * The encoder for which the owner has chosen and embedded the key slices: the first 8 bytes of
+   * the SHA-256 of its file. 0: none yet.
    */
   uint64_t encoder;
 };
@@ -338,6 +340,37 @@ struct  Sfmedir__V1__SlaveEntry
 #define SFMEDIR__V1__SLAVE_ENTRY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__slave_entry__descriptor) \
     , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
+
+
+struct  Sfmedir__V1__CompletionRequest
+{
+  ProtobufCMessage base;
+  /*
+   * The first 12 to 32 hexadecimal digits of an image's id.
+   */
+  char *digits;
+  /*
+   * Not 0: any master may answer, if its state is at most this old.
+   */
+  uint64_t maximum_age_milliseconds;
+};
+#define SFMEDIR__V1__COMPLETION_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__completion_request__descriptor) \
+    , (char *)protobuf_c_empty_string, 0 }
+
+
+struct  Sfmedir__V1__CompletionReply
+{
+  ProtobufCMessage base;
+  /*
+   * At most two, which shows that the digits are ambiguous.
+   */
+  size_t n_image_ids;
+  ProtobufCBinaryData *image_ids;
+};
+#define SFMEDIR__V1__COMPLETION_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__completion_reply__descriptor) \
+    , 0,NULL }
 
 
 /* Sfmedir__V1__Empty methods */
@@ -511,6 +544,44 @@ Sfmedir__V1__SlaveEntry *
 void   sfmedir__v1__slave_entry__free_unpacked
                      (Sfmedir__V1__SlaveEntry *message,
                       ProtobufCAllocator *allocator);
+/* Sfmedir__V1__CompletionRequest methods */
+void   sfmedir__v1__completion_request__init
+                     (Sfmedir__V1__CompletionRequest         *message);
+size_t sfmedir__v1__completion_request__get_packed_size
+                     (const Sfmedir__V1__CompletionRequest   *message);
+size_t sfmedir__v1__completion_request__pack
+                     (const Sfmedir__V1__CompletionRequest   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__completion_request__pack_to_buffer
+                     (const Sfmedir__V1__CompletionRequest   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__CompletionRequest *
+       sfmedir__v1__completion_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__completion_request__free_unpacked
+                     (Sfmedir__V1__CompletionRequest *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__CompletionReply methods */
+void   sfmedir__v1__completion_reply__init
+                     (Sfmedir__V1__CompletionReply         *message);
+size_t sfmedir__v1__completion_reply__get_packed_size
+                     (const Sfmedir__V1__CompletionReply   *message);
+size_t sfmedir__v1__completion_reply__pack
+                     (const Sfmedir__V1__CompletionReply   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__completion_reply__pack_to_buffer
+                     (const Sfmedir__V1__CompletionReply   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__CompletionReply *
+       sfmedir__v1__completion_reply__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__completion_reply__free_unpacked
+                     (Sfmedir__V1__CompletionReply *message,
+                      ProtobufCAllocator *allocator);
 /* --- per-message closures --- */
 
 typedef void (*Sfmedir__V1__Empty_Closure)
@@ -540,6 +611,12 @@ typedef void (*Sfmedir__V1__ImageRecord_Closure)
 typedef void (*Sfmedir__V1__SlaveEntry_Closure)
                  (const Sfmedir__V1__SlaveEntry *message,
                   void *closure_data);
+typedef void (*Sfmedir__V1__CompletionRequest_Closure)
+                 (const Sfmedir__V1__CompletionRequest *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__CompletionReply_Closure)
+                 (const Sfmedir__V1__CompletionReply *message,
+                  void *closure_data);
 
 /* --- services --- */
 
@@ -557,6 +634,8 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__recoded_image__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__study_tokens__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__image_record__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__slave_entry__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__completion_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__completion_reply__descriptor;
 
 PROTOBUF_C__END_DECLS
 

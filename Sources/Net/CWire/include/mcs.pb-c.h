@@ -195,7 +195,8 @@ struct  Sfmedir__V1__Translation
   ProtobufCMessage base;
   char *code_space;
   /*
-   * For each distance from 0 to the code's length, 2 bytes in network order. The numbers do not fall.
+   * For each distance from 0 to the code's length, 2 bytes in network order. The numbers do not
+   * fall.
    */
   ProtobufCBinaryData values;
 };
@@ -2202,6 +2203,10 @@ struct Sfmedir__V1__MasterCloud_Service
                       const Sfmedir__V1__ListImagesRequest *input,
                       Sfmedir__V1__ListImagesReply_Closure closure,
                       void *closure_data);
+  void (*complete_id)(Sfmedir__V1__MasterCloud_Service *service,
+                      const Sfmedir__V1__CompletionRequest *input,
+                      Sfmedir__V1__CompletionReply_Closure closure,
+                      void *closure_data);
   void (*cluster_status)(Sfmedir__V1__MasterCloud_Service *service,
                          const Sfmedir__V1__Empty *input,
                          Sfmedir__V1__ClusterStatusReply_Closure closure,
@@ -2274,6 +2279,7 @@ void sfmedir__v1__master_cloud__init (Sfmedir__V1__MasterCloud_Service *service,
       function_prefix__ ## count_codes,\
       function_prefix__ ## set_withheld,\
       function_prefix__ ## list_images,\
+      function_prefix__ ## complete_id,\
       function_prefix__ ## cluster_status,\
       function_prefix__ ## explain_image,\
       function_prefix__ ## list_endangered,\
@@ -2349,6 +2355,10 @@ void sfmedir__v1__master_cloud__set_withheld(ProtobufCService *service,
 void sfmedir__v1__master_cloud__list_images(ProtobufCService *service,
                                             const Sfmedir__V1__ListImagesRequest *input,
                                             Sfmedir__V1__ListImagesReply_Closure closure,
+                                            void *closure_data);
+void sfmedir__v1__master_cloud__complete_id(ProtobufCService *service,
+                                            const Sfmedir__V1__CompletionRequest *input,
+                                            Sfmedir__V1__CompletionReply_Closure closure,
                                             void *closure_data);
 void sfmedir__v1__master_cloud__cluster_status(ProtobufCService *service,
                                                const Sfmedir__V1__Empty *input,

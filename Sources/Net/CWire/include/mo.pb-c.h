@@ -1082,6 +1082,10 @@ struct Sfmedir__V1__ImageOwner_Service
                           const Sfmedir__V1__ListOwnImagesRequest *input,
                           Sfmedir__V1__ListOwnImagesReply_Closure closure,
                           void *closure_data);
+  void (*complete_id)(Sfmedir__V1__ImageOwner_Service *service,
+                      const Sfmedir__V1__CompletionRequest *input,
+                      Sfmedir__V1__CompletionReply_Closure closure,
+                      void *closure_data);
   void (*owner_status)(Sfmedir__V1__ImageOwner_Service *service,
                        const Sfmedir__V1__Empty *input,
                        Sfmedir__V1__NodeStatusReply_Closure closure,
@@ -1103,6 +1107,7 @@ void sfmedir__v1__image_owner__init (Sfmedir__V1__ImageOwner_Service *service,
       function_prefix__ ## withhold_patient,\
       function_prefix__ ## label_images,\
       function_prefix__ ## list_own_images,\
+      function_prefix__ ## complete_id,\
       function_prefix__ ## owner_status  }
 void sfmedir__v1__image_owner__store_image(ProtobufCService *service,
                                            const Sfmedir__V1__StoreImageHeader *input,
@@ -1140,6 +1145,10 @@ void sfmedir__v1__image_owner__list_own_images(ProtobufCService *service,
                                                const Sfmedir__V1__ListOwnImagesRequest *input,
                                                Sfmedir__V1__ListOwnImagesReply_Closure closure,
                                                void *closure_data);
+void sfmedir__v1__image_owner__complete_id(ProtobufCService *service,
+                                           const Sfmedir__V1__CompletionRequest *input,
+                                           Sfmedir__V1__CompletionReply_Closure closure,
+                                           void *closure_data);
 void sfmedir__v1__image_owner__owner_status(ProtobufCService *service,
                                             const Sfmedir__V1__Empty *input,
                                             Sfmedir__V1__NodeStatusReply_Closure closure,

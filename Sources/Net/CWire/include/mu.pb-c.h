@@ -877,6 +877,10 @@ struct Sfmedir__V1__ImageUser_Service
                       const Sfmedir__V1__ListSeriesRequest *input,
                       Sfmedir__V1__ListSeriesReply_Closure closure,
                       void *closure_data);
+  void (*complete_id)(Sfmedir__V1__ImageUser_Service *service,
+                      const Sfmedir__V1__CompletionRequest *input,
+                      Sfmedir__V1__CompletionReply_Closure closure,
+                      void *closure_data);
   void (*master_status)(Sfmedir__V1__ImageUser_Service *service,
                         const Sfmedir__V1__Empty *input,
                         Sfmedir__V1__ClusterStatusReply_Closure closure,
@@ -898,6 +902,7 @@ void sfmedir__v1__image_user__init (Sfmedir__V1__ImageUser_Service *service,
       function_prefix__ ## query_images,\
       function_prefix__ ## get_image,\
       function_prefix__ ## list_series,\
+      function_prefix__ ## complete_id,\
       function_prefix__ ## master_status,\
       function_prefix__ ## user_status  }
 void sfmedir__v1__image_user__open_page(ProtobufCService *service,
@@ -919,6 +924,10 @@ void sfmedir__v1__image_user__get_image(ProtobufCService *service,
 void sfmedir__v1__image_user__list_series(ProtobufCService *service,
                                           const Sfmedir__V1__ListSeriesRequest *input,
                                           Sfmedir__V1__ListSeriesReply_Closure closure,
+                                          void *closure_data);
+void sfmedir__v1__image_user__complete_id(ProtobufCService *service,
+                                          const Sfmedir__V1__CompletionRequest *input,
+                                          Sfmedir__V1__CompletionReply_Closure closure,
                                           void *closure_data);
 void sfmedir__v1__image_user__master_status(ProtobufCService *service,
                                             const Sfmedir__V1__Empty *input,

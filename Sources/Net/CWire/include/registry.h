@@ -1,4 +1,4 @@
-// All messages and methods of Protos/*.proto, for the generator and for reflection.
+// All messages and methods of Protos/*.proto, for the generator.
 #ifndef SFM_REGISTRY_H
 #define SFM_REGISTRY_H
 

@@ -265,3 +265,38 @@ public struct SlaveEntry: WireMessage, Equatable {
   }
 }
 
+public struct CompletionRequest: WireMessage, Equatable {
+  public var digits: String = ""
+  public var maximumAgeMilliseconds: UInt64 = 0
+
+  public init() {}
+  public init(
+    digits: String = "", maximumAgeMilliseconds: UInt64 = 0
+  ) {
+    self.digits = digits
+    self.maximumAgeMilliseconds = maximumAgeMilliseconds
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CompletionRequest>) { sfmedir__v1__completion_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__CompletionRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&digits, &c.digits)
+    try a.copy(&maximumAgeMilliseconds, &c.maximum_age_milliseconds)
+  }
+}
+
+public struct CompletionReply: WireMessage, Equatable {
+  public var imageIDs: [[UInt8]] = []
+
+  public init() {}
+  public init(
+    imageIDs: [[UInt8]] = []
+  ) {
+    self.imageIDs = imageIDs
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CompletionReply>) { sfmedir__v1__completion_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__CompletionReply, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&imageIDs, &c.image_ids, &c.n_image_ids)
+  }
+}
+

@@ -1317,6 +1317,8 @@ public enum MasterCloudMethods {
     "sfmedir.v1.MasterCloud/SetWithheld", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let listImages = Method<ListImagesRequest, ListImagesReply>(
     "sfmedir.v1.MasterCloud/ListImages", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
+  public static let completeID = Method<CompletionRequest, CompletionReply>(
+    "sfmedir.v1.MasterCloud/CompleteID", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let clusterStatus = Method<Empty, ClusterStatusReply>(
     "sfmedir.v1.MasterCloud/ClusterStatus", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let explainImage = Method<ExplainImageRequest, ExplainImageReply>(

@@ -719,6 +719,8 @@ public enum ImageOwnerMethods {
     "sfmedir.v1.ImageOwner/LabelImages", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let listOwnImages = Method<ListOwnImagesRequest, ListOwnImagesReply>(
     "sfmedir.v1.ImageOwner/ListOwnImages", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
+  public static let completeID = Method<CompletionRequest, CompletionReply>(
+    "sfmedir.v1.ImageOwner/CompleteID", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let ownerStatus = Method<Empty, NodeStatusReply>(
     "sfmedir.v1.ImageOwner/OwnerStatus", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
 }

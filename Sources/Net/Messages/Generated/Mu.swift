@@ -572,6 +572,8 @@ public enum ImageUserMethods {
     "sfmedir.v1.ImageUser/GetImage", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
   public static let listSeries = Method<ListSeriesRequest, ListSeriesReply>(
     "sfmedir.v1.ImageUser/ListSeries", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
+  public static let completeID = Method<CompletionRequest, CompletionReply>(
+    "sfmedir.v1.ImageUser/CompleteID", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let masterStatus = Method<Empty, ClusterStatusReply>(
     "sfmedir.v1.ImageUser/MasterStatus", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let userStatus = Method<Empty, NodeStatusReply>(

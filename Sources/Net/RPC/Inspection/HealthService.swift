@@ -156,13 +156,12 @@ extension Router {
     streaming(HealthMethods.watch) { call in try await health.watch(call) }
   }
 
-  /// Adds the services that every daemon has besides its own, which must be registered before.
+  /// Adds the health service for the services that were registered before.
   ///
   /// - Returns: the health of the registered services, which is NOT_SERVING.
-  public mutating func addHealthAndReflection() -> HealthService {
+  public mutating func addHealth() -> HealthService {
     let health = HealthService(services: services)
     addHealth(health)
-    addReflection()
     return health
   }
 

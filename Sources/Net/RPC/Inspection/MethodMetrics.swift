@@ -1,5 +1,5 @@
+import Base
 import Messages
-import Monitoring
 import Synchronization
 
 /// The figures of one method.
@@ -13,12 +13,8 @@ struct MethodMetricsSnapshot: Sendable, Equatable {
   var statuses: [StatusCode: UInt64] = [:]
   var receivedBytes: UInt64 = 0
   var sentBytes: UInt64 = 0
-  /// Durations of ended calls, accurate to about 3 %; 0 if none has ended.
-  var p50Microseconds: Double = 0
-  var p90Microseconds: Double = 0
-  var p99Microseconds: Double = 0
-  /// Exact, unlike the others.
-  var maximumMicroseconds: Double = 0
+  /// Of ended calls.
+  var durations = DurationHistogram()
 }
 
 /// Counts the calls of a server's methods. Loops update the counters without locks.
@@ -34,12 +30,11 @@ final class MethodMetrics: @unchecked Sendable {
     static let begun = 0
     static let received = 1
     static let sent = 2
-    static let maximum = 3
-    static let duration = 4
-    static let statuses = 5
+    static let duration = 3
+    static let statuses = 4
     static let buckets = statuses + StatusCode.allCases.count
     // Whole cache lines, so that methods do not share one.
-    static let stride = (buckets + LatencyBuckets.count + 7) & ~7
+    static let stride = (buckets + DurationHistogram.bounds.count + 1 + 7) & ~7
   }
 
   init(methods: [String]) {
@@ -65,15 +60,10 @@ final class MethodMetrics: @unchecked Sendable {
     sentBytes: Int
   ) {
     add(1, to: Counter.statuses + Int(status.rawValue), of: index)
-    add(
-      1, to: Counter.buckets + LatencyBuckets.index(nanoseconds: durationNanoseconds), of: index)
+    add(1, to: Counter.buckets + DurationHistogram.place(of: durationNanoseconds), of: index)
     add(durationNanoseconds, to: Counter.duration, of: index)
     if receivedBytes > 0 { add(UInt64(receivedBytes), to: Counter.received, of: index) }
     if sentBytes > 0 { add(UInt64(sentBytes), to: Counter.sent, of: index) }
-    let maximum = counters + offset(Counter.maximum, of: index)
-    if maximum.pointee.load(ordering: .relaxed) < durationNanoseconds {
-      maximum.pointee.max(durationNanoseconds, ordering: .relaxed)
-    }
   }
 
   private func offset(_ counter: Int, of index: Int) -> Int {
@@ -87,19 +77,6 @@ final class MethodMetrics: @unchecked Sendable {
 
   private func load(_ counter: Int, of index: Int) -> UInt64 {
     (counters + offset(counter, of: index)).pointee.load(ordering: .relaxed)
-  }
-
-  /// The durations of a method's ended calls.
-  func durations(of index: Int) -> DurationHistogram {
-    var counts = [UInt64](repeating: 0, count: DurationHistogram.bounds.count + 1)
-    // Each bound is the lower end of a bucket, so no bucket lies on both sides of it.
-    let ends = DurationHistogram.bounds.map { LatencyBuckets.index(nanoseconds: $0) }
-    for bucket in 0..<LatencyBuckets.count {
-      let place = ends.firstIndex { bucket < $0 } ?? ends.count
-      counts[place] += load(Counter.buckets + bucket, of: index)
-    }
-    return DurationHistogram(
-      counts: counts, sumNanoseconds: load(Counter.duration, of: index))
   }
 
   /// The figures of all methods, in the order of ``methods``.
@@ -117,53 +94,9 @@ final class MethodMetrics: @unchecked Sendable {
     snapshot.inFlight = snapshot.calls > ended ? snapshot.calls - ended : 0
     snapshot.receivedBytes = load(Counter.received, of: index)
     snapshot.sentBytes = load(Counter.sent, of: index)
-    let maximum = load(Counter.maximum, of: index)
-    let buckets = (0..<LatencyBuckets.count).map { load(Counter.buckets + $0, of: index) }
-    func microseconds(_ fraction: Double) -> Double {
-      let value = LatencyBuckets.quantile(fraction, of: buckets)
-      return Double(min(value, maximum)) / 1000
-    }
-    snapshot.p50Microseconds = microseconds(0.5)
-    snapshot.p90Microseconds = microseconds(0.9)
-    snapshot.p99Microseconds = microseconds(0.99)
-    snapshot.maximumMicroseconds = Double(maximum) / 1000
+    snapshot.durations = DurationHistogram(
+      counts: (0...DurationHistogram.bounds.count).map { load(Counter.buckets + $0, of: index) },
+      sumNanoseconds: load(Counter.duration, of: index))
     return snapshot
-  }
-}
-
-/// Assigns durations to counters. Each doubling has sixteen counters, so each is about 6 % wide,
-/// from 1 microsecond to 1 hour. Below 1 microsecond each is a sixteenth of a microsecond wide.
-enum LatencyBuckets {
-  /// Longer durations count as this one.
-  static let longestNanoseconds: UInt64 = 3_600_000_000_000
-  static let count = index(nanoseconds: longestNanoseconds) + 1
-
-  static func index(nanoseconds: UInt64) -> Int {
-    // Sixteenths of a microsecond: 62.5 nanoseconds.
-    let units = min(nanoseconds, longestNanoseconds) * 2 / 125
-    if units < 16 { return Int(units) }
-    let shift = 63 - units.leadingZeroBitCount - 4
-    return shift * 16 + Int(units >> UInt64(shift))
-  }
-
-  /// The middle of a counter's range.
-  static func middleNanoseconds(_ index: Int) -> UInt64 {
-    let shift = index < 32 ? 0 : index / 16 - 1
-    let width: UInt64 = 1 << UInt64(shift)
-    let low = UInt64(index - shift * 16) << UInt64(shift)
-    return (2 * low + width) * 125 / 4
-  }
-
-  /// The duration that the given fraction of calls does not exceed; 0 if none was counted.
-  static func quantile(_ fraction: Double, of buckets: [UInt64]) -> UInt64 {
-    let total = buckets.reduce(0, +)
-    if total == 0 { return 0 }
-    let rank = max(1, UInt64((fraction * Double(total)).rounded(.up)))
-    var seen: UInt64 = 0
-    for (index, count) in buckets.enumerated() {
-      seen += count
-      if seen >= rank { return middleNanoseconds(index) }
-    }
-    return middleNanoseconds(buckets.count - 1)
   }
 }

@@ -3,7 +3,7 @@ import Monitoring
 extension Server {
   /// Adds the calls of each method that was ever called, and the server's connections.
   public func collect(into page: inout MetricsPage) {
-    for (index, method) in methodMetrics.snapshot().enumerated() where method.calls > 0 {
+    for method in methodMetrics.snapshot() where method.calls > 0 {
       let labels = [("method", method.method)]
       for (status, calls) in method.statuses.sorted(by: { $0.key.rawValue < $1.key.rawValue }) {
         page.counter(
@@ -15,7 +15,7 @@ extension Server {
       page.counter("sfmedir_rpc_sent_bytes_total", "Bytes of replies.", method.sentBytes, labels)
       page.histogram(
         "sfmedir_rpc_duration_seconds", "Time from the begin of a call to its end.",
-        methodMetrics.durations(of: index), labels)
+        method.durations, labels)
     }
     page.gauge("sfmedir_rpc_connections", "Open connections.", UInt64(connectionCount))
     page.gauge(

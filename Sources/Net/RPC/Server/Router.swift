@@ -13,8 +13,6 @@ struct Route: Sendable {
 /// The methods of a server.
 public struct Router: Sendable {
   private(set) var routes: [Route] = []
-  /// Nil if reflection is not offered.
-  var reflection: ReflectionService?
 
   public init() {}
 

@@ -113,8 +113,6 @@ public final class Server: @unchecked Sendable {
     self.tls = tls
     routes = RouteTable(router.routes, configuration.permissions)
     methodMetrics = MethodMetrics(methods: router.routes.map(\.name))
-    router.reflection?.bind(
-      methods: router.methods, permissions: configuration.permissions, metrics: methodMetrics)
     self.group = group
     self.logger = logger
     acceptLoop = group.nextLoop()
