@@ -2,8 +2,8 @@ import Glibc
 
 /// The parameters that the members of a federation share during one stage.
 ///
-/// The coordinator and `sfmedir model train --clients` both use this type, so they compute the same
-/// models.
+/// The coordinator and `sfmedir admin model train --clients` both use this type, so they compute
+/// the same models.
 public struct CommonModel: Sendable, Equatable {
   /// The parameters with which the next round starts: [P].
   public var parameters: [Float]

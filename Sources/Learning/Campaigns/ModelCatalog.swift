@@ -44,7 +44,7 @@ extension ModelCatalog {
       throw RPCError(.invalidArgument, "give more digits of the model's version, at least 8")
     }
     guard let model = found.first else {
-      throw RPCError(.unknownModel, "no such model is published; see 'sfmedir model status'")
+      throw RPCError(.unknownModel, "no such model is published; see 'sfmedir admin model status'")
     }
     return model
   }

@@ -1,18 +1,17 @@
 import Base
-import Crypto
-import FoundationEssentials
+import Enrollment
 import Messages
+import Secrets
 
 /// Signs the records of models with Ed25519 and ML-DSA-65. A forger must break both.
 public struct ModelSigner {
-  private let classical: Curve25519.Signing.PrivateKey
-  private let postQuantum: MLDSA65.PrivateKey
+  private let signer: HybridSigner
 
   /// Derives both key pairs from one secret of the key store.
   public init(secret: SecretBytes) throws {
     func seed(_ scheme: String) -> [UInt8] {
       secret.withBytes {
-        Base.HKDF.derive(
+        HKDF.derive(
           salt: [], inputKeyMaterial: $0, info: "SFMedIR/model-key/1/\(scheme)", byteCount: 32)
       }
     }
@@ -21,22 +20,18 @@ public struct ModelSigner {
       zero(&first)
       zero(&second)
     }
-    classical = try Curve25519.Signing.PrivateKey(rawRepresentation: first)
-    postQuantum = try MLDSA65.PrivateKey(seedRepresentation: second, publicKey: nil)
+    signer = try HybridSigner(seeds: (first, second))
   }
 
   public func publicKeys(signedBy authority: SigningKey) -> ModelKeys {
-    var keys = ModelKeys(
-      ed25519: Array(classical.publicKey.rawRepresentation),
-      mldsa: Array(postQuantum.publicKey.rawRepresentation))
+    var keys = ModelKeys(ed25519: signer.publicKeys.ed25519, mldsa: signer.publicKeys.mldsa)
     keys.authoritySignature = authority.signature(for: keys.signedBytes)
     return keys
   }
 
   public func sign(_ record: [UInt8]) throws -> SignedModelRecord {
     var signed = SignedModelRecord(record: record)
-    signed.ed25519Signature = Array(try classical.signature(for: signed.signedBytes))
-    signed.mldsaSignature = Array(try postQuantum.signature(for: signed.signedBytes))
+    (signed.ed25519Signature, signed.mldsaSignature) = try signer.sign(signed.signedBytes)
     return signed
   }
 }
@@ -48,10 +43,9 @@ extension ModelRecordReply {
       authorities.contains(where: {
         $0.publicKey.isValid(keys.authoritySignature, for: keys.signedBytes)
       }),
-      let classical = try? Curve25519.Signing.PublicKey(rawRepresentation: keys.ed25519),
-      let postQuantum = try? MLDSA65.PublicKey(rawRepresentation: keys.mldsa),
-      classical.isValidSignature(record.ed25519Signature, for: record.signedBytes),
-      postQuantum.isValidSignature(record.mldsaSignature, for: record.signedBytes)
+      HybridSigner.isValid(
+        (record.ed25519Signature, record.mldsaSignature), for: record.signedBytes,
+        publicKeys: (keys.ed25519, keys.mldsa))
     else { return nil }
     return record.record
   }

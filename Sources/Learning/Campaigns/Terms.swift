@@ -49,8 +49,8 @@ public struct Terms: Sendable, Equatable {
     /// This and ``averageDecay`` are for ``CommonModel``.
     public let serverMomentum: Double
     public let averageDecay: Double
-    /// All other keys, as arguments of `sfmedir model train`. The parser of that command checks
-    /// them when the campaign starts, and again in each member's trainer.
+    /// All other keys, as arguments of `sfmedir admin model train`. The parser of that command
+    /// checks them when the campaign starts, and again in each member's trainer.
     public let recipeArguments: [String]
   }
 

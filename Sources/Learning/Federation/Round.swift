@@ -79,7 +79,11 @@ public struct Round: Sendable {
   var verdicts: [String: Bool] = [:]
   var state = State.joining([:])
   package var cryptography: any SumCryptography = StandardCryptography()
-  package var mutant: SumMutant?
+  #if FAULT_INJECTION
+    package var mutant: SumMutant?
+  #else
+    var mutant: SumMutant? { nil }
+  #endif
 
   /// - Parameter mayRollBack: whether there is an earlier model. If not, objections are only noted.
   public init(

@@ -12,7 +12,11 @@ public struct SumMember: Sendable {
     public var consent: Consent
     public var entropy: any Entropy
     public var cryptography: any SumCryptography
-    package var mutant: SumMutant?
+    #if FAULT_INJECTION
+      package var mutant: SumMutant?
+    #else
+      var mutant: SumMutant? { nil }
+    #endif
 
     public init(
       name: String, nodeSecret: SecretBytes, consent: Consent, entropy: any Entropy,

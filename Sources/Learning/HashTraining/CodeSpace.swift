@@ -37,10 +37,10 @@ public struct CodeSpace: Sendable, Equatable, Codable {
   /// Reads a file such as `Models/classes.json`.
   public init(path: String) throws(CodeSpaceError) {
     let bytes: [UInt8]
-    do throws(RegularFile.Failure) {
+    do throws(DiskError) {
       bytes = try RegularFile.contents(of: path, maximumBytes: Self.maximumFileBytes)
     } catch {
-      throw .unreadable(path: path, reason: error.description)
+      throw .unreadable(path: path, reason: error.reason)
     }
     do {
       self = try JSONDecoder().decode(Self.self, from: Data(bytes))

@@ -282,10 +282,10 @@ public struct PictureFolder: Sendable {
 
   static func text(of path: String) throws(PictureFolderError) -> String {
     let bytes: [UInt8]
-    do throws(RegularFile.Failure) {
+    do throws(DiskError) {
       bytes = try RegularFile.contents(of: path, maximumBytes: maximumManifestBytes)
     } catch {
-      throw .unreadable(path: path, reason: error.description)
+      throw .unreadable(path: path, reason: error.reason)
     }
     guard let text = String(validating: bytes, as: UTF8.self) else {
       throw .badManifest(line: 1, reason: "it is not UTF-8")

@@ -23,7 +23,6 @@ public final class ModelFollower: Sendable {
     var problem = ""
     /// After a failure, the same catalog is not tried before this time.
     var retryAt = ContinuousClock.now
-    var task: Task<Void, Never>?
   }
 
   let folder: ModelFolder
@@ -37,7 +36,6 @@ public final class ModelFollower: Sendable {
   private let state = Locked(State())
   private let changes = AdmissionGate(name: "model changes", places: 1, bytes: 1, queueLimit: 16)
 
-  private static let interval = Duration.seconds(1)
   private static let retryInterval = Duration.seconds(15)
 
   /// Restores the models that the daemon used last. This needs no registry unless a file is lost.
@@ -64,18 +62,11 @@ public final class ModelFollower: Sendable {
     try await apply()
   }
 
-  public func start() {
-    let task = Task {
-      repeat { await follow() } while (try? await Task.sleep(for: Self.interval)) != nil
+  public func start(on workers: Workers) {
+    workers.start(Worker("models", every: .seconds(1))) {
+      await self.follow()
+      return .idle
     }
-    state.withLock { $0.task = task }
-  }
-
-  public func stop() async {
-    let task = state.withLock { $0.task.take() }
-    task?.cancel()
-    folder.registry.close()
-    await task?.value
   }
 
   var catalog: ModelCatalog { state.withLock { $0.catalog } }

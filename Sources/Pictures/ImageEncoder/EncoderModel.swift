@@ -27,7 +27,8 @@ public struct EncoderModel: Sendable {
   public init(file: [UInt8]) throws(EncoderError) {
     tensors = try Self.parse(file)
     guard let text = tensors.metadata[Self.field] else {
-      throw .unreadable("it is no encoder file; 'sfmedir model fetch FOLDER' converts a hub model")
+      throw .unreadable(
+        "it is no encoder file; 'sfmedir admin model fetch FOLDER' converts a hub model")
     }
     configuration = try EncoderConfiguration(Self.object(Array(text.utf8), "its configuration"))
     for (name, shape) in configuration.shapes {

@@ -85,7 +85,7 @@ public struct HashModel: Sendable {
     let metadata = (try? Safetensors(bytes: bytes))?.metadata ?? [:]
     if let heads = metadata[ModelField.heads] {
       throw unsuitable(
-        "it has several heads (\(heads)): extract one with 'sfmedir model compact --bits'")
+        "it has several heads (\(heads)): extract one with 'sfmedir admin model compact --bits'")
     }
     guard [8, 16, 32, 64].contains(configuration.bits) else {
       throw unsuitable("its codes have \(configuration.bits) bits, not 8, 16, 32 or 64")
@@ -154,10 +154,10 @@ public struct HashModel: Sendable {
   }
 
   private static func read(_ path: String) throws(HashModelError) -> [UInt8] {
-    do throws(RegularFile.Failure) {
+    do throws(DiskError) {
       return try RegularFile.contents(of: path, maximumBytes: maximumFileBytes)
     } catch {
-      throw .unreadable(path: path, reason: error.description)
+      throw .unreadable(path: path, reason: error.reason)
     }
   }
 }

@@ -2,7 +2,6 @@ import Base
 import Messages
 import RPC
 import Raft
-import Replication
 
 /// The RPC service through which the nodes of the consensus and operators reach a node.
 public struct ConsensusService<Machine: ReplicatedStateMachine>: Sendable {

@@ -1,6 +1,5 @@
 import Messages
 import Raft
-import Replication
 
 /// Converts consensus messages to and from their wire format (`Protos/raft.proto`).
 enum MessageCodec {

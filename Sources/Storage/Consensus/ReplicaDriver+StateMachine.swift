@@ -1,6 +1,5 @@
 import Glibc
 import Raft
-import Replication
 
 /// Runs the state machine's work in tasks. ``Replica`` decides when.
 extension ReplicaDriver {

@@ -2,7 +2,6 @@ import Base
 import Glibc
 import Logging
 import Raft
-import Replication
 import SegmentStore
 
 /// Runs one node of the consensus on its own thread, which owns the replica and the journal.

@@ -1,5 +1,3 @@
-import Raft
-
 /// Decides when a state machine applies entries, commits, makes a checkpoint, and writes or
 /// installs a snapshot.
 ///

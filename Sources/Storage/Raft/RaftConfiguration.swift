@@ -39,8 +39,12 @@ public struct RaftConfiguration: Sendable {
   /// The seed of election timeouts and of the stamps of heartbeat answers. Each process needs its
   /// own, except in tests.
   public var seed: UInt64 = 0
-  /// A bug that the simulator injects; nil in production.
-  package var mutant: Mutant?
+  #if FAULT_INJECTION
+    /// A bug that the simulator injects; nil in production.
+    package var mutant: Mutant?
+  #else
+    var mutant: Mutant? { nil }
+  #endif
 
   public init() {}
 

@@ -1,5 +1,3 @@
-import Raft
-
 /// One node of a replicated state machine: the consensus, the requests that wait for it, and the
 /// schedule of the state machine's work.
 ///

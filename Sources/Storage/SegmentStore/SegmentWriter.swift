@@ -1,5 +1,4 @@
 import Base
-import CoreMetrics
 
 /// The only thread that changes the files of a store.
 ///
@@ -18,8 +17,6 @@ final class SegmentWriter: @unchecked Sendable {
   var active: ActiveSegment?
   private var nextSequence: UInt64
   private let staging: StagingBuffer
-  /// The duration of synchronizations: of the journal on voters, of shadows on slaves.
-  private let synchronizations = Timer(label: "sfmedir_fsync_seconds")
 
   init(
     recovered: RecoveredStore, shared: Monitor<StoreState>, files: SegmentFiles,
@@ -143,7 +140,8 @@ final class SegmentWriter: @unchecked Sendable {
       do throws(DiskError) { try active!.file.synchronizeData() } catch {
         throw BatchFailure(reason: .synchronizationFailed(error))
       }
-      synchronizations.recordNanoseconds(SystemClock().monotonicNanoseconds() - begin)
+      let duration = SystemClock().monotonicNanoseconds() - begin
+      DurationHistogram.ofFlushes.withLock { $0.record(nanoseconds: duration) }
       active!.sizeBytes = batch.end
       active!.synchronizedSizeBytes = batch.end
       nextSequence = batch.nextSequence

@@ -1,11 +1,12 @@
 import Messages
 import Simulator
+import TestScheduling
 import Testing
 
 @testable import Federation
 
 /// Attacks by a coordinator, with real cryptography. The first eight are those of the reference.
-@Suite struct CoordinatorAttackTests {
+@Suite(.computes) struct CoordinatorAttackTests {
   let session: Session
 
   init() throws { session = try Session(cryptography: StandardCryptography()) }

@@ -1,11 +1,12 @@
 import Base
 import Messages
 import Simulator
+import TestScheduling
 import Testing
 
 @testable import Federation
 
-@Suite struct SumRoundTests {
+@Suite(.computes) struct SumRoundTests {
   @Test func aRoundPassesAllPhasesAndSumsTheRiders() throws {
     let session = try Session()
     try session.step(.verdict(from: "mo-00", objects: false))

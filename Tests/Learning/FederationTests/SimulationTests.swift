@@ -1,7 +1,8 @@
 import Simulator
+import TestScheduling
 import Testing
 
-@Suite struct SumSimulationTests {
+@Suite(.computes) struct SumSimulationTests {
   @Test func noSeedBreaksAnInvariant() {
     let report = SumSimulation.run(seeds: 1...300)
     #expect(report.violations == [])

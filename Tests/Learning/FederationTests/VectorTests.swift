@@ -2,12 +2,13 @@ import Base
 import Foundation
 import Shadows
 import Simulator
+import TestScheduling
 import Testing
 
 @testable import Federation
 
 /// Compares with the numbers of the reference program.
-@Suite struct SumVectorTests {
+@Suite(.computes) struct SumVectorTests {
   private let vectors: JSONValue
 
   init() throws {

@@ -1,10 +1,11 @@
 import Foundation
 import Imaging
+import TestScheduling
 import Testing
 
 @testable import HashTraining
 
-@Suite struct CodeSpaceTests {
+@Suite(.computes) struct CodeSpaceTests {
   private static let list = """
     {"name": "s-1",  "classes": [
       {"name": "head: ill", "pictures": ["a/ill", "b/ill"]},

@@ -1,7 +1,8 @@
 import HashTraining
+import TestScheduling
 import Testing
 
-@Suite struct HoldOutTests {
+@Suite(.computes) struct HoldOutTests {
   @Test func holdsOutWholePatientsByTheHashOfTheirIds() throws {
     let scratch = try Scratch()
     let rows = (0..<60).map { "\($0).png,c\($0 % 2),train,p\($0 / 2)\n" }

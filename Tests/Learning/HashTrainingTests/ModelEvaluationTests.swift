@@ -2,10 +2,11 @@ import DeepHash
 import Foundation
 import HashTraining
 import Imaging
+import TestScheduling
 import Testing
 
 /// Evaluates a model on a folder of pictures.
-@Suite struct ModelEvaluationTests {
+@Suite(.computes) struct ModelEvaluationTests {
   private static let configuration = try! NetworkConfiguration(
     channels: 1, depths: [1, 1, 1, 1], dims: [8, 8, 16, 16], bits: 16)
   /// Not trained yet.

@@ -2,9 +2,10 @@ import DeepHash
 import Foundation
 import HashTraining
 import Imaging
+import TestScheduling
 import Testing
 
-@Suite struct PictureFolderTests {
+@Suite(.computes) struct PictureFolderTests {
   private static func png(_ number: Int, side: Int = 40) -> [UInt8] {
     PngEncoder.encode(Phantom.slice(seed: 3, index: number, side: side).image)
   }
@@ -246,7 +247,7 @@ import Testing
   }
 }
 
-@Suite struct ModelFileTests {
+@Suite(.computes) struct ModelFileTests {
   private static func configuration(
     channels: Int = 1, depths: [Int] = [1, 1, 1, 1], bits: Int
   ) throws -> NetworkConfiguration {

@@ -3,9 +3,10 @@ import Campaigns
 import Dicom
 import HashTraining
 import Imaging
+import TestScheduling
 import Testing
 
-@Suite struct SiteFolderTests {
+@Suite(.computes) struct SiteFolderTests {
   private func counts(_ site: TestSite) throws -> [Int] {
     let report = try site.check()
     return zip(report.training, report.heldOut).map(+)

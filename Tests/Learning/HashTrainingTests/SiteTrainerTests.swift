@@ -3,9 +3,10 @@ import Campaigns
 import Foundation
 import HashTraining
 import Imaging
+import TestScheduling
 import Testing
 
-@Suite struct SiteTrainerTests {
+@Suite(.computes) struct SiteTrainerTests {
   private static let twoStages = """
     "stages": [{"name": "clean", "rounds": 2, "local_epochs": 1},
     {"name": "adversarial", "rounds": 2, "local_epochs": 1}]

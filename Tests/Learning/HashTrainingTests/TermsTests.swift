@@ -1,9 +1,10 @@
 import Base
 import Campaigns
 import Glibc
+import TestScheduling
 import Testing
 
-@Suite struct TermsTests {
+@Suite(.computes) struct TermsTests {
   @Test func optionalKeysHaveDefaults() throws {
     let terms = try Terms(parsing: smallTerms())
     #expect(terms.digest == sha256(try smallTerms()))

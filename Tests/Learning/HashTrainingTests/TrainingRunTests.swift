@@ -2,9 +2,10 @@ import Campaigns
 import DeepHash
 import Foundation
 import HashTraining
+import TestScheduling
 import Testing
 
-@Suite struct TrainingRunTests {
+@Suite(.computes) struct TrainingRunTests {
   private static let configuration = try! NetworkConfiguration(
     channels: 1, depths: [1, 1, 1, 1], dims: [8, 8, 16, 16], bits: 8)
 

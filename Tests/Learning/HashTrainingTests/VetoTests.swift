@@ -1,9 +1,10 @@
 import Base
 import Campaigns
 import HashTraining
+import TestScheduling
 import Testing
 
-@Suite struct VetoTests {
+@Suite(.computes) struct VetoTests {
   /// The positions at which a member with 90 held-out pictures of three classes objects.
   private func objections(
     models: Int, _ strictness: Veto.Strictness = .strict, picturesOfPatient: Int = 1,

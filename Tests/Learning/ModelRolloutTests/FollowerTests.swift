@@ -5,6 +5,7 @@ import ImageTestSupport
 import Messages
 import RPC
 import Similarity
+import TestScheduling
 import TestSupport
 import Testing
 
@@ -12,7 +13,7 @@ import Testing
 @testable import ModelRollout
 
 /// A user's follower, and a registry that says whatever the test wants.
-@Suite(.teardown, .timeLimit(.minutes(5))) struct FollowerTests {
+@Suite(.calls, .teardown) struct FollowerTests {
   private struct Served {
     var catalog = ModelCatalog()
     var models: [String: (reply: ModelRecordReply, file: [UInt8])] = [:]

@@ -1,7 +1,8 @@
 import DeepHash
+import TestScheduling
 import Testing
 
-@Suite struct CheckpointTests {
+@Suite(.computes) struct CheckpointTests {
   private func tensors() throws -> [String: Tensor] {
     try GoldenCase("odd-3x33x40").model.tensors
   }

@@ -1,9 +1,10 @@
 import DeepHash
 import HashTraining
+import TestScheduling
 import Testing
 
 /// Codewords are a constant of the format, because stored codes are compared with them.
-@Suite struct CodewordTests {
+@Suite(.computes) struct CodewordTests {
   /// The reference was computed by a Python program.
   @Test func codewordsOf16BitsMatchTheReference() {
     let words = (0..<ClassCodes.codewordCount(bits: 16)).map {

@@ -1,10 +1,11 @@
 import CKernels
 import DeepHash
 import Foundation
+import TestScheduling
 import Testing
 
 /// Compares every activation and output of the network with PyTorch.
-@Suite struct GoldenTests {
+@Suite(.computes) struct GoldenTests {
   @Test(arguments: GoldenCase.names)
   func everyActivationMatchesPyTorch(_ name: String) throws {
     let golden = try GoldenCase(name)

@@ -3,10 +3,11 @@ import CKernels
 import DeepHash
 import Foundation
 import HashTraining
+import TestScheduling
 import Testing
 
 /// Compares losses, gradients, attacks and optimizer steps with PyTorch in double precision.
-@Suite struct GoldenTrainingTests {
+@Suite(.computes) struct GoldenTrainingTests {
   /// A reference case with the inputs of its training steps.
   private struct Case {
     let golden: GoldenCase
@@ -143,7 +144,7 @@ import Testing
 }
 
 /// Compares scores with references that were computed as exact fractions.
-@Suite struct GoldenMetricTests {
+@Suite(.computes) struct GoldenMetricTests {
   private struct Vectors: Decodable {
     struct Ranked: Decodable {
       let relevance: [Int]

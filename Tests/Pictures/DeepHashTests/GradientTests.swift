@@ -2,11 +2,12 @@ import Base
 import DeepHash
 import Foundation
 import HashTraining
+import TestScheduling
 import Testing
 
 /// Compares the backward pass with finite differences of the forward pass, at sizes without
 /// reference vectors.
-@Suite struct GradientTests {
+@Suite(.computes) struct GradientTests {
   private struct Shape: CustomTestStringConvertible {
     let channels: Int
     let depths: [Int]

@@ -1,9 +1,10 @@
 import Base
 import DeepHash
 import Foundation
+import TestScheduling
 import Testing
 
-@Suite struct InferenceTests {
+@Suite(.computes) struct InferenceTests {
   private let height = 64
   private let width = 64
 

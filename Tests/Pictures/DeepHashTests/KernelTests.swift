@@ -1,10 +1,11 @@
 import Base
 import CKernels
+import TestScheduling
 import Testing
 
 /// Compares the vector kernels with plain loops in double precision, at sizes around the vector
 /// width.
-@Suite struct KernelTests {
+@Suite(.computes) struct KernelTests {
   @Test(arguments: [1, 3, 8, 15, 16, 17, 24, 40, 48], [(1, 1), (2, 3), (4, 4), (3, 5), (9, 10)])
   func depthwiseConvolutionMatchesPlainLoops(channels: Int, size: (Int, Int)) {
     let (height, width) = size

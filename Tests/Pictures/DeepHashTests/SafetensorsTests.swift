@@ -1,8 +1,9 @@
 import Base
 import DeepHash
+import TestScheduling
 import Testing
 
-@Suite struct SafetensorsTests {
+@Suite(.computes) struct SafetensorsTests {
   /// A file with the given header text, followed by `dataSizeBytes` zeros.
   private func file(_ header: String, dataSizeBytes: Int = 0) -> [UInt8] {
     let text = Array(header.utf8)

@@ -3,10 +3,11 @@ import CAllocationCount
 import DeepHash
 import Glibc
 import HashTraining
+import TestScheduling
 import Testing
 
 /// Training as a whole: it learns, it is deterministic, and it can be interrupted.
-@Suite struct TrainerTests {
+@Suite(.computes) struct TrainerTests {
   /// Pictures of three classes with noise. Each class is bright in another third.
   static func pictures(_ count: Int, side: Int = 32, seed: UInt64 = 5) -> TrainingSet {
     TrainingSet(

@@ -1,11 +1,12 @@
 import Base
 import Dicom
+import TestScheduling
 import Testing
 
 @testable import DicomNetwork
 @testable import Transport
 
-@Suite(.timeLimit(.minutes(2))) final class AssociationTests: Sendable {
+@Suite(.calls) final class AssociationTests: Sendable {
   /// A peer that sends its bytes as long as they are read, and never reads.
   private final class DeafPeer: ByteTransport {
     var input: ArraySlice<UInt8> = []

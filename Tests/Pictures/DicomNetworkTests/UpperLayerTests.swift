@@ -1,10 +1,11 @@
 import Base
 import Dicom
+import TestScheduling
 import Testing
 
 @testable import DicomNetwork
 
-@Suite struct UpperLayerTests {
+@Suite(.calls) struct UpperLayerTests {
   private static let syntax = Syntax(DicomUID.secondaryCapture)
   private static let request = Negotiation(from: "CT", to: "SFMEDIR", proposing: [syntax])
   private static let opening = PDU.request(request).encoded

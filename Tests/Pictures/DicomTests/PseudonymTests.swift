@@ -1,9 +1,10 @@
 import Base
+import TestScheduling
 import Testing
 
 @testable import Dicom
 
-@Suite struct DicomPseudonymTests {
+@Suite(.computes) struct DicomPseudonymTests {
   private func checked(_ file: [UInt8]) throws -> DicomObject {
     let result = try pseudonymiser.pseudonymise(file)
     #expect(try Pseudonymiser.restore(result.file, remainder: result.remainder) == file)

@@ -1,9 +1,10 @@
 import Base
+import TestScheduling
 import Testing
 
 @testable import Dicom
 
-@Suite struct DicomReaderTests {
+@Suite(.computes) struct DicomReaderTests {
   @Test(arguments: syntaxes) func eachEncodingGivesTheSameAttributes(syntax: String) throws {
     let file = slice(syntax)
     var forms = [file, Array(file[128...]), Array(file[132...])]

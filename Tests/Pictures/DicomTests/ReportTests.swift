@@ -1,8 +1,9 @@
+import TestScheduling
 import Testing
 
 @testable import Dicom
 
-@Suite struct DicomReportTests {
+@Suite(.computes) struct DicomReportTests {
   @Test func aStructuredReportBecomesLines() throws {
     var (finding, size) = (DataSet([.textValue: "No\u{1B} mass"]), DataSet())
     var measured = DataSet([.numericValue: "4"])

@@ -1,9 +1,10 @@
 import Foundation
+import TestScheduling
 import Testing
 
 @testable import Imaging
 
-@Suite struct DataSetTests {
+@Suite(.computes) struct DataSetTests {
   /// The minimum and maximum in the index refer to the stored values of all frames, before rescale.
   @Test func dicomFilesDecodeAsTheIndexSays() throws {
     guard let data = DataFolder.required() else { return }

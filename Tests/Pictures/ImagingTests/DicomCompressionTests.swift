@@ -1,8 +1,9 @@
+import TestScheduling
 import Testing
 
 @testable import Imaging
 
-@Suite struct DicomCompressionTests {
+@Suite(.computes) struct DicomCompressionTests {
   private func values(_ file: [UInt8], frame: Int = 0) throws -> [Int] {
     try DicomFile(file).storedValues(frame: frame).map { Int($0) }
   }

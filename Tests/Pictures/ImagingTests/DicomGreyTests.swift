@@ -1,9 +1,10 @@
+import TestScheduling
 import Testing
 
 @testable import Imaging
 
 /// The conversion of values with more than 8 bits to visible greys.
-@Suite struct DicomGreyTests {
+@Suite(.computes) struct DicomGreyTests {
   @Test func hotAndDeadPixelsDoNotHideThePicture() {
     for outlier in [65_535, 20_000] {
       var file = TestPicture.dicom()

@@ -1,9 +1,10 @@
 import Dicom
+import TestScheduling
 import Testing
 
 @testable import Imaging
 
-@Suite struct DicomHostileTests {
+@Suite(.computes) struct DicomHostileTests {
   @Test(arguments: TestDicom.Syntax.allCases)
   func everyTruncationIsAnError(syntax: TestDicom.Syntax) throws {
     var file = TestDicom(syntax: syntax)

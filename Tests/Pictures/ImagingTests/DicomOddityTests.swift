@@ -1,10 +1,11 @@
 import Dicom
+import TestScheduling
 import Testing
 
 @testable import Imaging
 
 /// Files that violate the standard without any effect on the picture.
-@Suite struct DicomOddityTests {
+@Suite(.computes) struct DicomOddityTests {
   @Test(arguments: ["0", ""]) func noFramesMeanOnePicture(count: String) throws {
     var file = TestPicture.dicom()
     file.before = file.text(0x28, 0x08, "IS", count)

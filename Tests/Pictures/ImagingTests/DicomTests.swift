@@ -1,8 +1,9 @@
+import TestScheduling
 import Testing
 
 @testable import Imaging
 
-@Suite struct DicomTests {
+@Suite(.computes) struct DicomTests {
   @Test(arguments: TestDicom.Syntax.allCases)
   func readsEveryUncompressedSyntax(syntax: TestDicom.Syntax) throws {
     var file = TestDicom(syntax: syntax)

@@ -1,8 +1,9 @@
+import TestScheduling
 import Testing
 
 @testable import Imaging
 
-@Suite struct ExclusionTests {
+@Suite(.computes) struct ExclusionTests {
   private func exclusion(_ file: [UInt8]) throws -> Exclusion? {
     try PictureFile(file).frame(0).exclusion
   }

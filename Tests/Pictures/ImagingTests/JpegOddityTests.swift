@@ -1,9 +1,10 @@
+import TestScheduling
 import Testing
 
 @testable import Imaging
 
 /// Files that browsers display without an error, although libjpeg warns about some of them.
-@Suite struct JpegOddityTests {
+@Suite(.computes) struct JpegOddityTests {
   private let file = JpegFixtures.gray
   private let expected = JpegFixtures.grayPixels.map { UInt16($0) }
 

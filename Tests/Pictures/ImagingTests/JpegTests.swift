@@ -1,8 +1,9 @@
+import TestScheduling
 import Testing
 
 @testable import Imaging
 
-@Suite struct JpegTests {
+@Suite(.computes) struct JpegTests {
   static let fixtures = [
     (JpegFixtures.gray, JpegFixtures.grayPixels), (JpegFixtures.color, JpegFixtures.colorPixels),
     (JpegFixtures.progressive, JpegFixtures.progressivePixels),

@@ -1,9 +1,10 @@
+import TestScheduling
 import Testing
 
 @testable import Imaging
 
 /// The networks see what was measured, and people see what a viewer shows.
-@Suite struct MeasuredPictureTests {
+@Suite(.computes) struct MeasuredPictureTests {
   /// -1024, -1000, -160, 40, 240 and 1200 Hounsfield units.
   private let slice = TestDicom(
     modality: "CT", rows: 1, columns: 6, intercept: "-1024",

@@ -1,8 +1,9 @@
+import TestScheduling
 import Testing
 
 @testable import Imaging
 
-@Suite struct ModelInputTests {
+@Suite(.computes) struct ModelInputTests {
   @Test func trainingSizePassesThrough() {
     var random = TestRandom(state: 4)
     let samples = (0..<(128 * 128)).map { _ in UInt16.random(in: 0...255, using: &random) }

@@ -1,8 +1,9 @@
+import TestScheduling
 import Testing
 
 @testable import Imaging
 
-@Suite struct MontageTests {
+@Suite(.computes) struct MontageTests {
   private let query = ShownImage(Phantom.slice(seed: 2, index: 0, side: 64).image)
 
   private func sheet(_ count: Int, missing: Set<Int> = [], label: String = "img-1") -> [UInt8] {

@@ -1,8 +1,9 @@
+import TestScheduling
 import Testing
 
 @testable import Imaging
 
-@Suite struct NiftiTests {
+@Suite(.computes) struct NiftiTests {
   private let picture = TestNifti(sizes: [48, 40], voxels: TestPicture.samples.map(Double.init))
 
   @Test(arguments: [1, 2], [false, true])

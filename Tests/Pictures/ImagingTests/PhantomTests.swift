@@ -1,9 +1,10 @@
 import Dicom
+import TestScheduling
 import Testing
 
 @testable import Imaging
 
-@Suite struct PhantomTests {
+@Suite(.computes) struct PhantomTests {
   @Test func slicesAreDeterministicAndDiffer() {
     let first = Phantom.slice(seed: 5, index: 3)
     #expect(first == Phantom.slice(seed: 5, index: 3))

@@ -1,9 +1,10 @@
+import TestScheduling
 import Testing
 
 @testable import Imaging
 
 /// Files that viewers display, although their values or chunks are unusual.
-@Suite struct PngOddityTests {
+@Suite(.computes) struct PngOddityTests {
   private let samples = TestPicture.samples
 
   @Test(arguments: 9...15) func scannerValuesAreStretchedToTheFullScale(bits: Int) {

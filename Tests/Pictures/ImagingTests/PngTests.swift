@@ -1,8 +1,9 @@
+import TestScheduling
 import Testing
 
 @testable import Imaging
 
-@Suite struct PngTests {
+@Suite(.computes) struct PngTests {
   @Test(arguments: [1, 2, 4, 8, 16], [false, true])
   func readsGreyOfEveryDepth(depth: Int, interlaced: Bool) throws {
     var random = TestRandom(state: UInt64(depth))

@@ -1,9 +1,10 @@
 import Dicom
+import TestScheduling
 import Testing
 
 @testable import Imaging
 
-@Suite struct TiffTests {
+@Suite(.computes) struct TiffTests {
   private let grays = TestPicture.samples.map { UInt8($0) }
 
   private func page(_ blocks: [[UInt8]], _ tags: [Int: [Int]] = [:]) -> TestTiff.Page {

@@ -1,8 +1,9 @@
+import TestScheduling
 import Testing
 
 @testable import Imaging
 
-struct ValueCountsTests {
+@Suite(.computes) struct ValueCountsTests {
   private static func counts(of values: [Double?]) -> ValueCounts {
     ValueCounts(pixels: values.count) { values[$0] }
   }

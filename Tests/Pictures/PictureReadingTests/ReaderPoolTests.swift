@@ -4,12 +4,13 @@ import Imaging
 import Messages
 import RPC
 import Similarity
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import PictureReading
 
-@Suite(.serialized, .timeLimit(.minutes(5))) struct ReaderPoolTests {
+@Suite(.calls, .serialized) struct ReaderPoolTests {
   private let job: ReadJob
   private let hostile = TestImages.png()
   private let honest = TestImages.jpeg

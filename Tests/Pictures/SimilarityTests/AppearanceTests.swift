@@ -1,5 +1,6 @@
 import Base
 import Imaging
+import TestScheduling
 import Testing
 
 @testable import Similarity
@@ -18,7 +19,7 @@ enum Phantoms {
 
 }
 
-@Suite struct AppearanceTests {
+@Suite(.computes) struct AppearanceTests {
   @Test func formatMapRoundTrips() throws {
     let map = ThumbnailMap.format
     #expect(map.dimensions == 48)

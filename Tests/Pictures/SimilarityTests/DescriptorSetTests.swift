@@ -1,5 +1,6 @@
 import Base
 import CKernels
+import TestScheduling
 import Testing
 
 @testable import Similarity
@@ -28,7 +29,7 @@ struct RandomDescriptors {
   }
 }
 
-@Suite struct DescriptorSetTests {
+@Suite(.computes) struct DescriptorSetTests {
   private static func entry(
     _ image: Int, frame: UInt32 = 0, _ descriptor: Descriptor, patient: UInt64? = nil
   ) -> DescriptorSet.Entry {

@@ -3,6 +3,7 @@ import DeepHash
 import Foundation
 import ImageEncoder
 import Imaging
+import TestScheduling
 import Testing
 
 @testable import Similarity
@@ -29,7 +30,7 @@ extension Safetensors {
 }
 
 /// The references are outputs of `Dinov2Model` in the Python package transformers 5.17.
-@Suite struct EncoderTests {
+@Suite(.computes) struct EncoderTests {
   /// Random weights: width 32, 2 heads, 3 layers, 5 x 5 positions.
   private let weights: [UInt8]
   private let settings: String
@@ -69,7 +70,8 @@ extension Safetensors {
   @Test(
     .enabled(
       if: FileManager.default.fileExists(atPath: standardPath),
-      "facebook/dinov2-small is missing; 'sfmedir model fetch' gets it"), arguments: [112, 224])
+      "facebook/dinov2-small is missing; 'sfmedir admin model fetch' gets it"),
+    arguments: [112, 224])
   func standardEncoderMatchesTheReference(side: Int) throws {
     func picture(_ width: Int, _ height: Int, _ colours: (Int, Int) -> [Int]) -> ShownImage {
       let samples = (0..<width * height).flatMap { colours($0 % width, $0 / width) }

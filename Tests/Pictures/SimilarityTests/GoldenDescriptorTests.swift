@@ -1,5 +1,6 @@
 import DeepHash
 import Foundation
+import TestScheduling
 import Testing
 
 @testable import Similarity
@@ -40,7 +41,7 @@ struct GoldenDescriptors {
   }
 }
 
-@Suite struct GoldenDescriptorTests {
+@Suite(.computes) struct GoldenDescriptorTests {
   let golden: GoldenDescriptors
 
   init() throws { golden = try GoldenDescriptors() }

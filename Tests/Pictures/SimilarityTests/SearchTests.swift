@@ -1,4 +1,5 @@
 import Base
+import TestScheduling
 import Testing
 
 @testable import Similarity
@@ -57,7 +58,7 @@ extension DescriptorSet {
   }
 }
 
-@Suite struct SearchTests {
+@Suite(.computes) struct SearchTests {
   @Test(arguments: [1, 33, 4100]) func scanMatchesTheFormula(count: Int) throws {
     var (pictures, descriptors) = (Pictures(), RandomDescriptors(seed: 2))
     var table = DescriptorTable()
@@ -115,7 +116,7 @@ extension DescriptorSet {
   }
 }
 
-@Suite struct HeadTests {
+@Suite(.computes) struct HeadTests {
   @Test func headLearnsWhatTheDistanceMisses() throws {
     var pictures = Pictures()
     let examples = pictures.labelled(120, classes: 6)

@@ -3,14 +3,14 @@ import Foundation
 import Logging
 import Messages
 import Raft
-import Replication
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import Consensus
 
 /// Tests the driver with one voter, a real journal and a controllable state machine.
-@Suite(.timeLimit(.minutes(5))) struct DriverTests {
+@Suite(.calls) struct DriverTests {
   /// Answers each command with its length.
   actor Counter: ReplicatedStateMachine {
     struct Broken: Error {}

@@ -1,9 +1,10 @@
 import Raft
+import TestScheduling
 import Testing
 
 /// The age that a follower may claim for its state. Each test repeats a case in which the simulator
 /// found a wrong claim.
-@Suite struct FreshnessTests {
+@Suite(.computes) struct FreshnessTests {
   private func follower(startedAt now: Tick = 0) -> Raft {
     Raft(
       id: "b", configuration: RaftConfiguration(), hardState: HardState(term: 1),

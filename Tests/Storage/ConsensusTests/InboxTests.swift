@@ -1,9 +1,10 @@
 import Base
+import TestScheduling
 import Testing
 
 @testable import Consensus
 
-@Suite(.timeLimit(.minutes(5))) struct InboxTests {
+@Suite(.calls) struct InboxTests {
   /// A thread that takes elements once.
   private final class Consumer: Sendable {
     let taken = Locked<[[Int]]>([])

@@ -2,9 +2,10 @@ import Base
 import Raft
 import SegmentStore
 import Simulator
+import TestScheduling
 import Testing
 
-@testable import Replication
+@testable import Consensus
 
 let threeNodes = Membership([
   Member(id: "a", role: .data), Member(id: "b", role: .data), Member(id: "w", role: .witness),
@@ -55,7 +56,7 @@ extension Journal {
   }
 }
 
-@Suite struct JournalFileTests {
+@Suite(.computes) struct JournalFileTests {
   @Test func theJournalOfAnotherNodeIsRefused() throws {
     let disk = SimulatedDisk()
     _ = try create(disk)

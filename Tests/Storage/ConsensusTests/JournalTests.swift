@@ -1,8 +1,9 @@
 import Base
 import Raft
+import TestScheduling
 import Testing
 
-@testable import Replication
+@testable import Consensus
 
 /// A record with all parts, and others with one part each.
 private let membership = Membership([
@@ -61,7 +62,7 @@ private func bytes(_ golden: String) -> [UInt8] {
   return stride(from: 0, to: digits.count, by: 2).map { digits[$0] << 4 | digits[$0 + 1] }
 }
 
-@Suite struct JournalRecordTests {
+@Suite(.computes) struct JournalRecordTests {
   @Test(arguments: records) func recordsSurviveEncoding(_ record: JournalRecord) throws {
     #expect(try JournalRecord(decoding: record.encoded()) == record)
     #expect(try JournalRecord.decode(JournalRecord.encode([record, record])) == [record, record])
@@ -171,7 +172,7 @@ private func bytes(_ golden: String) -> [UInt8] {
   }
 }
 
-@Suite struct JournalReplayTests {
+@Suite(.computes) struct JournalReplayTests {
   private func replay(_ records: [JournalRecord]) throws -> StoredLog {
     var replay = JournalReplay(expecting: identity)
     for (number, record) in records.enumerated() {

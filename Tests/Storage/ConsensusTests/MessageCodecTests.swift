@@ -1,10 +1,11 @@
 import Messages
 import Raft
+import TestScheduling
 import Testing
 
 @testable import Consensus
 
-@Suite struct MessageCodecTests {
+@Suite(.computes) struct MessageCodecTests {
   private static let membership = Membership([
     Member(id: "a", role: .data, address: "h:1"), Member(id: "w", role: .witness),
   ])

@@ -1,7 +1,7 @@
-import Raft
+import TestScheduling
 import Testing
 
-@testable import Replication
+@testable import Raft
 
 /// A node whose peers are controlled by the test.
 private struct TestReplica {
@@ -105,7 +105,7 @@ private func text(_ batch: Replica.Batch?) -> [String] {
   (batch?.proposals ?? []).map { "\($0.id) at \(batch!.first + UInt64($0.offset))" }
 }
 
-@Suite struct ReplicaTests {
+@Suite(.computes) struct ReplicaTests {
   @Test func proposalsBelongToTheirEntries() {
     var node = TestReplica()
     #expect(text(node.step(.propose(id: 1, command: [1]))) == ["1 refused"])
@@ -203,7 +203,7 @@ private func text(_ batch: Replica.Batch?) -> [String] {
   }
 }
 
-@Suite struct ApplyQueueTests {
+@Suite(.computes) struct ApplyQueueTests {
   @Test func entriesAreAppliedInOneBatchAtATime() {
     var node = TestReplica()
     node.lead()

@@ -1,4 +1,5 @@
 import Base
+import TestScheduling
 import Testing
 
 @testable import HammingIndex
@@ -37,7 +38,7 @@ struct IndexCase: Sendable, CustomTestStringConvertible {
   }
 }
 
-@Suite struct HammingIndexTests {
+@Suite(.computes) struct HammingIndexTests {
   @Test(arguments: IndexCase.all)
   func agreesWithALinearScan(_ test: IndexCase) throws {
     var generator = SplitMix64(seed: test.seed)

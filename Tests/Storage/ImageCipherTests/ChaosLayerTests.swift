@@ -1,11 +1,12 @@
 import Base
 import CKernels
 import ImageCipher
+import TestScheduling
 import TestSupport
 import Testing
 
 /// Compares the two maps and the layer with the results of an independent program.
-struct ChaosLayerTests {
+@Suite(.computes) struct ChaosLayerTests {
   struct QuantumCase: Sendable {
     let steps: Int
     let x: UInt64

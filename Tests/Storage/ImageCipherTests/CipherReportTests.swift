@@ -1,9 +1,10 @@
 import Base
 import ImageCipher
+import TestScheduling
 import TestSupport
 import Testing
 
-struct CipherReportTests {
+@Suite(.computes) struct CipherReportTests {
   /// Compares the means of 30 measurements with three standard deviations of the mean. By design,
   /// one of twenty single measurements exceeds its 5 % limits.
   @Test func changeRatesHaveTheExpectedMeans() {

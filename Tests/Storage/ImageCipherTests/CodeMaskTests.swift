@@ -1,9 +1,10 @@
 import Base
 import ImageCipher
+import TestScheduling
 import TestSupport
 import Testing
 
-struct CodeMaskTests {
+@Suite(.computes) struct CodeMaskTests {
   /// The results of a Python program for the codes 0, 1, 0123456789ABCDEF and all ones (low bits of
   /// each), under key 00 01 ..., version 3, code space "knee-mri/2".
   @Test(

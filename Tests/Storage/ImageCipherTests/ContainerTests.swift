@@ -1,9 +1,10 @@
 import Base
 import ImageCipher
+import TestScheduling
 import TestSupport
 import Testing
 
-struct ContainerTests {
+@Suite(.computes) struct ContainerTests {
   /// Written by an independent Python program: 130 bytes (7 i + 1) mod 256 as a picture of 13 x 10
   /// with key 00 01 ... and the nonce in bytes 24 to 47.
   static let golden =

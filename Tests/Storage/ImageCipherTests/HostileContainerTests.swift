@@ -1,11 +1,12 @@
 import Base
 import ImageCipher
+import TestScheduling
 import TestSupport
 import Testing
 
 /// Truncated, altered and invented containers must cause a typed error, never a crash, and return
 /// no byte of the file.
-struct HostileContainerTests {
+@Suite(.computes) struct HostileContainerTests {
   static let container = encrypt(
     Vector.parabola(150), entropy: FixedEntropy(source: Vector.random))
 

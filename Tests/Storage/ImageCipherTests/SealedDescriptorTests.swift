@@ -1,8 +1,9 @@
 import Base
 import ImageCipher
+import TestScheduling
 import Testing
 
-struct SealedDescriptorTests {
+@Suite(.computes) struct SealedDescriptorTests {
   typealias Part = SealedDescriptor.Part
   typealias Place = SealedDescriptor.Place
 

@@ -1,8 +1,9 @@
 import Base
 import ImageCipher
+import TestScheduling
 import Testing
 
-struct SealedRecordTests {
+@Suite(.computes) struct SealedRecordTests {
   /// Written by a Python program: K_QIE 00 01 ..., data key 20 21 ..., version 7, nonce A0 A1 ...
   static let goldenKey =
     "0100000007a0a1a2a3a4a5a6a7a8a9aaabc6395e0e61ee24984a4cadf82b57eef1409d6b23a68274"

@@ -1,9 +1,10 @@
+import TestScheduling
 import Testing
 
 @testable import Raft
 
 /// Messages from nodes outside the cluster, and absurd numbers from members, do no harm.
-@Suite struct HostileMemberTests {
+@Suite(.computes) struct HostileMemberTests {
   private static let addresses: [NodeID: String] = ["a": "h:1", "b": "h:2", "w": "h:3"]
 
   private static func follower() -> SingleNode {

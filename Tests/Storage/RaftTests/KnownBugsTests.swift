@@ -1,9 +1,10 @@
+import TestScheduling
 import Testing
 
 @testable import Raft
 
 /// Bugs that other implementations had. Some are also told step by step in `Transcripts`.
-@Suite struct KnownBugsTests {
+@Suite(.computes) struct KnownBugsTests {
   private func position(_ term: Term, _ index: Index) -> Position {
     Position(term: term, index: index)
   }

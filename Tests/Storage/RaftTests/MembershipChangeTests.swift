@@ -1,8 +1,9 @@
+import TestScheduling
 import Testing
 
 @testable import Raft
 
-@Suite struct MembershipChangeTests {
+@Suite(.computes) struct MembershipChangeTests {
   private static let pair = [Member(id: "a", role: .data), Member(id: "w", role: .witness)]
 
   @Test(arguments: [

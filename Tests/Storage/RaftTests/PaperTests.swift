@@ -1,3 +1,4 @@
+import TestScheduling
 import Testing
 
 @testable import Raft
@@ -5,7 +6,7 @@ import Testing
 /// One test for each rule of figure 2 of "In Search of an Understandable Consensus Algorithm"
 /// (Ongaro and Ousterhout, extended version, 2014), in its order. Where this implementation differs
 /// (pre-votes, refusals with a hint), the test checks the rule's purpose.
-@Suite struct PaperTests {
+@Suite(.computes) struct PaperTests {
   private func position(_ term: Term, _ index: Index) -> Position {
     Position(term: term, index: index)
   }

@@ -1,4 +1,5 @@
 import Foundation
+import TestScheduling
 import Testing
 
 @testable import Raft
@@ -274,7 +275,7 @@ struct RandomSchedule {
   }
 }
 
-@Suite struct RandomScheduleTests {
+@Suite(.computes) struct RandomScheduleTests {
   static let environment = ProcessInfo.processInfo.environment
 
   /// The checker finds the bug, or the node traps.

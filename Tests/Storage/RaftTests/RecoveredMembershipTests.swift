@@ -1,8 +1,9 @@
+import TestScheduling
 import Testing
 
 @testable import Raft
 
-@Suite struct RecoveredMembershipTests {
+@Suite(.computes) struct RecoveredMembershipTests {
   private static let old = Membership([
     Member(id: "a", role: .data), Member(id: "b", role: .data), Member(id: "w", role: .witness),
   ])

@@ -1,9 +1,10 @@
+import TestScheduling
 import Testing
 
 @testable import Raft
 
 /// The witness gets entries only with the heartbeats while the data nodes can commit without it.
-@Suite struct SparingTests {
+@Suite(.computes) struct SparingTests {
   /// Returns a leader whose follower has all of its log.
   private func makeLeader(_ change: (inout RaftConfiguration) -> Void = { _ in }) -> SingleNode {
     var configuration = RaftConfiguration()

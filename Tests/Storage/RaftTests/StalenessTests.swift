@@ -1,9 +1,10 @@
+import TestScheduling
 import Testing
 
 @testable import Raft
 
 /// The age of a follower's state. A follower must never underestimate it.
-@Suite struct StalenessTests {
+@Suite(.computes) struct StalenessTests {
   @Test func anAnswerDatesTheLeadersNextHeartbeat() {
     var node = SingleNode("b")
     #expect(node.raft.staleness(at: 0) == nil)

@@ -1,9 +1,10 @@
 import Foundation
+import TestScheduling
 import Testing
 
 /// Scripts with their exact traces: commands, a line of dashes, and the output. SFMEDIR_REWRITE=1
 /// writes the output again; review the difference.
-@Suite struct TranscriptTests {
+@Suite(.computes) struct TranscriptTests {
   static let folder = URL(filePath: #filePath).deletingLastPathComponent()
     .appending(path: "Transcripts")
   static let names = try! FileManager.default.contentsOfDirectory(atPath: folder.path)

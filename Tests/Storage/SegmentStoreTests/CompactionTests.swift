@@ -1,6 +1,7 @@
 import Base
 import Foundation
 import Simulator
+import TestScheduling
 import Testing
 
 @testable import SegmentStore
@@ -13,7 +14,7 @@ private final class SleepingClock: Clock {
   func sleep(_ microseconds: UInt32) { now.withLock { $0 += UInt64(microseconds) * 1000 } }
 }
 
-@Suite struct CompactionTests {
+@Suite(.computes) struct CompactionTests {
   private static let eager = CompactionSettings(garbageFraction: 0.05)
 
   private func compactAll(

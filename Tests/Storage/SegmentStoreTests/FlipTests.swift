@@ -1,10 +1,11 @@
 import Base
 import SegmentStore
 import Simulator
+import TestScheduling
 import Testing
 
 /// Changes every byte of a small store, one at a time.
-@Suite struct FlipTests {
+@Suite(.computes) struct FlipTests {
   private struct Sample {
     let disk: SimulatedDisk
     /// All values that a key had, the latest last. Nil is a deletion.

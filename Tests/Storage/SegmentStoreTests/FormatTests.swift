@@ -1,6 +1,7 @@
 import Base
 import CSystem
 import Simulator
+import TestScheduling
 import Testing
 
 @testable import SegmentStore
@@ -23,7 +24,7 @@ private func bytes(hexadecimal text: String) -> [UInt8] {
   [UInt8](hex: text.filter { !$0.isWhitespace })!
 }
 
-@Suite struct FormatTests {
+@Suite(.computes) struct FormatTests {
   @Test func checksumsAgreeWithThePublishedValueAndEachOther() {
     #expect(Checksum.crc32c(Array("123456789".utf8)) == 0xE306_9283)
     #expect(Checksum.crc32c([UInt8](repeating: 0, count: 32)) == 0x8A91_36AA)  // RFC 3720 B.4

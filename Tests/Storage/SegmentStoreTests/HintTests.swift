@@ -2,9 +2,10 @@ import Base
 import Foundation
 import SegmentStore
 import Simulator
+import TestScheduling
 import Testing
 
-@Suite struct HintTests {
+@Suite(.computes) struct HintTests {
   private func hintPath(_ identifier: UInt64) -> String {
     segmentPath(identifier).replacingOccurrences(of: ".segment", with: ".hint")
   }

@@ -2,9 +2,10 @@ import Base
 import Foundation
 import SegmentStore
 import Simulator
+import TestScheduling
 import Testing
 
-@Suite struct PurgeTests {
+@Suite(.computes) struct PurgeTests {
   private let deleted = [1, 7, 12]
 
   /// Three segments. Each has one deleted payload.

@@ -2,9 +2,10 @@ import Base
 import Foundation
 import SegmentStore
 import Simulator
+import TestScheduling
 import Testing
 
-@Suite struct RecoveryTests {
+@Suite(.computes) struct RecoveryTests {
   /// Three segments with records of one kilobyte under the keys 0 to 8, and the locations of the
   /// records.
   private func threeSegments() async throws -> (SimulatedDisk, [RecordLocation]) {

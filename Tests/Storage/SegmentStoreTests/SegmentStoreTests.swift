@@ -2,9 +2,10 @@ import Base
 import Foundation
 import SegmentStore
 import Simulator
+import TestScheduling
 import Testing
 
-@Suite struct SegmentStoreTests {
+@Suite(.computes) struct SegmentStoreTests {
   @Test func concurrentAppendsShareSynchronizations() async throws {
     let disk = SimulatedDisk()
     let (store, _) = try open(disk, smallConfiguration(segmentBytes: 1 << 20))

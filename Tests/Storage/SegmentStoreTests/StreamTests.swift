@@ -1,10 +1,11 @@
 import Base
 import SegmentStore
 import Simulator
+import TestScheduling
 import Testing
 
 /// A stream returns what ``SegmentStore/read(key:)`` returns, or an error.
-@Suite struct StreamTests {
+@Suite(.computes) struct StreamTests {
   private static let piece = RecordStream.pieceSizeBytes
 
   private func configuration() -> SegmentStoreConfiguration {

@@ -1,9 +1,10 @@
 import Base
 import Shadows
+import TestScheduling
 import Testing
 
 /// Properties that only Bai's scheme has.
-@Suite struct BaiSchemeTests {
+@Suite(.computes) struct BaiSchemeTests {
   let scheme = BaiScheme()
 
   /// A secret of one block gets a second, random block; an empty secret gets two.

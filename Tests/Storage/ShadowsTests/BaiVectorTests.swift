@@ -1,10 +1,11 @@
 import Base
 import Foundation
 import Shadows
+import TestScheduling
 import Testing
 
 /// Compares whole shadows with those of the reference implementation, byte for byte.
-@Suite struct BaiVectorTests {
+@Suite(.computes) struct BaiVectorTests {
   static let secret = (0..<1500).map { UInt8((7 * $0 + 3) & 255) }
   static let digestsHex = [
     "cf010124ffffc13ebdb15c171753928e0c7a728335cb73f2f8d90ab83b369af5",

@@ -1,10 +1,11 @@
 import CKernels
+import TestScheduling
 import Testing
 
 @testable import Shadows
 
 /// Compares the C kernels with each other and with examples computed by hand.
-@Suite struct FieldTests {
+@Suite(.computes) struct FieldTests {
   static let prime: UInt64 = 65537
 
   /// P for a matrix given row by row, or nil if A^T A is singular.

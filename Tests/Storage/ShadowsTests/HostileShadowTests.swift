@@ -1,9 +1,10 @@
 import Base
 import Shadows
+import TestScheduling
 import Testing
 
 /// Bytes that no split made must cause a typed error, never a crash or a wrong secret.
-@Suite struct HostileShadowTests {
+@Suite(.computes) struct HostileShadowTests {
   let scheme = BaiScheme()
   let shadows: [Shadow]
   let recorded: ShadowTags

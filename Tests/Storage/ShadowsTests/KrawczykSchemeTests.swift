@@ -1,9 +1,10 @@
 import Base
+import TestScheduling
 import Testing
 
 @testable import Shadows
 
-@Suite struct KrawczykSchemeTests {
+@Suite(.computes) struct KrawczykSchemeTests {
   let scheme = KrawczykScheme()
   static let secret = (0..<1500).map { UInt8(($0 * $0 + 3 * $0) & 255) }
   /// Computed by a Python program that shares no code with this one: tables of logarithms, and AES

@@ -1,10 +1,11 @@
 import CISAL
+import TestScheduling
 import Testing
 
 @testable import Shadows
 
 /// Tests the generator matrix and the recovery of shards.
-@Suite struct ReedSolomonTests {
+@Suite(.computes) struct ReedSolomonTests {
   /// The product in GF(2^8) with polynomial 0x11D, computed bit by bit.
   static func multiply(_ left: UInt8, _ right: UInt8) -> UInt8 {
     var (a, b, sum) = (UInt16(left), right, UInt16(0))

@@ -1,9 +1,10 @@
 import Base
 import Shadows
+import TestScheduling
 import Testing
 
 /// Properties of every scheme, for every secret, threshold and choice of shadows.
-@Suite struct ShadowSchemeTests {
+@Suite(.computes) struct ShadowSchemeTests {
   static let names = ShadowSchemes.names
 
   @Test(arguments: names, 2...8) func randomSubsetsRebuild(name: String, threshold: Int) throws {

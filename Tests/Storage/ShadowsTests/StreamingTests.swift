@@ -1,13 +1,14 @@
 import Base
 import Foundation
 import Synchronization
+import TestScheduling
 import Testing
 
 @testable import Shadows
 
 /// A split, join or repair in pieces gives the same bytes as one of whole arrays, in constant
 /// memory.
-@Suite struct StreamingTests {
+@Suite(.computes) struct StreamingTests {
   static let names = ShadowSchemes.names
   /// Sizes near those of blocks, batches of blocks, and pieces of bodies and of the secret.
   static let sizes = [
@@ -312,7 +313,7 @@ import Testing
 }
 
 /// Compares tags computed piece by piece with those of whole shadows.
-@Suite struct TagTests {
+@Suite(.computes) struct TagTests {
   /// A GMAC is the tag of AES-256-GCM for an empty text. It covers the header.
   @Test func aTagIsThatOfAnEmptyGCMText() throws {
     let header = try ShadowHeader(index: 3, epoch: 1, imageID: sequentialID, secretByteCount: 9)

@@ -1,10 +1,11 @@
 import Base
+import TestScheduling
 import Testing
 
 @testable import Shadows
 
 /// Tests the choice of (r, s) and the encrypted threshold.
-@Suite struct ThresholdTests {
+@Suite(.computes) struct ThresholdTests {
   let key = SecretBytes(Array(0..<32))
 
   @Test func allowedSharings() {

@@ -58,7 +58,7 @@ struct SiteFolder {
       case .folder: label = entry.label
       case .attribute: label = found.attribute
       case .csv:
-        // `sfmedir study get` names files after their image ids.
+        // `sfmedir admin study get` names files after their image ids.
         let stem = String(entry.path.pathParts.last?.prefix { $0 != "." } ?? "")
         let id = [UInt8](hex: stem)?.count == ImageID.byteCount ? [stem] : []
         label = ([entry.path] + id + found.uids).compactMap { list[$0] }.first
