@@ -1,6 +1,5 @@
 import Base
 import Dispatch
-import Logging
 import Messages
 import Monitoring
 import RPC
@@ -13,31 +12,27 @@ public final class AuditLog: AuditTrail {
   let budgets: Locked<CallerBudgets>
   let callers = CallerNames()
   private let export: SyslogExport?
-  private let logger: Logger
-  private let tasks = Locked<[Task<Void, Never>]>([])
+  private let workers: Workers
+  private let exporting: Workers
 
   static let unavailable = RPCError(
     .auditUnavailable, "the audit journal cannot be written; check the daemon's disk and its log")
 
-  public init(
-    _ folder: AuditFolder, node: Identity, settings: AuditSettings, logger: Logger,
-    clock: any Clock = SystemClock()
-  ) {
-    self.settings = settings
-    self.logger = logger
-    self.clock = clock
+  /// - Parameter workers: a group that only ``stop()`` stops, because other workers record events.
+  public init(_ folder: AuditFolder, node: Identity, settings: AuditSettings, workers: Workers) {
+    let (clock, logger) = (workers.clock, workers.logger)
+    (self.settings, self.workers, self.clock) = (settings, workers, clock)
+    exporting = workers.group()
     let journal = Journal(folder, node: node.uri, clock: clock)
     self.journal = journal
     budgets = Locked(CallerBudgets(callsPerSecond: settings.callsPerSecond))
     export = settings.syslog.map { SyslogExport(journal, to: $0, logger: logger) }
-    let lastProblem = Locked<String?>(nil)
     // Events before the start need their deadline too.
-    every(.seconds(1)) { log in
+    let backoff = Backoff(first: .seconds(1), longest: .seconds(1))
+    workers.start(Worker("audit journal", every: .seconds(1), backoff: backoff, severity: .error)) {
       journal.maintain()
-      let problem = journal.status.problem
-      guard lastProblem.withLock({ exchange(&$0, with: problem) }) != problem else { return }
-      guard let problem else { return log.logger.notice("audit journal works again") }
-      log.logger.error("audit journal cannot be written", metadata: ["reason": "\(problem)"])
+      if let problem = journal.status.problem { throw RPCError(.auditUnavailable, problem) }
+      return .idle
     }
   }
 
@@ -48,17 +43,29 @@ public final class AuditLog: AuditTrail {
   public func start() async {
     await journal.append(AuditEntry(settings.isEnabled ? .started : .disabled), .flushed)
     let queue = DispatchQueue(label: "audit-expiry")
-    every(.seconds(10)) { await $0.summarizeRefusals() }
-    every(.seconds(3600)) { await $0.expire(on: queue) }
-    if let export { every(.seconds(1)) { _ in await export.catchUp() } }
+    workers.start(Worker("audit of refusals", every: .seconds(10), after: .seconds(10))) {
+      await self.summarizeRefusals()
+      return .idle
+    }
+    workers.start(Worker("audit expiry", every: .seconds(3600), after: .seconds(3600))) {
+      try await self.expire(on: queue)
+      return .idle
+    }
+    guard let export else { return }
+    exporting.start(Worker("audit export", every: .seconds(1), after: .seconds(1))) {
+      await export.catchUp()
+      return .idle
+    }
   }
 
   /// Flushes and closes the journal. Call it after the last call has ended.
   public func stop() async {
     await summarizeRefusals()
     if settings.isEnabled { await journal.append(AuditEntry(.stopped), .flushed) }
-    for task in tasks.withLock({ $0 }) { task.cancel() }
     journal.close()
+    // A receiver that drops packets must not delay the stop.
+    Task { [exporting] in await exporting.stop() }
+    await workers.stop()
   }
 
   public func record(_ event: AuditEvent) async throws {
@@ -97,13 +104,6 @@ public final class AuditLog: AuditTrail {
     return isRecorded
   }
 
-  private func every(_ interval: Duration, _ work: @escaping @Sendable (AuditLog) async -> Void) {
-    let task = Task { [weak self] in
-      while (try? await Task.sleep(for: interval)) != nil, let self { await work(self) }
-    }
-    tasks.withLock { $0.append(task) }
-  }
-
   private func summarizeRefusals() async {
     for (caller, count) in budgets.withLock({ $0.summarize(at: clock.monotonicNanoseconds()) }) {
       var entry = AuditEntry(.counted, "\(count) more calls were refused")
@@ -116,14 +116,10 @@ public final class AuditLog: AuditTrail {
     }
   }
 
-  private func expire(on queue: DispatchQueue) async {
+  private func expire(on queue: DispatchQueue) async throws {
     let now = clock.wallMilliseconds()
-    do {
-      try await journal.expire(
-        beforeMilliseconds: now - min(now, UInt64(settings.retentionDays) * 86_400_000),
-        keeping: export?.cursor.segment ?? .max, on: queue)
-    } catch {
-      logger.warning("expired audit entries not deleted", metadata: ["reason": "\(error)"])
-    }
+    try await journal.expire(
+      beforeMilliseconds: now - min(now, UInt64(settings.retentionDays) * 86_400_000),
+      keeping: export?.cursor.segment ?? .max, on: queue)
   }
 }

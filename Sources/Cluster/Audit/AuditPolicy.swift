@@ -7,8 +7,7 @@ enum AuditPolicy {
   static let exempt: Set<String> = [
     HealthMethods.check.name,
     HealthMethods.watch.name,
-    ReflectionMethods.version.name,
-    ReflectionMethods.methodMetrics.name,
+    DaemonMethods.daemonStatus.name,
     TrustMethods.report.name,
     TrustMethods.progress.name,
     TrustMethods.listErasures.name,
@@ -40,6 +39,10 @@ enum AuditPolicy {
     MemberMethods.memberStatus.name,
     ImageOwnerMethods.ownerStatus.name,
     ImageUserMethods.masterStatus.name,
+    // The call that uses the whole id is recorded.
+    ImageOwnerMethods.completeID.name,
+    ImageUserMethods.completeID.name,
+    MasterCloudMethods.completeID.name,
     ImageUserMethods.userStatus.name,
     PacsGatewayMethods.gatewayStatus.name,
   ]

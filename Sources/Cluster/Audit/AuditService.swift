@@ -78,7 +78,7 @@ private struct AuditService: Sendable {
       if case .damage = piece { reply.damaged = true }
       guard case .record(let record) = piece, var entry = record.entry, filter.matches(entry)
       else { continue }
-      if !filter.imageID.isEmpty { entry.images = [filter.imageID] }
+      entry.images.removeAll { !$0.starts(with: filter.imageID) }
       reply.entries.append(entry)
       bytes += record.range.count
       if bytes >= replyBytes {

@@ -8,14 +8,15 @@ import RPC
 public struct DaemonContext: Sendable {
   public let logger: Logger
   public let group: EventLoopGroup
+  /// Has the daemon's clock.
+  public let workers: Workers
   let stop = StopRequest()
-  // Here, because services make their timers when they open their files.
-  let metrics = MetricsRegistry.ofProcess
   let process = ProcessMetrics()
 
-  public init(logger: Logger, group: EventLoopGroup) {
+  public init(logger: Logger, group: EventLoopGroup, clock: any Clock = SystemClock()) {
     self.logger = logger
     self.group = group
+    workers = Workers(clock: clock, logger: logger)
   }
 
   /// Shuts the daemon down. Its exit status is that of the first error.
@@ -47,11 +48,6 @@ extension ExitStatus {
       }
     }
   }
-}
-
-/// An error that knows its exit status.
-public protocol ExitStatusConvertible: Error {
-  var exitStatus: ExitStatus { get }
 }
 
 /// Runs a daemon from start to shutdown, with logging, signals and the service manager.
@@ -134,7 +130,7 @@ private struct DaemonLife: Sendable {
     }
     manager.notify("READY=1")
     context.logger.notice("ready")
-    let watchdog = Task { [manager] in await Watchdog.run(manager: manager, group: context.group) }
+    let watchdog = startWatchdog()
     let reloading = Task { await reloadAtEachHangUp(daemon) }
     await stop.wait()
     reloading.cancel()
@@ -143,7 +139,7 @@ private struct DaemonLife: Sendable {
     manager.notify("STOPPING=1")
     context.logger.notice("stopping", metadata: ["grace_ms": "\(graceMilliseconds)"])
     await daemon.shutdown(graceMilliseconds: graceMilliseconds)
-    watchdog.cancel()
+    await watchdog.stop()
     if let reason = stop.error { throw reason }
   }
 
@@ -166,21 +162,21 @@ private struct DaemonLife: Sendable {
       }
     }
   }
-}
 
-/// Sends heartbeats to systemd while all event loops run.
-enum Watchdog {
-  static func run(manager: ServiceManager, group: EventLoopGroup) async {
-    guard let microseconds = manager.watchdogMicroseconds else { return }
-    while !Task.isCancelled {
-      for loop in group.loops {
+  /// Sends heartbeats to systemd while all event loops run.
+  private func startWatchdog() -> Workers {
+    let workers = context.workers.group()
+    guard let microseconds = manager.watchdogMicroseconds else { return workers }
+    // Send three heartbeats in each interval, so that systemd tolerates a late one.
+    workers.start(Worker("watchdog", every: .microseconds(Int64(clamping: microseconds / 3)))) {
+      for loop in context.group.loops {
         await withCheckedContinuation { (done: CheckedContinuation<Void, Never>) in
           loop.execute { done.resume() }
         }
       }
       manager.notify("WATCHDOG=1")
-      // Send three heartbeats in each interval, so that systemd tolerates a late one.
-      try? await Task.sleep(for: .microseconds(Int64(clamping: microseconds / 3)))
+      return .idle
     }
+    return workers
   }
 }

@@ -1,6 +1,7 @@
 import Audit
 import Base
 import Enrollment
+import Keys
 import Logging
 import Messages
 import Monitoring
@@ -20,7 +21,6 @@ public final class Node: Sendable {
   /// Bulletins announce new keys. This refresh only catches what they miss.
   private static let keyRefreshInterval = Duration.seconds(600)
   private static let mastersRefreshInterval = Duration.seconds(5)
-  private static let joinRetryInterval = Duration.seconds(1)
 
   public init(
     _ settings: CommonConfiguration, _ certificates: CertificateKeeper, _ context: DaemonContext
@@ -31,12 +31,14 @@ public final class Node: Sendable {
     tls = try certificates.clientContext()
     auditLog = AuditLog(
       AuditFolder("\(settings.stateDirectory)/audit"), node: certificates.identity.identity,
-      settings: settings.audit, logger: context.logger)
+      settings: settings.audit, workers: context.workers.group())
   }
 
   public var identity: Identity { certificates.identity.identity }
   public var logger: Logger { context.logger }
   public var group: EventLoopGroup { context.group }
+  /// They are stopped after the last call, and before the service.
+  public var workers: Workers { context.workers }
   public var audit: any AuditTrail { auditLog }
   /// Nil if calls are not recorded.
   public var auditor: (any CallAuditor)? { auditLog.auditor }
@@ -44,7 +46,10 @@ public final class Node: Sendable {
   /// Adds the figures of the process, this build, the disk and the certificate.
   func collect(into page: inout MetricsPage) async {
     context.process.collect(into: &page)
-    context.metrics.collect(into: &page)
+    DaemonStatusReply(workers).collect(into: &page)
+    if case let flushes = DurationHistogram.ofFlushes.withLock({ $0 }), flushes.sumNanoseconds > 0 {
+      page.histogram("sfmedir_fsync_seconds", "Flushes of the journal or of shadows.", flushes)
+    }
     auditLog.collect(into: &page)
     page.flag(
       "sfmedir_build_info", "The version and kind of this program.", true,
@@ -76,20 +81,19 @@ public final class Node: Sendable {
   ) async throws -> Node {
     let keyControl = keyControl(of: settings)
     let enrollment = try settings.enrollment(as: role, context.group, context.logger)
-    while true {
-      do {
-        let identity = try await enrollment.loadOrJoin(joinFile: settings.joinFile)
-        let certificates = CertificateKeeper(identity, from: enrollment, logger: context.logger)
-        return try Node(settings, certificates, context)
-      } catch let error as EnrollmentError {
-        let cause = error.rpcError
-        guard cause.code == .unavailable || cause.code == .deadlineExceeded else { throw error }
-        context.logger.warning(
-          "cannot join: the key control entity cannot be reached; retrying",
-          metadata: ["address": "\(keyControl)", "reason": "\(cause.message)"])
-        try await Task.sleep(for: joinRetryInterval)
-      }
+    let identity = try await Backoff(first: .milliseconds(250), longest: .seconds(1)).run {
+      try await enrollment.loadOrJoin(joinFile: settings.joinFile)
+    } shouldRetry: {
+      guard let cause = ($0 as? EnrollmentError)?.rpcError,
+        cause.code == .unavailable || cause.code == .deadlineExceeded
+      else { return false }
+      context.logger.warning(
+        "cannot join: the key control entity cannot be reached; retrying",
+        metadata: ["address": "\(keyControl)", "reason": "\(cause.message)"])
+      return true
     }
+    let certificates = CertificateKeeper(identity, from: enrollment, workers: context.workers)
+    return try Node(settings, certificates, context)
   }
 
   fileprivate static func keyControl(of settings: CommonConfiguration) -> Address {
@@ -108,15 +112,17 @@ public final class Node: Sendable {
     Dialer(tls: tls, group: group, logger: logger, limits: limits ?? settings.rpc.limits)
   }
 
-  /// Makes a channel for following the key control entity. The caller closes it.
+  /// Makes a channel for following the key control entity. It is closed with the node.
   public func keyControlChannel() -> Channel {
     var limits = settings.rpc.limits
     // A revocation must arrive soon after the key control entity is back.
     limits.maximumReconnectMilliseconds = 2000
     (limits.keepaliveMilliseconds, limits.keepaliveTimeoutMilliseconds) = (10_000, 10_000)
-    return dialer(limits: limits).channel(
+    let channel = dialer(limits: limits).channel(
       to: Self.keyControl(of: settings),
       expecting: PeerExpectation(cluster: settings.cluster, role: .keyControl))
+    onClose { channel.close() }
+    return channel
   }
 
   /// Fetches the keys of this node's role and refreshes them while the node runs.
@@ -142,11 +148,17 @@ public final class Node: Sendable {
     }
     let keys = try await KeySource.open(
       channel, identity: identity, inventory: inventory, storedIn: file, logger: logger)
-    let refreshing = Task { [logger] in
-      await keys.keepFresh(
-        every: Self.keyRefreshInterval, isFresh: file == nil, logger: logger)
+    // Stored keys may be old, so they are refreshed at once.
+    let interval = Self.keyRefreshInterval
+    workers.start(Worker("keys", every: interval, after: file == nil ? interval : .zero)) {
+      [logger] in
+      try await keys.refresh()
+      if !keys.alarm.isEmpty {
+        logger.critical(
+          "keys contradict the key control entity", metadata: ["reason": "\(keys.alarm)"])
+      }
+      return .idle
     }
-    onClose { refreshing.cancel() }
     keySource.withLock { $0 = keys }
     return keys
   }
@@ -164,32 +176,20 @@ public final class Node: Sendable {
       configured, tls: tls, cluster: settings.cluster, group: group, logger: logger,
       limits: settings.rpc.limits)
     for client in [leader, anyMaster] { client.add(known.learned()) }
-    let refreshing = Task { [logger] in
-      while !Task.isCancelled {
-        await Self.refresh(known, leader, anyMaster, logger)
-        try? await Task.sleep(for: Self.mastersRefreshInterval)
-      }
+    workers.start(Worker("list of masters", every: Self.mastersRefreshInterval)) {
+      // The node's status reports masters that do not answer.
+      let options = CallOptions(timeout: Self.mastersRefreshInterval)
+      guard let list = try? await leader.unary(MasterCloudMethods.listMasters, Empty(), options)
+      else { return .idle }
+      for client in [leader, anyMaster] { client.add(known.additions(in: list)) }
+      try await offload { try known.store(list) }
+      return .idle
     }
     onClose {
-      refreshing.cancel()
       leader.close()
       anyMaster.close()
     }
     return (leader, anyMaster)
-  }
-
-  private static func refresh(
-    _ known: MasterList, _ leader: ServiceClient, _ anyMaster: ServiceClient, _ logger: Logger
-  ) async {
-    // The node's status reports masters that do not answer.
-    guard
-      let list = try? await leader.unary(
-        MasterCloudMethods.listMasters, Empty(), CallOptions(timeout: mastersRefreshInterval))
-    else { return }
-    for client in [leader, anyMaster] { client.add(known.additions(in: list)) }
-    do { try await offload { try known.store(list) } } catch {
-      logger.warning("list of masters not stored", metadata: ["reason": "\(error)"])
-    }
   }
 
   private func onClose(_ body: @escaping @Sendable () -> Void) {

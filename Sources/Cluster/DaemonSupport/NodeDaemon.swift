@@ -11,13 +11,13 @@ public protocol NodeService: Sendable {
   var interceptors: [any ServerInterceptor] { get }
   /// The metadata of the log message "serving".
   var facts: Logger.Metadata { get }
-  /// Called before the server accepts calls.
+  /// Called before the server accepts calls. It starts the workers.
   func start() async
   /// Called after a SIGHUP, before the node reloads its certificates.
   func reload() async
   /// Called before the server drains.
   func handOver() async
-  /// Called after the last call has ended.
+  /// Called after the last call and the node's workers have ended.
   func stop() async
   /// Adds the role's figures to an answer to GET /metrics.
   func collect(into page: inout MetricsPage) async
@@ -151,13 +151,11 @@ public final class RunningNode: RunningDaemon {
   private let server: Server
   private let health: HealthService
   private let metrics: MetricsServer?
-  private let watching: Task<Void, Never>
 
   private init(
     _ node: Node, _ service: any NodeService, _ server: Server, _ health: HealthService,
-    _ metrics: MetricsServer?, _ watching: Task<Void, Never>
+    _ metrics: MetricsServer?
   ) {
-    self.watching = watching
     self.metrics = metrics
     self.node = node
     self.service = service
@@ -173,7 +171,8 @@ public final class RunningNode: RunningDaemon {
     var router = Router()
     let service = try await setUp(node, &router)
     node.auditLog.register(on: &router)
-    let health = router.addHealthAndReflection()
+    router.unary(DaemonMethods.daemonStatus) { _, _ in DaemonStatusReply(node.workers) }
+    let health = router.addHealth()
     let settings = node.settings
     var configuration = settings.serverConfiguration(logger: node.logger)
     configuration.interceptors += service.interceptors
@@ -195,8 +194,8 @@ public final class RunningNode: RunningDaemon {
     let address = Address(host: settings.listen.host, port: server.port)
     node.logger.notice(
       "serving", metadata: service.facts.merging(["address": "\(address)"]) { $1 })
-    return RunningNode(
-      node, service, server, health, metrics, Task { await watch?.run(at: address) })
+    watch?.start(at: address)
+    return RunningNode(node, service, server, health, metrics)
   }
 
   /// Nil if the configuration has no address for it.
@@ -232,13 +231,11 @@ public final class RunningNode: RunningDaemon {
 
   /// Waits for running calls to end, and cancels them after the grace period.
   public func shutdown(graceMilliseconds: UInt64) async {
-    node.certificates.stop()
-    watching.cancel()
     metrics?.close()
     health.shutDown()
     await service.handOver()
     await server.shutdown(graceMilliseconds: graceMilliseconds)
-    await watching.value
+    await node.workers.stop()
     await service.stop()
     await node.auditLog.stop()
     node.close()

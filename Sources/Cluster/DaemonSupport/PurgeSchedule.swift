@@ -20,7 +20,7 @@ actor PurgeSchedule {
 
   /// Blocks on the disk.
   init(
-    stateDirectory: String, clock: any Clock = SystemClock(), logger: Logger, purge: @escaping Purge
+    stateDirectory: String, clock: any Clock, logger: Logger, purge: @escaping Purge
   ) {
     let path = stateDirectory + "/last-purge"
     self.path = path
@@ -43,13 +43,7 @@ actor PurgeSchedule {
 
   func request(_ round: PurgeRound) { requested = round }
 
-  func run() async {
-    while (try? await Task.sleep(for: .seconds(problem.isEmpty ? 0.5 : 3))) != nil {
-      await purgeIfDue()
-    }
-  }
-
-  func purgeIfDue() async {
+  func purgeIfDue() async throws {
     let (round, now) = (requested, clock.wallMilliseconds())
     let isRequested = round.number > result.round
     // A time in the future comes from a wrong clock, and must not delay the purge.
@@ -63,10 +57,8 @@ actor PurgeSchedule {
       (result, problem) = (done, "")
       logger.notice("deleted bytes purged", metadata: ["left": "\(remarks)"])
     } catch {
-      if problem != "\(error)" {
-        logger.warning("purge failed; it will be retried", metadata: ["reason": "\(error)"])
-      }
       problem = "\(error)"
+      throw error
     }
   }
 }

@@ -22,11 +22,8 @@ actor TrustWatch {
   private var lastAlarm: UInt64
   private var lostRevocations: [Revocation] = []
   private var erasure: ErasureOrder?
-  private var problem = ""
   private var isRevoked = false
 
-  private static let interval = Duration.seconds(1)
-  private static let intervalWhenRevoked = Duration.seconds(30)
   private static let returnedAtOnce = 100
 
   /// Nil for the key control entity itself. Blocks on the disk.
@@ -41,32 +38,34 @@ actor TrustWatch {
     bulletin = stored
     lastAlarm = stored.alarms.last?.atMilliseconds ?? 0
     purges = PurgeSchedule(
-      stateDirectory: settings.stateDirectory, logger: node.logger, purge: service.purge(through:))
+      stateDirectory: settings.stateDirectory, clock: node.workers.clock, logger: node.logger,
+      purge: service.purge(through:))
     service.follow(stored)
   }
 
-  /// Runs until the task is cancelled.
-  func run(at address: Address) async {
-    async let purging: Void = purges.run()
-    while !Task.isCancelled {
-      do {
-        let hadNews = try await report(from: address)
-        if !problem.isEmpty { node.logger.notice("bulletins arrive again") }
-        (problem, isRevoked) = ("", false)
-        // Confirm at once, because an officer may wait for it.
-        if hadNews { _ = try await report(from: address) }
-      } catch {
-        if problem != "\(error)", !Task.isCancelled {
-          node.logger.warning(
-            "no bulletin from the key control entity", metadata: ["reason": "\(error)"])
-        }
-        problem = "\(error)"
-        if RPCError(answering: error).isCallerRevoked { refuseOwnKey() }
-      }
-      try? await Task.sleep(for: isRevoked ? Self.intervalWhenRevoked : Self.interval)
+  nonisolated func start(at address: Address) {
+    // A revocation must arrive soon after the key control entity is back.
+    let backoff = Backoff(first: .seconds(1), longest: .seconds(1))
+    node.workers.start(Worker("bulletins", every: .seconds(1), backoff: backoff)) {
+      try await self.exchange(at: address)
     }
-    await purging
-    channel.close()
+    let pause = Duration.milliseconds(500)
+    node.workers.start(Worker("purge", every: pause, after: pause)) {
+      try await self.purges.purgeIfDue()
+      return .idle
+    }
+  }
+
+  private func exchange(at address: Address) async throws -> Worker.Next {
+    do {
+      // Confirm news at once, because an officer may wait for it.
+      if try await report(from: address) { _ = try await report(from: address) }
+      isRevoked = false
+      return .idle
+    } catch let error as RPCError where error.isCallerRevoked {
+      refuseOwnKey()
+      return .after(.seconds(30))
+    }
   }
 
   private var certificate: Certificate? {
@@ -105,7 +104,7 @@ actor TrustWatch {
 
   /// Revocations come first, so that no failure of a later step delays them.
   private func apply(_ new: Bulletin) async throws {
-    let now = SystemClock().wallMilliseconds()
+    let now = node.workers.clock.wallMilliseconds()
     lostRevocations = bulletin.revocations(missingIn: new, at: now)
     bulletin = bulletin.followed(by: new, at: now)
     try node.certificates.follow(bulletin)

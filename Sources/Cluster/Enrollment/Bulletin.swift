@@ -62,7 +62,7 @@ public struct BulletinFile: Sendable {
       ?? Bulletin()
   }
 
-  public func store(_ bulletin: Bulletin) throws(PrivateFile.Failure) {
+  public func store(_ bulletin: Bulletin) throws(DiskError) {
     try PrivateFile.write(bulletin.encoded(), to: path)
   }
 }

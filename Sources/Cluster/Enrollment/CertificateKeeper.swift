@@ -12,13 +12,12 @@ public final class CertificateKeeper: Sendable {
     var bulletin = Bulletin()
     var contexts: [TLSContext] = []
     var plan: RenewalPlan
-    var renewal: Task<Void, Never>?
   }
 
   private let source: any CertificateSource
-  private let logger: Logger
-  private let clock: any Clock
-  private let sleep: @Sendable (Duration) async throws -> Void
+  private let workers: Workers
+  private var logger: Logger { workers.logger }
+  private var clock: any Clock { workers.clock }
   private let random: @Sendable () -> Double
   private let state: Locked<State>
 
@@ -27,19 +26,13 @@ public final class CertificateKeeper: Sendable {
   private static let shortestPauseMilliseconds: UInt64 = 60_000
   private static let dayMilliseconds: UInt64 = 86_400_000
 
-  /// - Parameters:
-  ///   - sleep: a function that waits between two checks.
-  ///   - random: a function that returns 0 to 1, to spread the renewals of several nodes.
+  /// - Parameter random: returns 0 to 1, to spread the renewals of several nodes.
   public init(
-    _ identity: NodeIdentity, from source: any CertificateSource,
-    logger: Logger, clock: any Clock = SystemClock(),
-    sleep: @escaping @Sendable (Duration) async throws -> Void = { try await Task.sleep(for: $0) },
+    _ identity: NodeIdentity, from source: any CertificateSource, workers: Workers,
     random: @escaping @Sendable () -> Double = { Double.random(in: 0...1) }
   ) {
     self.source = source
-    self.logger = logger
-    self.clock = clock
-    self.sleep = sleep
+    self.workers = workers
     self.random = random
     state = Locked(State(identity: identity, plan: RenewalPlan(of: identity, random: random())))
   }
@@ -126,23 +119,12 @@ public final class CertificateKeeper: Sendable {
       ])
   }
 
-  /// Renews the certificate whenever it is due, until ``stop()``.
-  public func start(after delay: Duration? = nil) {
-    let task = Task { [weak self, sleep, clock] in
-      if let delay { try? await sleep(delay) }
-      while !Task.isCancelled {
-        guard let wait = await self?.renewIfDue(at: clock.wallMilliseconds()) else { return }
-        do {
-          try await sleep(wait)
-        } catch {
-          return
-        }
-      }
+  /// Renews the certificate whenever it is due, until the workers stop.
+  public func start(after delay: Duration = .zero) {
+    workers.start(Worker("certificate", every: Self.longestWait, after: delay)) { [self] in
+      .after(await renewIfDue(at: clock.wallMilliseconds()))
     }
-    state.withLock { $0.renewal = task }
   }
-
-  public func stop() { state.withLock { $0.renewal }?.cancel() }
 
   /// Returns how long to wait until the next check.
   private func renewIfDue(at now: UInt64) async -> Duration {

@@ -92,10 +92,7 @@ extension PermissionTable {
     [
       HealthMethods.check.name: Set(Role.allCases),
       HealthMethods.watch.name: Set(Role.allCases),
-      ReflectionMethods.listMethods.name: [.operator],
-      ReflectionMethods.describeTypes.name: [.operator],
-      ReflectionMethods.methodMetrics.name: [.operator],
-      ReflectionMethods.version.name: [.operator],
+      DaemonMethods.daemonStatus.name: [.operator],
       AuditJournalMethods.searchAudit.name: [.auditor],
       AuditJournalMethods.copyAudit.name: [.auditor],
 
@@ -161,6 +158,7 @@ extension PermissionTable {
       ImageOwnerMethods.moveImage.name: [.uploader],
       ImageOwnerMethods.withholdPatient.name: [.uploader, .officer],
       ImageOwnerMethods.listOwnImages.name: [.uploader],
+      ImageOwnerMethods.completeID.name: [.uploader],
       ImageOwnerMethods.ownerStatus.name: [.uploader, .operator],
 
       MemberMethods.showCampaigns.name: [.operator, .officer],
@@ -174,6 +172,7 @@ extension PermissionTable {
       ImageUserMethods.similar.name: [.gateway],
       ImageUserMethods.getImage.name: [.reader],
       ImageUserMethods.listSeries.name: [.reader, .uploader],
+      ImageUserMethods.completeID.name: [.reader],
       ImageUserMethods.masterStatus.name: [.operator],
       ImageUserMethods.userStatus.name: [.reader, .operator],
 
@@ -198,6 +197,7 @@ extension PermissionTable {
       MasterCloudMethods.streamChanges.name: [.imageUser],
       MasterCloudMethods.fetchRegions.name: [.imageUser],
       MasterCloudMethods.reportResults.name: [.imageUser],
+      MasterCloudMethods.completeID.name: [.imageOwner, .imageUser, .operator],
       MasterCloudMethods.listImages.name: [.imageOwner, .imageUser],
       MasterCloudMethods.clusterStatus.name: [.imageOwner, .imageUser, .operator, .auditor],
       MasterCloudMethods.explainImage.name: [.operator],

@@ -5,7 +5,7 @@ import RPC
 public enum EnrollmentError: Error, Equatable, Sendable, CustomStringConvertible,
   RPCErrorConvertible
 {
-  case file(PrivateFile.Failure)
+  case file(DiskError)
   case invalidName(String)
   case malformedJoinFile(path: String, reason: String)
   case wrongJoinFile(path: String, wanted: String, found: Identity)
@@ -34,7 +34,8 @@ public enum EnrollmentError: Error, Equatable, Sendable, CustomStringConvertible
       "\(path) was made for \(found), not for \(wanted)"
     case .notEnrolled(let node?, let directory):
       "\(node) has no certificate in \(directory) and no join file; an officer makes one with "
-        + "'sfmedir member add \(node.node) --role \(node.role) --out FILE'. Name it as join_file"
+        + "'sfmedir admin member add \(node.node) --role \(node.role) --out FILE'. Name it "
+        + "as join_file"
     case .notEnrolled(nil, let directory): "there is no certificate in \(directory)"
     case .unreadableIdentity(let path, let reason): "\(path) cannot be used: \(reason)"
     case .wrongIdentity(let path, let wanted, let found):

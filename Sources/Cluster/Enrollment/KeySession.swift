@@ -19,7 +19,7 @@ struct KeySession {
   private var path: String { "\(folder)/\(sha256(Array(keyPEM.utf8)).hex)" }
 
   func key() throws(EnrollmentError) -> SigningKey {
-    guard var bytes = try? PrivateFile.read(path, maximumBytes: KeyRing.keyBytes) else {
+    guard var bytes = try? PrivateFile.read(path, maximumBytes: 32) else {
       throw .loginNeeded
     }
     defer { zero(&bytes) }
@@ -29,14 +29,14 @@ struct KeySession {
 
   func begin(passphrase: SecretBytes) throws(EnrollmentError) {
     guard let key = SigningKey(pem: keyPEM, passphrase: passphrase) else { throw .wrongPassphrase }
-    do throws(PrivateFile.Failure) {
+    do throws(DiskError) {
       try PrivateFile.makePrivateDirectory(folder)
       // Everybody may create this name in /dev/shm, also as a link.
       var status = stat()
       guard lstat(folder, &status) == 0, status.st_uid == geteuid() else {
         throw .exposed(path: folder)
       }
-      try key.secret.withBytes { (bytes) throws(PrivateFile.Failure) in
+      try key.secret.withBytes { (bytes) throws(DiskError) in
         try PrivateFile.write(bytes, to: path)
       }
     } catch { throw .file(error) }

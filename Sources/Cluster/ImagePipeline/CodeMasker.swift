@@ -1,6 +1,7 @@
 import DeepHash
 import Enrollment
 import ImageCipher
+import Keys
 import Messages
 
 /// Masks hash codes. The masked code is the trapdoor of the paper.

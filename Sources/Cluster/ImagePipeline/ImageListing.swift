@@ -1,5 +1,6 @@
 import Base
 import Enrollment
+import Keys
 import Messages
 import RPC
 
@@ -62,6 +63,15 @@ public struct ImageListing: Sendable {
       }
       question.after = last.imageID
     } while true
+  }
+
+  /// Asks the masters for the ids that begin with these digits.
+  public func complete(_ request: CompletionRequest, _ context: CallContext) async throws
+    -> CompletionReply
+  {
+    try await masters.ask(maximumAgeMilliseconds: request.maximumAgeMilliseconds, within: context) {
+      try await $0.unary(MasterCloudMethods.completeID, request, CallOptions(within: context))
+    }
   }
 
   private func ask(

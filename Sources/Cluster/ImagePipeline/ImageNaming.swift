@@ -2,6 +2,7 @@ import Base
 import Dicom
 import Enrollment
 import ImageCipher
+import Keys
 import Messages
 
 /// Derives image identifiers. The same file of the same owner always gets the same identifier, so

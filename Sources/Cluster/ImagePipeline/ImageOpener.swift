@@ -2,6 +2,7 @@ import Base
 import Dicom
 import Enrollment
 import ImageCipher
+import Keys
 import Messages
 
 /// A record whose seals have been verified. Owner and tags are authentic.

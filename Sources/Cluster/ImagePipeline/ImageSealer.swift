@@ -2,6 +2,7 @@ import Base
 import Dicom
 import Enrollment
 import ImageCipher
+import Keys
 import Messages
 import PictureReading
 import Similarity

@@ -67,6 +67,8 @@ public final class ModelSource: Sendable {
     public var images: UInt64 { imagesToRecode + imagesToEmbed }
   }
 
+  /// Signalled when an owner may have images to re-code or to embed.
+  public let work = Wakeup()
   private let models: Locked<ModelSet>
   private let counts = Locked<[CodingCount]?>(nil)
 
@@ -76,7 +78,9 @@ public final class ModelSource: Sendable {
 
   public var set: ModelSet { models.withLock { $0 } }
 
-  public func replace(with set: ModelSet) { models.withLock { $0 = set } }
+  public func replace(with set: ModelSet) {
+    if !models.withLock({ exchange(&$0, with: set) }).codes(like: set) { work.signal() }
+  }
 
   /// Nil at a user, and until the masters have counted the owner's images.
   public var backlog: Backlog? {
@@ -96,6 +100,14 @@ public final class ModelSource: Sendable {
   }
 
   public func note(_ counted: [CodingCount]) { counts.withLock { $0 = counted } }
+}
+
+extension ModelSet {
+  /// Whether both give an image the same codes and embeddings.
+  public func codes(like other: ModelSet) -> Bool {
+    stored.map(\.origin) == other.stored.map(\.origin) && retiredSpaces == other.retiredSpaces
+      && encoder?.id == other.encoder?.id
+  }
 }
 
 extension HashModel {

@@ -1,4 +1,5 @@
 import Enrollment
+import Keys
 import Logging
 import Messages
 import RPC

@@ -1,4 +1,5 @@
 import Enrollment
+import Keys
 import Messages
 import PictureReading
 import RPC

@@ -1,6 +1,7 @@
 import Base
 import Enrollment
 import ImageCipher
+import Keys
 import Messages
 
 /// The sealed descriptions of a record, in plain text (docs/formats/identity.md).

@@ -2,6 +2,7 @@ import Base
 import Enrollment
 import ImageCipher
 import ImageEncoder
+import Keys
 import Messages
 import PictureReading
 import RPC

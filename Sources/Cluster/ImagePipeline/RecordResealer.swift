@@ -1,6 +1,7 @@
 import Base
 import Enrollment
 import ImageCipher
+import Keys
 import Messages
 import Similarity
 

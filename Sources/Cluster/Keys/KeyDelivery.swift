@@ -1,9 +1,9 @@
 import Base
-import Crypto
-import FoundationEssentials
+import Enrollment
 import Logging
 import Messages
 import RPC
+import Secrets
 
 /// Delivers keys from the KCE to a node.
 ///
@@ -12,14 +12,13 @@ import RPC
 /// quantum computer cannot decrypt recorded traffic. docs/formats/key-delivery.md describes the
 /// format.
 public enum KeyDelivery {
-  public static let recipientKeyBytes = 1216
-  public static let encapsulatedKeyBytes = 1120
+  public static let recipientKeyBytes = SealingKey.publicKeyBytes
+  public static let encapsulatedKeyBytes = SealingKey.encapsulatedBytes
   public static let maximumCodeSpaces = 16
-  private static let suite = HPKE.Ciphersuite.XWingMLKEM768X25519_SHA256_AES_GCM_256
 
   /// The text that binds sealed keys to their node.
-  static func info(_ identity: Identity) -> Data {
-    Data("sfmedir-key-delivery-2\n\(identity.uri)".utf8)
+  static func info(_ identity: Identity) -> [UInt8] {
+    Array("sfmedir-key-delivery-2\n\(identity.uri)".utf8)
   }
 
   /// Seals keys. They open only for `identity`, with the private key of `recipientKey`.
@@ -32,35 +31,21 @@ public enum KeyDelivery {
       throw .keyDelivery(
         "a recipient key has \(recipientKeyBytes) bytes, not \(recipientKey.count)")
     }
-    do {
-      let recipient = try XWingMLKEM768X25519.PublicKey(rawRepresentation: Data(recipientKey))
-      var sender = try HPKE.Sender(
-        recipientKey: recipient, ciphersuite: suite, info: info(identity))
-      return SealedKeys(
-        encapsulatedKey: [UInt8](sender.encapsulatedKey), sealed: [UInt8](try sender.seal(text)))
-    } catch {
+    guard let sealed = SealingKey.seal(text, to: recipientKey, info: info(identity)) else {
       throw .keyDelivery("the recipient key is not an X-Wing public key")
     }
+    return SealedKeys(
+      encapsulatedKey: Array(sealed[..<encapsulatedKeyBytes]),
+      sealed: Array(sealed[encapsulatedKeyBytes...]))
   }
 
   /// The key pair of one delivery.
   public struct Recipient: Sendable {
-    private let privateKey: XWingMLKEM768X25519.PrivateKey
+    private let key: SealingKey
 
-    public init() throws(EnrollmentError) {
-      do {
-        privateKey = try XWingMLKEM768X25519.PrivateKey.generate()
-      } catch {
-        throw .keyDelivery("cannot make an X-Wing key pair")
-      }
-    }
+    public init(_ key: SealingKey = SealingKey()) { self.key = key }
 
-    /// Makes the key pair of a seed, so that tests can compare bytes.
-    init(seed: [UInt8]) throws {
-      privateKey = try XWingMLKEM768X25519.PrivateKey(seedRepresentation: seed, publicKey: nil)
-    }
-
-    public var publicKey: [UInt8] { [UInt8](privateKey.publicKey.rawRepresentation) }
+    public var publicKey: [UInt8] { key.publicKey }
 
     /// Opens keys that ``KeyDelivery/seal(_:to:identity:)`` sealed.
     public func open(_ sealed: SealedKeys, identity: Identity) throws(EnrollmentError) -> [KeyID:
@@ -69,18 +54,9 @@ public enum KeyDelivery {
       guard sealed.encapsulatedKey.count == encapsulatedKeyBytes,
         sealed.sealed.count > AES256GCM.tagBytes
       else { throw .keyDelivery("the sealed keys have the wrong size") }
-      var opened: Data
-      do {
-        var recipient = try HPKE.Recipient(
-          privateKey: privateKey, ciphersuite: suite,
-          info: info(identity),
-          encapsulatedKey: Data(sealed.encapsulatedKey))
-        opened = try recipient.open(sealed.sealed)
-      } catch {
+      guard var text = key.open(sealed.encapsulatedKey + sealed.sealed, info: info(identity)) else {
         throw .keyDelivery("the keys were altered or sealed for another node")
       }
-      defer { opened.resetBytes(in: 0..<opened.count) }
-      var text = [UInt8](opened)
       defer { zero(&text) }
       guard let (keys, rest) = KeyBundle.decode(text), rest.isEmpty else {
         throw .keyDelivery("the keys are malformed")
@@ -99,7 +75,7 @@ public enum KeyDelivery {
     channel: Channel, identity: Identity, known: KeyRing? = nil,
     inventory: SignedInventory? = nil, timeout: Duration
   ) async throws(EnrollmentError) -> KeyRing {
-    let recipient = try Recipient()
+    let recipient = Recipient()
     let request = FetchKeysRequest(
       recipientKey: recipient.publicKey, inventory: known?.inventory ?? inventory)
     var options = CallOptions(timeout: timeout)
@@ -140,26 +116,25 @@ public enum KeyDelivery {
   public static func fetchWhenReachable(
     channel: Channel, identity: Identity, inventory: SignedInventory? = nil, logger: Logger
   ) async throws -> KeyRing {
-    while true {
-      do {
-        return try await fetch(
+    do {
+      return try await Backoff(first: .milliseconds(250), longest: .seconds(1)).run {
+        try await fetch(
           channel: channel, identity: identity, inventory: inventory, timeout: .seconds(10))
-      } catch {
-        if error.rpcError.isCallerRevoked {
-          throw RPCError(
-            .unauthenticated,
-            "the key of \(identity.node) was revoked: delete the folder 'identity' and "
-              + "give it a new join file"
-          )
+      } shouldRetry: {
+        let code = RPCError(answering: $0).code
+        guard [.unavailable, .deadlineExceeded, .resourceExhausted].contains(code) else {
+          return false
         }
-        let code = error.rpcError.code
-        guard code == .unavailable || code == .deadlineExceeded || code == .resourceExhausted
-        else { throw error }
         logger.warning(
           "cannot fetch keys from the key control entity; retrying",
-          metadata: ["address": "\(channel.address)", "reason": "\(error)"])
-        try await Task.sleep(for: .seconds(1))
+          metadata: ["address": "\(channel.address)", "reason": "\($0)"])
+        return true
       }
+    } catch let error as EnrollmentError where error.rpcError.isCallerRevoked {
+      throw RPCError(
+        .unauthenticated,
+        "the key of \(identity.node) was revoked: delete the folder 'identity' and "
+          + "give it a new join file")
     }
   }
 

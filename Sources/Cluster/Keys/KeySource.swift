@@ -35,6 +35,8 @@ public final class KeySource: Sendable {
   }
 
   public static let minimumRefreshInterval = Duration.seconds(10)
+  /// Signalled when a delivery changes which keys are closed.
+  public let closings = Wakeup()
   private let state: Locked<State>
   private let fetch: @Sendable (KeyRing) async throws -> KeyRing
   private let clock: any Clock
@@ -112,33 +114,15 @@ public final class KeySource: Sendable {
       }
       throw error
     }
-    state.withLock { state in
-      guard number > state.applied else { return }
+    let hasChanged = state.withLock { state in
+      guard number > state.applied else { return false }
+      let closed = Set(state.ring.closed.map(\.id))
       state.applied = number
       if number > state.refused { state.storeProblem = "" }
       (state.ring, state.contradictions) = state.ring.merged(with: fetched)
+      return Set(state.ring.closed.map(\.id)) != closed
     }
-  }
-
-  /// Refreshes the keys now and periodically until the task is cancelled, so that new versions are
-  /// used.
-  ///
-  /// - Parameter isFresh: the keys were fetched just now, so that the first refresh can wait.
-  public func keepFresh(every interval: Duration, isFresh: Bool = true, logger: Logger) async {
-    var isFirst = !isFresh
-    while true {
-      if !isFirst, (try? await Task.sleep(for: interval)) == nil { return }
-      isFirst = false
-      do {
-        try await refresh()
-        if !alarm.isEmpty {
-          logger.critical(
-            "keys contradict the key control entity", metadata: ["reason": "\(alarm)"])
-        }
-      } catch {
-        logger.warning("key refresh failed", metadata: ["reason": "\(error)"])
-      }
-    }
+    if hasChanged { closings.signal() }
   }
 
   /// Returns the keys. Refreshes them first if this version is missing; ignores a failed refresh.

@@ -1,4 +1,5 @@
 import Base
+import Enrollment
 import Logging
 import Messages
 import RPC

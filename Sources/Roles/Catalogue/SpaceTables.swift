@@ -2,6 +2,7 @@ import Base
 import Enrollment
 import ImageCipher
 import ImagePipeline
+import Keys
 import Messages
 import Similarity
 

@@ -122,7 +122,7 @@ final class Forwarder: Sendable {
       try Task.checkCancellation()
       entry.refusal = String("\(error)".prefix(300))
       context.warn(
-        "object refused; it stays in the spool, see 'sfmedir pacs status'",
+        "object refused; it stays in the spool, see 'sfmedir admin pacs status'",
         ["object": "\(entry.number)", "title": "\(entry.title)", "reason": "\(error)"])
     }
     try await context.backoff.run {

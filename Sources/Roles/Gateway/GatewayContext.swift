@@ -33,7 +33,8 @@ final class GatewayContext: Sendable {
   /// Blocks on the disk.
   init(
     _ settings: GatewaySettings, folder: String, disk: any Disk = SystemDisk(), site: any Site,
-    audit: any AuditTrail, loop: EventLoop, logger: Logger, backoff: Backoff = Backoff()
+    audit: any AuditTrail, loop: EventLoop, logger: Logger,
+    backoff: Backoff = Backoff(first: .milliseconds(500), longest: .seconds(16))
   ) throws {
     self.settings = settings
     self.site = site

@@ -74,7 +74,7 @@ package final class GatewayService: NodeService {
     return [
       "its spool has \(status.waitingObjects) waiting objects, \(status.refusedObjects) refused "
         + "objects and \(status.waitingQueries) queries (\(status.spoolBytes) bytes with running "
-        + "transfers); they may be copies of erased images, see 'sfmedir pacs status'"
+        + "transfers); they may be copies of erased images, see 'sfmedir admin pacs status'"
     ]
   }
 

@@ -118,7 +118,7 @@ struct Session: Sendable {
     } catch {
       context.spoolProblem.withLock { $0 = "\(error)" }
       context.warn(
-        "object turned away: the spool is full or failing; see 'sfmedir pacs status'",
+        "object turned away: the spool is full or failing; see 'sfmedir admin pacs status'",
         ["title": "\(title)", "reason": "\(error)"])
       return .outOfResources
     }

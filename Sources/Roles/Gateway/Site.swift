@@ -68,23 +68,3 @@ extension RPCError {
   /// The object itself is refused, so a retry cannot succeed.
   var refusesObject: Bool { code == .invalidArgument || reason == .imageTooLarge }
 }
-
-/// Repeats work with exponential backoff, for as long as an outage lasts.
-struct Backoff: Sendable {
-  var first = Duration.milliseconds(500)
-
-  /// - Parameter shouldRetry: sees each error. If it returns false, the error is thrown.
-  func run<Value>(
-    _ body: () async throws -> Value, shouldRetry: (any Error) -> Bool
-  ) async throws -> Value {
-    var delay = first
-    while true {
-      do { return try await body() } catch {
-        try Task.checkCancellation()
-        guard shouldRetry(error) else { throw error }
-      }
-      try await Task.sleep(for: delay)
-      delay = min(delay * 2, first * 32)
-    }
-  }
-}

@@ -1,5 +1,6 @@
 import Enrollment
 import ImagePipeline
+import Keys
 import Messages
 
 /// Sends new images that meet all its conditions to a collection.

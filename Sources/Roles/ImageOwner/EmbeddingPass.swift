@@ -2,6 +2,7 @@ import Base
 import Enrollment
 import ImageEncoder
 import ImagePipeline
+import Keys
 import Logging
 import Messages
 import RPC

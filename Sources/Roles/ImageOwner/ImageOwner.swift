@@ -1,6 +1,7 @@
 import Base
 import Enrollment
 import ImagePipeline
+import Keys
 import Logging
 import Messages
 import PictureReading
@@ -35,7 +36,6 @@ public final class ImageOwner: Sendable {
   /// Identifies this process in requests to the masters, which detect repeated requests.
   private let requests: [UInt8]
   private let nextRequest = Locked<UInt64>(1)
-  private let background = Locked<[Task<Void, Never>]>([])
   private let status: NodeStatus
   private let listing: ImageListing
 
@@ -81,16 +81,11 @@ public final class ImageOwner: Sendable {
   /// The server must use them.
   public var interceptors: [any ServerInterceptor] { [SiteGate(identity)] }
 
-  /// Rewraps records under closed keys and re-codes images in the background until ``stop()``.
-  public func start() {
-    let tasks = [
-      Task(priority: .utility) { await rewrapWhenNeeded() },
-      Task(priority: .utility) { await recodeWhenNeeded() },
-    ]
-    background.withLock { $0 = tasks }
+  /// Rewraps records under closed keys and re-codes images in the background.
+  public func start(on workers: Workers) {
+    startRewrapping(on: workers)
+    startRecoding(on: workers)
   }
-
-  public func stop() { for task in background.withLock({ $0 }) { task.cancel() } }
 
   public func register(in router: inout Router) {
     router.streaming(ImageOwnerMethods.storeImage) { [self] in try await storeImage($0) }
@@ -112,6 +107,7 @@ public final class ImageOwner: Sendable {
     router.unary(ImageOwnerMethods.listOwnImages) { [self] request, context in
       try await listing.page(request, owner: identity.node, context)
     }
+    router.unary(ImageOwnerMethods.completeID) { [self] in try await listing.complete($0, $1) }
     router.unary(ImageOwnerMethods.ownerStatus) { [self] _, context in
       var reply = await status.reply(context)
       // 'upload --wait' needs a count from after its uploads.

@@ -1,6 +1,7 @@
 import Base
 import Enrollment
 import ImagePipeline
+import Keys
 import Logging
 import Messages
 import PictureReading
@@ -14,8 +15,6 @@ extension ImageOwner {
   private static let recordsInPage: UInt32 = 100
   /// With one more image of 64 pictures, a call stays below the masters' limit.
   private static let batchBytes = 128 << 10
-  private static let countingSeconds = 10
-  private static let longestPauseSeconds = 3600
 
   /// Removes the inputs of images that are removed or erased.
   public func purge(through logIndex: UInt64) async throws -> [String] {
@@ -23,35 +22,30 @@ extension ImageOwner {
     return []
   }
 
-  /// Runs until the task is cancelled. Backs off while only images that fail are left.
-  func recodeWhenNeeded() async {
-    if inputs?.isOn == false { _ = try? await purge(through: 0) }
-    var (backoff, leftBefore) = (1, UInt64.max)
-    while !Task.isCancelled {
-      let (set, lastUpload) = (models.set, uploads.lastEnd)
-      var pause = Self.countingSeconds
-      do {
-        let (done, left) = try await recode(to: set)
-        // A series with a file that fails is planned again in each pass, which is no progress.
-        let advances = done > 0 && left != leftBefore
-        leftBefore = left
-        backoff = advances || left == 0 ? 1 : min(2 * backoff, Self.longestPauseSeconds)
-        if left > 0 { pause = advances ? 0 : backoff }
-        if done > 0 {
-          logger.notice(
-            "images re-coded or embedded", metadata: ["count": "\(done)", "left": "\(left)"])
-        }
-      } catch {
+  /// Backs off while only images that fail are left.
+  func startRecoding(on workers: Workers) {
+    let backoff = Backoff(first: .seconds(2), longest: .seconds(3600))
+    var (stalls, leftBefore, lastUpload) = (0, UInt64.max, uploads.lastEnd)
+    var mustPurge = inputs?.isOn == false
+    let worker = Worker("re-code", every: .seconds(10), wakeOn: models.work, priority: .utility)
+    workers.start(worker) { [self] in
+      if exchange(&mustPurge, with: false) { _ = try? await purge(through: 0) }
+      if lastUpload != uploads.lastEnd { try await yieldToUploads() }
+      lastUpload = uploads.lastEnd
+      let (done, left): (Int, UInt64)
+      do { (done, left) = try await recode(to: models.set) } catch {
         // Without known work, a master that is away is no news from here.
-        let hasWork = !Task.isCancelled && models.backlog?.images ?? 0 > 0
-        logger.log(
-          level: hasWork ? .warning : .debug, "re-coding failed; it will be retried",
-          metadata: ["reason": "\(error)"])
+        guard models.backlog?.images ?? 0 > 0 else { return .idle }
+        throw error
       }
-      for _ in 0..<2 * pause where models.set.codes(like: set) {
-        try? await Task.sleep(for: .milliseconds(500))
-        if set.encoder != nil, uploads.lastEnd != lastUpload { break }
+      if done > 0 {
+        logger.notice(
+          "images re-coded or embedded", metadata: ["count": "\(done)", "left": "\(left)"])
       }
+      // A series with a file that fails is planned again in each pass, which is no progress.
+      let advances = exchange(&leftBefore, with: left) != left && done > 0
+      stalls = advances || left == 0 ? 0 : stalls + 1
+      return left == 0 ? .idle : advances ? .busy : .after(backoff.delay(afterFailures: stalls))
     }
   }
 
@@ -177,12 +171,5 @@ extension CallContext {
       method: "background", caller: nil,
       deadlineNanoseconds: SystemClock().monotonicNanoseconds()
         + Duration.seconds(120).wholeNanoseconds)
-  }
-}
-
-extension ModelSet {
-  fileprivate func codes(like other: ModelSet) -> Bool {
-    stored.map(\.origin) == other.stored.map(\.origin) && retiredSpaces == other.retiredSpaces
-      && encoder?.id == other.encoder?.id
   }
 }

@@ -1,6 +1,7 @@
 import Base
 import Enrollment
 import ImagePipeline
+import Keys
 import Logging
 import Messages
 import RPC
@@ -69,22 +70,22 @@ extension ImageOwner {
     return isRepaired
   }
 
-  /// Runs until the task is cancelled. Asks less and less often while nothing changes.
-  func rewrapWhenNeeded() async {
-    var (known, pause, waited): (Set<KeyID>, Int, Int) = ([], 0, 0)
-    while (try? await Task.sleep(for: .milliseconds(500))) != nil {
+  /// Asks less and less often while the closed keys stay the same.
+  func startRewrapping(on workers: Workers) {
+    let backoff = Backoff(first: .milliseconds(500), longest: .seconds(300))
+    var (known, passes): (Set<KeyID>, Int) = ([], 0)
+    let worker = Worker(
+      "rewrap", every: .seconds(30), wakeOn: keys.closings, priority: .utility)
+    workers.start(worker) { [self] in
       let closed = Set(
         keys.ring.closed.map(\.id).filter { $0.name == .index || $0.name.owner == identity.node })
-      if closed != known { (known, pause) = (closed, 0) }
-      waited += 1
-      if closed.isEmpty || waited < pause { continue }
-      (pause, waited) = (min(pause + 1, 600), 0)
-      do {
-        let count = try await rewrap()
-        if count > 0 { logger.notice("records rewrapped", metadata: ["count": "\(count)"]) }
-      } catch {
-        logger.warning("rewrapping failed; it will be retried", metadata: ["reason": "\(error)"])
-      }
+      if closed != known { (known, passes) = (closed, 0) }
+      if closed.isEmpty { return .idle }
+      let count = try await rewrap()
+      if count > 0 { logger.notice("records rewrapped", metadata: ["count": "\(count)"]) }
+      passes += 1
+      // The masters may learn of a closed key later than this owner.
+      return .after(backoff.delay(afterFailures: (passes + 3) / 4))
     }
   }
 

@@ -1,6 +1,7 @@
 import Base
 import Enrollment
 import ImagePipeline
+import Keys
 import Logging
 import Messages
 import PictureReading
@@ -19,7 +20,10 @@ extension ImageOwner {
         sizeBytes: header.fileBytes, maximumBytes: limits.maximumImageBytes)
     }
     uploads.begin()
-    defer { uploads.end() }
+    defer {
+      uploads.end()
+      if models.set.encoder != nil { models.work.signal() }
+    }
     let (bytes, pass) = try await call.receiveBulk(
       count: header.fileBytes, maximum: limits.maximumImageBytes, entering: imagesInWork,
       workBytes: ImageOwnerLimits.memoryBytes(ofFile: Int(header.fileBytes)))

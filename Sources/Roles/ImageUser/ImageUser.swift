@@ -1,6 +1,7 @@
 import Base
 import Enrollment
 import ImagePipeline
+import Keys
 import Logging
 import Messages
 import PictureReading
@@ -31,12 +32,8 @@ public final class ImageUser: Sendable {
   let headSlices = Locked(HeadSlices())
   /// The server must use them.
   public let interceptors: [any ServerInterceptor]
-  private let following = Locked<Task<Void, Never>?>(nil)
   private let status: NodeStatus
   let listing: ImageListing
-
-  /// Interval between updates of the index without queries.
-  private static let followingInterval = Duration.seconds(5)
 
   /// - Parameter indexPath: file that keeps the sealed index over restarts. Nil keeps it only in
   ///   memory.
@@ -76,17 +73,13 @@ public final class ImageUser: Sendable {
       sources: Self.sources(leader: master, any: anyMaster), logger: logger)
   }
 
-  /// Reads the index from disk and keeps it up to date until ``stop()``.
-  public func start() {
-    let task = Task {
-      await index.run(every: Self.followingInterval) {
-        _ = await self.heads(of: $0, self.models.set)
-      }
+  /// Reads the index from disk, and keeps it and the heads up to date between queries.
+  public func start(on workers: Workers) {
+    workers.start(Worker("index", every: .seconds(5))) { [self] in
+      _ = await heads(of: index.current(timeout: .seconds(3600)), models.set)
+      return .idle
     }
-    following.withLock { $0 = task }
   }
-
-  public func stop() { following.withLock { $0 }?.cancel() }
 
   /// Writes the index file anew, without the records of erased images and retired keys.
   public func purge(through logIndex: UInt64) async throws -> [String] {
@@ -151,6 +144,7 @@ public final class ImageUser: Sendable {
     router.streaming(ImageUserMethods.listSeries) { [self] in
       try await SeriesListing.run($0, at: self)
     }
+    router.unary(ImageUserMethods.completeID) { [self] in try await listing.complete($0, $1) }
     router.unary(ImageUserMethods.masterStatus) { [self] _, context in
       try await Retry.briefly.run(within: context) {
         try await master.unary(

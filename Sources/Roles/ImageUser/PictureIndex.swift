@@ -2,6 +2,7 @@ import Base
 import Catalogue
 import Enrollment
 import ImagePipeline
+import Keys
 import Logging
 import Messages
 import RPC
@@ -129,16 +130,6 @@ actor PictureIndex {
   }
 
   // MARK: - Updating
-
-  /// Updates the index at an interval until the task is cancelled.
-  func run(every interval: Duration, then visit: @Sendable (Snapshot) async -> Void = { _ in })
-    async
-  {
-    while !Task.isCancelled {
-      await visit(current(timeout: .seconds(3600)))
-      try? await Task.sleep(for: interval)
-    }
-  }
 
   /// Returns when the file has nothing from before this call.
   func listAgain() async throws(RPCError) {

@@ -2,6 +2,7 @@ import Base
 import Catalogue
 import Enrollment
 import ImagePipeline
+import Keys
 import Messages
 import RPC
 import Similarity

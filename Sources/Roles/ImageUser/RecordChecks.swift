@@ -3,6 +3,7 @@ import Enrollment
 import ImageCipher
 import ImageEncoder
 import ImagePipeline
+import Keys
 import Logging
 import Messages
 import PictureReading

@@ -25,7 +25,7 @@ public struct SealSplit: Sendable {
   }
 
   fileprivate func write(_ key: SealKey) throws {
-    do throws(PrivateFile.Failure) { try PrivateFile.makeDirectory(folder) } catch {
+    do throws(DiskError) { try PrivateFile.makeDirectory(folder) } catch {
       throw KeyStoreError.file(error)
     }
     let paths = (1...shares).map { "\(folder)/share-\($0)" }
@@ -83,7 +83,7 @@ extension KeyControlConfiguration {
   func lockState() throws(KeyStoreError) -> any DiskLock {
     let lock: (any DiskLock)?
     do throws(DiskError) { lock = try SystemDisk().lock("\(common.stateDirectory)/lock") } catch {
-      throw .file(.disk(error))
+      throw .file(error)
     }
     guard let lock else { throw .inUse(path: common.stateDirectory) }
     return lock
@@ -113,7 +113,7 @@ extension KeyControlConfiguration {
   /// Overwrites nothing: an existing key store is an error, and an existing seal key is used if
   /// the key is to be in a file.
   public func initialize(split: SealSplit? = nil) throws {
-    do throws(PrivateFile.Failure) { try PrivateFile.makeDirectory(common.stateDirectory) } catch {
+    do throws(DiskError) { try PrivateFile.makeDirectory(common.stateDirectory) } catch {
       throw KeyStoreError.file(error)
     }
     guard !PrivateFile.exists(storePath) else { throw KeyStoreError.file(.exists(path: storePath)) }

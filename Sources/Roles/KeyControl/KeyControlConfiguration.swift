@@ -1,6 +1,7 @@
 import Base
 import DaemonSupport
 import Enrollment
+import Keys
 import RPC
 
 /// The settings of `sfmedir-kce`. cluster/config/kce.toml describes them.

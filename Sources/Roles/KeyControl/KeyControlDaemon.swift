@@ -12,10 +12,9 @@ public enum KeyControlDaemon {
   ///
   /// The server's certificate is issued again at each start, at each reload and before it expires.
   public static func start(
-    _ configuration: KeyControlConfiguration, _ context: DaemonContext,
-    clock: any Clock = SystemClock()
+    _ configuration: KeyControlConfiguration, _ context: DaemonContext
   ) async throws -> RunningNode {
-    let common = configuration.common
+    let (common, clock) = (configuration.common, context.workers.clock)
     let lock = try configuration.lockState()
     let store = try await configuration.openStore(sealKey(configuration, context.logger))
     let tokens = configuration.tokens
@@ -25,8 +24,7 @@ public enum KeyControlDaemon {
       throw JoinTokenError.file(error)
     }
     let source = OwnCertificate(store: store, configuration: configuration, clock: clock)
-    let certificates = CertificateKeeper(
-      try source.load(), from: source, logger: context.logger, clock: clock)
+    let certificates = CertificateKeeper(try source.load(), from: source, workers: context.workers)
     // Admit callers without a certificate: a node that joins has none yet.
     return try await RunningNode.start(
       Node(common, certificates, context), allowsAnonymousClients: true
@@ -39,10 +37,16 @@ public enum KeyControlDaemon {
         path: "\(common.stateDirectory)/campaigns", disk: SystemDisk(), clock: clock,
         logger: node.logger, register: { store.contents.state.members })
       FederationService(coordinator, clock: clock).register(on: &router)
+      node.workers.start(Worker("authorities", every: .seconds(600), severity: .error)) {
+        try await service.maintain()
+        return .idle
+      }
+      node.workers.start(Worker("campaigns", every: .milliseconds(250))) {
+        await coordinator.tick()
+        return .idle
+      }
       return LockedStore(
-        configuration: configuration, store: store, lock: lock,
-        maintenance: Task { await service.maintain() }, coordinator: coordinator,
-        campaigns: Task { await coordinator.run() })
+        configuration: configuration, store: store, lock: lock, coordinator: coordinator)
     }
   }
 
@@ -61,9 +65,7 @@ private struct LockedStore: NodeService {
   let configuration: KeyControlConfiguration
   let store: KeyStore
   let lock: any DiskLock
-  let maintenance: Task<Void, Never>
   let coordinator: Coordinator
-  let campaigns: Task<Void, Never>
 
   var facts: Logger.Metadata {
     let contents = store.contents
@@ -75,15 +77,9 @@ private struct LockedStore: NodeService {
   }
 
   /// Ends the calls of members that follow a campaign, which would delay the drain.
-  func handOver() async { campaigns.cancel() }
+  func handOver() async { await coordinator.stop() }
 
-  func stop() async {
-    campaigns.cancel()
-    await campaigns.value
-    maintenance.cancel()
-    await maintenance.value
-    lock.release()
-  }
+  func stop() async { lock.release() }
 
   func collect(into page: inout MetricsPage) async {
     coordinator.collect(into: &page)

@@ -44,37 +44,24 @@ struct ScrubState: Sendable {
 struct SegmentMaintenance: Sendable {
   let segments: ReopenableStore
   let configuration: MaintenanceConfiguration
-  let logger: Logger
-  private let clock = SystemClock()
-  private let currentPause = Locked<Task<Void, Never>?>(nil)
+  let workers: Workers
+  /// Starts a scrub that an operator has requested.
+  let wakeup = Wakeup()
+  private var logger: Logger { workers.logger }
+  private var clock: any Clock { workers.clock }
 
   private static let stepBytes = 1 << 20
   /// After this many steps a scrub saves its progress and lets other work run.
   private static let stepsBetweenSaves = 64
-  private static let pause = Duration.seconds(30)
 
-  func run() async {
-    await load()
-    while !Task.isCancelled {
+  func start() {
+    var isLoaded = false
+    workers.start(Worker("segments", every: .seconds(30), wakeOn: wakeup)) {
+      if !exchange(&isLoaded, with: true) { await load() }
       await segments.reopenIfSpaceIsFree(configuration.freeBytesToReopen)
       await compact()
       // Continue a running pass without a pause, to keep the configured rate.
-      if await !scrubIfDue() { await rest() }
-    }
-  }
-
-  /// Ends the current pause.
-  func wake() { currentPause.withLock { $0 }?.cancel() }
-
-  private func rest() async {
-    let pause = Task { _ = try? await Task.sleep(for: Self.pause) }
-    currentPause.withLock { $0 = pause }
-    // A request may have come since the last check.
-    if segments.scrub.withLock({ $0.isRequested }) { pause.cancel() }
-    await withTaskCancellationHandler {
-      await pause.value
-    } onCancel: {
-      pause.cancel()
+      return await scrubIfDue() ? .busy : .idle
     }
   }
 
@@ -93,7 +80,7 @@ struct SegmentMaintenance: Sendable {
     let settings = CompactionSettings(
       garbageFraction: configuration.garbageFraction,
       maximumBytesPerSecond: configuration.compactionBytesPerSecond)
-    while !Task.isCancelled, segments.store.status == .readWrite {
+    while segments.store.status == .readWrite, !Task.isCancelled {
       do throws(SegmentStoreError) {
         guard let result = try await segments.store.compact(settings) else { return }
         logger.info(

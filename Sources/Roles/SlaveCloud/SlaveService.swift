@@ -14,7 +14,6 @@ public final class SlaveService: Sendable {
   private let disk: any Disk
   private let segments: ReopenableStore
   let maintenance: SegmentMaintenance
-  private let running = Locked<Task<Void, Never>?>(nil)
   /// Refuses replaced masters. It must be one of the server's interceptors.
   public let masters: KnownMasters
   /// It must be one of the server's interceptors too.
@@ -34,9 +33,9 @@ public final class SlaveService: Sendable {
     node: String, directory: String, disk: any Disk = SystemDisk(),
     configuration: SegmentStoreConfiguration,
     maintenance settings: MaintenanceConfiguration = MaintenanceConfiguration(),
-    deletionsPerSecond: Int = DeletionGate.defaultPerSecond,
-    logger: Logger
+    deletionsPerSecond: Int = DeletionGate.defaultPerSecond, workers: Workers
   ) throws {
+    let logger = workers.logger
     self.node = node
     self.directory = directory
     self.disk = disk
@@ -50,29 +49,19 @@ public final class SlaveService: Sendable {
     masters = KnownMasters(node: node, store: segments.store)
     deletions = DeletionGate(node: node, perSecond: deletionsPerSecond)
     reserveBytes = settings.reserveBytes
-    maintenance = SegmentMaintenance(segments: segments, configuration: settings, logger: logger)
+    maintenance = SegmentMaintenance(segments: segments, configuration: settings, workers: workers)
   }
 
   private var store: SegmentStore { segments.store }
 
-  /// Scrubs and compacts in the background until ``stop()``.
-  public func startMaintenance() {
-    let maintenance = maintenance
-    running.withLock { $0 = $0 ?? Task { await maintenance.run() } }
-  }
+  /// Scrubs and compacts in the background.
+  public func startMaintenance() { maintenance.start() }
 
   /// Reopens a read-only store after an operator repaired the disk or freed space.
   public func reopen() async { await segments.reopen() }
 
-  public func stop() async {
-    let task = running.withLock { task in
-      defer { task = nil }
-      return task
-    }
-    task?.cancel()
-    await task?.value
-    await segments.stop()
-  }
+  /// Call it after the workers have stopped.
+  public func stop() async { await segments.stop() }
 
   public func register(on router: inout Router) {
     router.streaming(SlaveCloudMethods.putShadow) { try await self.putShadow($0) }
@@ -88,7 +77,7 @@ public final class SlaveService: Sendable {
         throw RPCError(.scrubOff, "\(self.node): scrubbing is off (scrub_mib_per_second = 0)")
       }
       self.segments.scrub.withLock { $0.isRequested = true }
-      self.maintenance.wake()
+      self.maintenance.wakeup.signal()
       return Empty()
     }
     router.unary(SlaveCloudMethods.slaveStatus) { _, _ in await self.status() }

@@ -1,12 +1,13 @@
 import Base
 import Dispatch
 import Messages
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import Audit
 
-@Suite(.timeLimit(.minutes(5))) struct AuditJournalTests {
+@Suite(.calls) struct AuditJournalTests {
   private let directory: TemporaryDirectory
   private let folder: AuditFolder
   private let clock = ManualClock()

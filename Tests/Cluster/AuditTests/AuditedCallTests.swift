@@ -1,12 +1,13 @@
 import Base
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import Audit
 
-@Suite(.teardown, .timeLimit(.minutes(5))) struct AuditedCallTests {
+@Suite(.calls, .teardown) struct AuditedCallTests {
   private let alice = identity(.operator, "north/alice")
   private let bob = identity(.operator, "south/bob")
   private let read = MasterCloudMethods.hasImages
@@ -105,7 +106,7 @@ import Testing
     #expect(await channel.ask(change)?.reason == .auditUnavailable)
     #expect(server.removals.withLock { $0 } == 0)
     server.disk.isFull = false
-    await eventually { server.log.journal.status.problem == nil }
+    await server.work { server.log.journal.status.problem == nil }
     #expect(await channel.ask(change) == nil)
     #expect(try server.log.journal.folder.verified().findings == [])
   }
@@ -116,7 +117,7 @@ import Testing
     #expect(await server.channel(alice).flood(change, count: 50) == 50)
     await #expect(throws: RPCError.self) { try await server.log.record(AuditEvent(action: "a")) }
     server.disk.isFull = false
-    try await eventually { try server.entries().count == 51 }
+    try await server.work { try server.entries().count == 51 }
   }
 
   @Test func aDisabledAuditSaysSo() async throws {

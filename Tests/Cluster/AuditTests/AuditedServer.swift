@@ -37,6 +37,8 @@ final class AuditedServer: Sendable {
   let gate = Gate()
   private let directory: TemporaryDirectory
   private let network = InProcessNetwork()
+  private let clock = ManualClock()
+  private let workers: Workers
   private let group = EventLoopGroup(count: 2)
   private let logger = CapturedLog().logger
 
@@ -52,9 +54,9 @@ final class AuditedServer: Sendable {
     change(&settings)
     directory = try TemporaryDirectory()
     let node = identity(.master, "mcs-1")
+    workers = Workers(clock: clock, logger: logger)
     log = AuditLog(
-      AuditFolder(directory.path, disk: disk), node: node, settings: settings, logger: logger,
-      clock: ManualClock())
+      AuditFolder(directory.path, disk: disk), node: node, settings: settings, workers: workers)
     var router = Router()
     router.unary(ImageOwnerMethods.ownerStatus) { _, _ in NodeStatusReply() }
     router.unary(MasterCloudMethods.hasImages) { _, _ in HasImagesReply() }
@@ -86,6 +88,11 @@ final class AuditedServer: Sendable {
       await server.shutdown(graceMilliseconds: 0)
       await log.stop()
     }
+  }
+
+  /// Lets the log's workers run until the condition is true.
+  func work(until condition: () throws -> Bool) async rethrows {
+    try await clock.advance(workers, until: condition)
   }
 
   func channel(_ caller: Identity?) -> Channel {

@@ -2,12 +2,13 @@ import Base
 import Glibc
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import Audit
 
-@Suite(.teardown, .timeLimit(.minutes(5))) struct SyslogTests {
+@Suite(.calls, .teardown) struct SyslogTests {
   private let directory: TemporaryDirectory
 
   init() throws { directory = try TemporaryDirectory() }

@@ -5,10 +5,11 @@ import Foundation
 import Logging
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
-@Suite struct ConfigurationTests {
+@Suite(.calls) struct ConfigurationTests {
   private let text = """
     cluster = "hospital"     # a comment
     node = "mcs-1"
@@ -286,7 +287,7 @@ import Testing
     let missing = folder.path("none.toml")
     #expect(
       failure { _ = try ConfigurationFile(path: missing) }
-        == "cannot read the configuration \(missing): No such file or directory")
+        == "cannot read the configuration \(missing): it does not exist")
     #expect(
       failure { _ = try ConfigurationFile(path: folder.path) }
         == "cannot read the configuration \(folder.path): it is not a regular file")

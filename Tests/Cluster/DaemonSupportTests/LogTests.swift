@@ -1,11 +1,12 @@
 import Base
 import Logging
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import DaemonSupport
 
-@Suite struct LogTests {
+@Suite(.calls) struct LogTests {
   private func lines(
     journal: Bool = false, _ body: (inout Logger) -> Void
   ) -> [String] {

@@ -4,6 +4,7 @@ import Logging
 import Messages
 import Monitoring
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
@@ -36,7 +37,7 @@ private struct CallRecorder: ServerInterceptor {
   func ended(_ context: CallContext, _ record: CallRecord) {}
 }
 
-@Suite(.timeLimit(.minutes(5))) struct NodeDaemonTests {
+@Suite(.calls) struct NodeDaemonTests {
   private let folder: TemporaryDirectory
   private let authority: TestAuthority
   private let log = CapturedLog()

@@ -1,11 +1,12 @@
 import CSystem
 import Foundation
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import DaemonSupport
 
-@Suite struct ProcessProtectionTests {
+@Suite(.calls) struct ProcessProtectionTests {
   /// The handler replaces that of the Swift runtime, which prints registers and memory.
   @Test func aCrashPrintsNoMemory() async throws {
     let result = try await #require(

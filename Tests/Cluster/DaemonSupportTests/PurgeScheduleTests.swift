@@ -1,12 +1,13 @@
 import Base
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import DaemonSupport
 
-@Suite struct PurgeScheduleTests {
+@Suite(.calls) struct PurgeScheduleTests {
   private let folder: TemporaryDirectory
   private let clock = ManualClock()
   /// The log index of each purge.
@@ -23,21 +24,21 @@ import Testing
     }
   }
 
-  @Test func aNodePurgesEveryTwentyEightDaysDespiteRestarts() async {
+  @Test func aNodePurgesEveryTwentyEightDaysDespiteRestarts() async throws {
     for day in 0...56 {
-      await start().purgeIfDue()
+      try await start().purgeIfDue()
       #expect(purges.withLock { $0.count } == day / 28)
       clock.advance(seconds: 86_400)
     }
   }
 
-  @Test func aRoundIsConfirmedOnlyAfterItSucceeded() async {
+  @Test func aRoundIsConfirmedOnlyAfterItSucceeded() async throws {
     let schedule = start(failures: 1)
     await schedule.request(PurgeRound(number: 5, logIndex: 9))
-    await schedule.purgeIfDue()
+    await #expect(throws: RPCError.self) { try await schedule.purgeIfDue() }
     let (result, problem) = await schedule.status
     #expect(result.round == 0 && problem.contains("disk is full"))
-    for _ in 0..<2 { await schedule.purgeIfDue() }
+    for _ in 0..<2 { try await schedule.purgeIfDue() }
     #expect(purges.withLock { $0 } == [9, 9])
     #expect(await start().status.0.round == 5)
   }

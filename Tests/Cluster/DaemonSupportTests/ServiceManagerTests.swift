@@ -3,6 +3,7 @@ import Foundation
 import Logging
 import RPC
 import SegmentStore
+import TestScheduling
 import TestSupport
 import Testing
 
@@ -60,7 +61,7 @@ private struct ImpatientlyStoppedDaemon: RunningDaemon {
 
 private struct StartFailure: Error {}
 
-@Suite(.serialized) struct ServiceManagerTests {
+@Suite(.calls, .serialized) struct ServiceManagerTests {
   private let log = CapturedLog()
 
   private func manager(_ variables: [String: String]) -> ServiceManager {

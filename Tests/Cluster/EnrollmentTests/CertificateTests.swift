@@ -1,10 +1,11 @@
 import Base
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import Enrollment
 
-@Suite struct CertificateTests {
+@Suite(.calls) struct CertificateTests {
   @Test func aKeyIsReadAsItWasWritten() throws {
     let key = SigningKey()
     let read = try #require(SigningKey(pem: key.pem))

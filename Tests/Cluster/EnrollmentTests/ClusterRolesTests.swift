@@ -2,9 +2,10 @@ import CWire
 import Enrollment
 import Messages
 import RPC
+import TestScheduling
 import Testing
 
-@Suite struct ClusterRolesTests {
+@Suite(.calls) struct ClusterRolesTests {
   private func mayCall(_ method: String) throws -> Set<Role> {
     Set(
       try Role.allCases.filter { role in
@@ -33,14 +34,14 @@ import Testing
     mo mcs mu: FetchKeys ReturnKeys
     mo: SetCodes CountCodes
     mo mu: MasterCloud/ListImages FetchImage
-    mo mu operator: ListMasters
+    mo mu operator: ListMasters MasterCloud/CompleteID
     mo mu operator auditor: ClusterStatus
     mcs: CheckJoin InstallSnapshot PutShadow GetShadow DeleteShadows ListShadows KeepMark
     mcs witness: Exchange
     mcs witness operator auditor: ConsensusStatus
     mcs operator: ListStateMarks ListBadShadows StartScrub SlaveStatus
     mu: SearchImages StreamChanges FetchRegions ReportResults
-    reader: QueryImages OpenPage GetImage 
+    reader: QueryImages OpenPage GetImage ImageUser/CompleteID
     reader uploader: ListSeries
     reader operator: UserStatus
     gateway: Similar
@@ -53,12 +54,12 @@ import Testing
     uploader: DiscardRefused SyncDay SendInstance
     uploader: CheckImages RemoveImage ImageOwner/RestoreImage MoveImage ListOwnImages
     uploader operator: OwnerStatus GatewayStatus RetryRefused
-    uploader: LabelImages
+    uploader: LabelImages ImageOwner/CompleteID
     uploader officer: WithholdPatient
     mo: CheckExcluded
     operator officer: ShowCampaigns AcceptCampaign LeaveCampaign MemberStatus CheckPictures
     uploader officer auditor: ListGrants
-    operator: ListMethods DescribeTypes MethodMetrics Version CopyKeyStore MasterStatus
+    operator: DaemonStatus CopyKeyStore MasterStatus
     operator: ExplainImage ListEndangered SetSlaveCondition AddSlave RemoveSlave SetQuota
     operator: AcceptState CopyState ListOwners UpgradeCluster TransferLeadership ChangeVoters
     operator officer auditor: ListKeys

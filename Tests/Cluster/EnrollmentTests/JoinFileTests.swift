@@ -1,11 +1,12 @@
 import Base
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import Enrollment
 
-@Suite struct JoinFileTests {
+@Suite(.calls) struct JoinFileTests {
   private func sample() throws -> JoinFile {
     let authority = try TestAuthority()
     return JoinFile(

@@ -1,12 +1,15 @@
 import Base
 import Messages
 import RPC
+import Secrets
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import Enrollment
+@testable import Keys
 
-@Suite struct KeyDeliveryTests {
+@Suite(.calls) struct KeyDeliveryTests {
   private let user: Identity
   private static let images = KeyName.image(CollectionName(owner: "mo-1"))
   private let keys = [KeyID(Self.images, 3): SecretBytes([UInt8](100..<132))]
@@ -19,7 +22,7 @@ import Testing
   }
 
   @Test func theRecipientOpensASealedKey() throws {
-    let recipient = try KeyDelivery.Recipient()
+    let recipient = KeyDelivery.Recipient()
     let sealed = try seal(recipient)
     #expect(sealed.encapsulatedKey.count == 1120)
     #expect(sealed.sealed.count == 70)
@@ -27,7 +30,7 @@ import Testing
   }
 
   @Test func noOtherKeyPairOrIdentityOpensIt() throws {
-    let recipient = try KeyDelivery.Recipient()
+    let recipient = KeyDelivery.Recipient()
     let sealed = try seal(recipient)
     #expect(throws: EnrollmentError.self) {
       try KeyDelivery.Recipient().open(sealed, identity: user)
@@ -44,7 +47,7 @@ import Testing
   }
 
   @Test func aChangedByteIsRefused() throws {
-    let recipient = try KeyDelivery.Recipient()
+    let recipient = KeyDelivery.Recipient()
     let sealed = try seal(recipient)
     var changes: [(inout SealedKeys) -> Void] = [{ $0.sealed.removeLast() }]
     changes += sealed.sealed.indices.map { index in { $0.sealed[index] ^= 1 } }
@@ -78,7 +81,7 @@ import Testing
   }
 
   @Test func invalidDeliveriesAreRefused() throws {
-    let recipient = try KeyDelivery.Recipient()
+    let recipient = KeyDelivery.Recipient()
     func open(_ more: [KeyName] = [.index], _ change: (inout FetchKeysReply) -> Void = { _ in })
       throws -> KeyRing
     {
@@ -131,7 +134,7 @@ import Testing
 
   /// Every later version must open these bytes (docs/formats/key-delivery.md).
   @Test func goldenBytesOpen() throws {
-    let recipient = try KeyDelivery.Recipient(seed: [UInt8](0..<32))
+    let recipient = try KeyDelivery.Recipient(#require(SealingKey(seed: [UInt8](0..<32))))
     #expect(sha256(recipient.publicKey).hex == Golden.publicKeyDigest)
     let sealed = SealedKeys(
       encapsulatedKey: try #require([UInt8](hex: Golden.encapsulatedKey)),

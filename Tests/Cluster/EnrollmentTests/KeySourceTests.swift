@@ -1,12 +1,14 @@
 import Base
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import Enrollment
+@testable import Keys
 
-@Suite struct KeySourceTests {
+@Suite(.calls) struct KeySourceTests {
   /// A key control entity that counts calls.
   private final class KeyControl: Sendable {
     private let calls = Locked(0)
@@ -50,6 +52,30 @@ import Testing
     #expect(ring.key(.threshold, version: 2) != nil)
     #expect(source.ring.current(.threshold)?.version == 2)
     #expect(control.callCount == 2)
+  }
+
+  /// The worker that waits for it refreshes the keys itself, and must not wake itself.
+  @Test func onlyAChangeOfTheClosedKeysIsSignalled() async throws {
+    struct PauseCounter: Base.Clock {
+      let pauses = Locked(0)
+      func monotonicNanoseconds() -> UInt64 { 0 }
+      func wallMilliseconds() -> UInt64 { 0 }
+      func sleep(for duration: Duration) { pauses.withLock { $0 += 1 } }
+    }
+    let control = KeyControl(nil)
+    let source = Self.source(control, ManualClock())
+    var closed = KnownKey(KeyID(.index, 1))
+    closed.state = .closed
+    for (known, isSignalled) in [([], false), ([closed], true), ([closed], false)] {
+      let inventory = SignedInventory(inventory: KeyInventory(keys: known).encoded())
+      control.reply.withLock {
+        $0 = KeyRing(keys: [:], codeSpaces: ["a"], known: known, inventory: inventory)
+      }
+      try await source.refresh()
+      let clock = PauseCounter()
+      await source.closings.wait(atMost: .seconds(1), on: clock)
+      #expect(clock.pauses.withLock { $0 } == (isSignalled ? 0 : 1))
+    }
   }
 
   @Test func keysStayWhileTheKeyControlEntityIsUnreachable() async {

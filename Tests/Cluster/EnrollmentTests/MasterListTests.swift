@@ -1,10 +1,12 @@
+import DaemonSupport
 import Enrollment
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
-@Suite struct MasterListTests {
+@Suite(.calls) struct MasterListTests {
   private let directory: TemporaryDirectory
   private let known: MasterList
 

@@ -1,10 +1,11 @@
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import Enrollment
 
-@Suite struct RenewalPlanTests {
+@Suite(.calls) struct RenewalPlanTests {
   private static let day: UInt64 = 86_400_000
 
   private func identity(days: UInt64) throws -> NodeIdentity {

@@ -2,12 +2,14 @@ import Base
 import Logging
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import Enrollment
+@testable import Keys
 
-@Suite struct SealedKeyFileTests {
+@Suite(.calls) struct SealedKeyFileTests {
   private static let logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
 
   private static func file(_ directory: TemporaryDirectory, node: String = "mcs-1") throws

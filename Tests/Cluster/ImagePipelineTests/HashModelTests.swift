@@ -4,10 +4,11 @@ import ImagePipeline
 import ImageTestSupport
 import Imaging
 import Similarity
+import TestScheduling
 import TestSupport
 import Testing
 
-@Suite struct HashModelTests {
+@Suite(.calls) struct HashModelTests {
   @Test func versionIsTheDigestOfTheFile() throws {
     let folder = try TemporaryDirectory()
     let path = try folder.write("m.safetensors", TestImages.modelFile)
@@ -39,7 +40,7 @@ import Testing
   @Test func refusesInvalidModels() throws {
     let folder = try TemporaryDirectory()
     let absent = #expect(throws: HashModelError.self) { try HashModel(path: folder.path("none")) }
-    #expect(absent?.description.contains("No such file") == true)
+    #expect(absent?.description.contains("does not exist") == true)
     // A FIFO without a writer must not block the start of a daemon.
     let pipe = folder.path("pipe")
     #expect(mkfifo(pipe, 0o600) == 0)

@@ -1,9 +1,10 @@
 import Messages
+import TestScheduling
 import Testing
 
 @testable import ImagePipeline
 
-@Suite struct KeySliceTests {
+@Suite(.calls) struct KeySliceTests {
   private static func slice(at millimetres: Double?, isKey: Bool = false) -> KeySlices.File {
     var tags = ImageTags()
     tags.position = millimetres

@@ -1,9 +1,10 @@
 import ImagePipeline
 import ImageTestSupport
 import Messages
+import TestScheduling
 import Testing
 
-@Suite struct LabelTests {
+@Suite(.calls) struct LabelTests {
   private func image(path: String = "a", _ labels: [Label] = []) throws -> PlainImage {
     try PlainImage(bytes: TestImages.png(), path: path, labels: labels)
   }

@@ -3,12 +3,13 @@ import Enrollment
 import ImagePipeline
 import ImageTestSupport
 import Messages
+import TestScheduling
 import Testing
 
 @testable import RPC
 
 /// Which masters are asked, in which order, and whose answer counts.
-@Suite struct MasterReadsTests {
+@Suite(.calls) struct MasterReadsTests {
   private let context = CallContext(
     method: "m", caller: nil,
     deadlineNanoseconds: SystemClock().monotonicNanoseconds() + 600_000_000_000, metadata: [])

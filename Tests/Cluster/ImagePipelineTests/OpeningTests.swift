@@ -5,9 +5,10 @@ import ImagePipeline
 import ImageTestSupport
 import Messages
 import RPC
+import TestScheduling
 import Testing
 
-@Suite struct OpeningTests {
+@Suite(.calls) struct OpeningTests {
   let sealed: SealedImage
   let other: SealedImage
   let keys = TestImages.keys(imageVersions: 2)

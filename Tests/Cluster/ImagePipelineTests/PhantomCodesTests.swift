@@ -1,11 +1,12 @@
 import DeepHash
 import Foundation
 import Imaging
+import TestScheduling
 import Testing
 
 /// The demonstration needs a model that gives phantoms of different classes different codes, so
 /// that a search by similarity finds something.
-@Suite struct PhantomCodesTests {
+@Suite(.calls) struct PhantomCodesTests {
   private func model() throws -> HashNetwork {
     let root = URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
       .deletingLastPathComponent()

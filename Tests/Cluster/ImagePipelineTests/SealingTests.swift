@@ -4,11 +4,13 @@ import ImageCipher
 import ImagePipeline
 import ImageTestSupport
 import Imaging
+import Keys
 import Messages
 import Similarity
+import TestScheduling
 import Testing
 
-@Suite struct SealingTests {
+@Suite(.calls) struct SealingTests {
   let model = try! TestImages.model()
 
   func seal(

@@ -1,13 +1,15 @@
 import Base
 import Enrollment
 import ImageTestSupport
+import Keys
 import Messages
+import TestScheduling
 import Testing
 
 @testable import ImagePipeline
 
 /// Which pictures belong to the same patient or study.
-@Suite struct SubjectTokenTests {
+@Suite(.calls) struct SubjectTokenTests {
   private static let keys = KeyRing(keys: [
     KeyID(.identity(of: "mo-1"), 1): SecretBytes(Array(0..<32)),
     KeyID(.identity(of: "mo-2"), 1): TestImages.key(2),

@@ -2,13 +2,14 @@ import Base
 import Dicom
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import DicomNetwork
 @testable import Gateway
 
-@Suite(.timeLimit(.minutes(3))) struct GatewayTests {
+@Suite(.calls) struct GatewayTests {
   private let outage = RPCError(.unavailable, "no master")
   private let tooLarge = RPCError(.imageTooLarge, "too large")
 

@@ -65,7 +65,7 @@ final class Hospital: Site, AuditTrail, ListenerOwner, @unchecked Sendable {
     let context = try GatewayContext(
       GatewaySettings(ConfigurationFile(path: "pacs.toml", text: text)), folder: "/spool",
       disk: disk, site: self, audit: self, loop: loop, logger: log.logger,
-      backoff: Backoff(first: .milliseconds(1)))
+      backoff: Backoff(first: .milliseconds(1), longest: .milliseconds(32)))
     gateway = try GatewayService(
       context, identity: Identity(cluster: "test", role: .gateway, node: "g")!)
     await gateway.start()

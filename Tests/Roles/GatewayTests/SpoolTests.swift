@@ -1,10 +1,11 @@
 import Base
 import Simulator
+import TestScheduling
 import Testing
 
 @testable import Gateway
 
-@Suite struct SpoolTests {
+@Suite(.calls) struct SpoolTests {
   private let content = [UInt8](repeating: 7, count: 600)
 
   private func open(_ disk: SimulatedDisk) throws -> Spool {

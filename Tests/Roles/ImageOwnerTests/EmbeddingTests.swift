@@ -3,13 +3,14 @@ import ImagePipeline
 import ImageTestSupport
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import ImageOwner
 
 /// The background work of an owner with an encoder, and a real master.
-@Suite struct EmbeddingTests {
+@Suite(.calls) struct EmbeddingTests {
   @Test func theBacklogSurvivesARestartAndAnotherEncoderNeedsNoUpload() async throws {
     let first = try OwnerFixture(network: await .withRealMaster())
     var set = ModelSet(try TestImages.model(), encoder: try TestEncoder.model())
@@ -21,7 +22,8 @@ import Testing
 
     await first.server.shutdown(graceMilliseconds: 100)
     let second = try OwnerFixture(network: first.network)
-    second.owner.start()
+    let workers = Workers(clock: ManualClock(), logger: CapturedLog().logger)
+    second.owner.start(on: workers)
     for seed: UInt64 in [1, 2] {
       set.encoder = try TestEncoder.model(seed: seed)
       second.owner.models.replace(with: set)
@@ -32,7 +34,7 @@ import Testing
       }
     }
     // Without an encoder, new codes leave the embeddings as they are.
-    second.owner.stop()
+    await workers.stop()
     second.owner.models.replace(with: ModelSet(try TestImages.model(seed: 8)))
     #expect(try await second.owner.recode(to: second.owner.models.set) == (3, 0))
     let picture = try await second.owner.record(ids[0], .background()).pictures[0]

@@ -1,11 +1,14 @@
 import Base
+import DaemonSupport
 import Enrollment
 import ImageCipher
 import ImagePipeline
 import ImageTestSupport
 import Imaging
+import Keys
 import Messages
 import RPC
+import TestScheduling
 import Testing
 
 @testable import ImageOwner
@@ -87,7 +90,7 @@ final class OwnerFixture: Sendable {
   }
 }
 
-@Suite struct StoreImageTests {
+@Suite(.calls) struct StoreImageTests {
   @Test(arguments: TestImages.kinds) func masterReceivesAnImageThatCanBeOpened(
     kind: (name: String, bytes: [UInt8])
   ) async throws {
@@ -215,7 +218,7 @@ final class OwnerFixture: Sendable {
   }
 }
 
-@Suite struct FaultTests {
+@Suite(.calls) struct FaultTests {
   @Test func uploadContinuesWhenTheMasterReturns() async throws {
     let fixture = try OwnerFixture()
     let away = RPCError(.unavailable, "not yet")

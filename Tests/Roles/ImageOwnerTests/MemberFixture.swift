@@ -195,7 +195,8 @@ final class MemberFixture {
       uploads: uploads,
       coordinator: owner.network.channel(
         to: servers[0].address, of: .keyControl, as: .imageOwner, "mo-1"),
-      nodeSecret: secrets["mo-1"]!, nodeKey: keys["mo-1"]!, clock: clock
+      nodeSecret: secrets["mo-1"]!, nodeKey: keys["mo-1"]!, clock: clock,
+      workers: Workers(logger: owner.owner.logger)
     ) { [trainer] in trainer }
     training = SiteTraining(site)
     await training.start()

@@ -5,12 +5,13 @@ import Glibc
 import Messages
 import Monitoring
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import ImageOwner
 
-@Suite(.timeLimit(.minutes(10))) struct MemberTests {
+@Suite(.calls) struct MemberTests {
   @Test func aMemberThatRestartsAtEachStepRepeatsItsAnswersAndTrainsOnce() async throws {
     try await MemberFixture.run { site in
       var stages: [SumMember.Stage] = []

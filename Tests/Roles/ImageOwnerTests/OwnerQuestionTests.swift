@@ -4,9 +4,10 @@ import ImagePipeline
 import ImageTestSupport
 import Messages
 import RPC
+import TestScheduling
 import Testing
 
-@Suite struct OwnerQuestionTests {
+@Suite(.calls) struct OwnerQuestionTests {
   @Test func checkReportsWhichFilesAreStored() async throws {
     let fixture = try OwnerFixture()
     let stored = try await fixture.store(TestImages.png())

@@ -2,16 +2,18 @@ import Base
 import Enrollment
 import ImagePipeline
 import ImageTestSupport
+import Keys
 import Messages
 import RPC
 import Similarity
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import ImageOwner
 
 /// New models and the cache of inputs, with a real master.
-@Suite struct RecodingTests {
+@Suite(.calls) struct RecodingTests {
   private let folder: TemporaryDirectory
   private let cache: InputCache
   private let fixture: OwnerFixture
@@ -94,13 +96,14 @@ import Testing
     }
     owner.models.replace(with: ModelSet(try TestImages.model(seed: 8)))
     owner.uploads.begin()
-    owner.start()
+    let workers = Workers(clock: ManualClock(), logger: CapturedLog().logger)
+    owner.start(on: workers)
     await TestSupport.eventually { owner.models.backlog != nil }
     for index in 1...3 { _ = try await fixture.store(TestImages.png(index)) }
     #expect(owner.models.backlog?.imagesToRecode == 2)
     owner.uploads.end()
     await TestSupport.eventually { owner.models.backlog?.imagesToRecode == 1 }
-    owner.stop()
+    await workers.stop()
     await fixture.stop()
   }
 

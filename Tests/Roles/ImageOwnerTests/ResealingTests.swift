@@ -4,15 +4,17 @@ import ImageCipher
 import ImagePipeline
 import ImageTestSupport
 import Imaging
+import Keys
 import Messages
 import RPC
 import Similarity
+import TestScheduling
 import Testing
 
 @testable import ImageOwner
 
 /// Collections, withheld patients and new keys, with a real master.
-@Suite struct ResealingTests {
+@Suite(.calls) struct ResealingTests {
   private let fixture: OwnerFixture
   private let patient = [Label(key: "patient", value: "4711")]
 

@@ -2,13 +2,14 @@ import Base
 import Campaigns
 import DaemonSupport
 import ImageTestSupport
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import ImageOwner
 
 /// Settings, hours, and the child process.
-@Suite(.timeLimit(.minutes(10))) struct SiteTrainingTests {
+@Suite(.calls) struct SiteTrainingTests {
   private let clock = ManualClock()
   private let folder: TemporaryDirectory
 

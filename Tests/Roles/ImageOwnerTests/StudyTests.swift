@@ -3,15 +3,17 @@ import Dicom
 import Enrollment
 import ImagePipeline
 import ImageTestSupport
+import Keys
 import Messages
 import RPC
+import TestScheduling
 import Testing
 
 @testable import ImageOwner
 @testable import PictureReading
 
 /// DICOM objects with a real master.
-@Suite struct StudyTests {
+@Suite(.calls) struct StudyTests {
   private let fixture: OwnerFixture
   private static let storage = "1.2.840.10008.5.1.4.1.1."
   private static let grants = [Grant(collection: "mo-1:research", site: "north")]

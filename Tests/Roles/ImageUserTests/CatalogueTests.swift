@@ -5,6 +5,7 @@ import ImageTestSupport
 import Imaging
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
@@ -49,7 +50,7 @@ extension UserFixture {
 }
 
 /// Lists and searches by what is known about a series.
-@Suite struct CatalogueTests {
+@Suite(.calls) struct CatalogueTests {
   /// An axial CT with a report, a sagittal CT, an axial MR and a PNG file.
   private func hospital() async throws -> UserFixture {
     let fixture = try UserFixture(network: await .withRealMaster())

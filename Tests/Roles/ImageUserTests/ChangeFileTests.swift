@@ -2,13 +2,14 @@ import Base
 import ImageTestSupport
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import ImageUser
 
 /// The readable part of the index on disk is always a valid earlier state.
-@Suite struct ChangeFileTests {
+@Suite(.calls) struct ChangeFileTests {
   private static func changes(_ number: UInt8, startsAgain: Bool = false) -> ImageChanges {
     let change = ImageChange(
       imageID: [UInt8](repeating: number, count: 16),

@@ -4,6 +4,7 @@ import ImageTestSupport
 import Imaging
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
@@ -11,13 +12,26 @@ import Testing
 @testable import ImageUser
 
 /// Searches with embeddings, regions and heads.
-@Suite struct EmbeddedSearchTests {
+@Suite(.calls) struct EmbeddedSearchTests {
   private let fixture: UserFixture
   private let encoder: EncoderModel
 
   init() async throws {
     (fixture, encoder) = (try UserFixture(), try TestEncoder.model())
     try await fixture.use(encoder)
+  }
+
+  /// Replaces the embedding in a record with that of another file.
+  private func claim(embeddingOf file: [UInt8], in record: inout ImageRecord, owner: String)
+    async throws
+  {
+    let input = ShownImage(try ImageDecoder.decode(file).image).fitted(side: 224)
+    let seen = try #require(try await fixture.user.readers.encode(input, with: encoder, for: nil))
+    let (id, key) = try record.sealingKey(in: TestImages.keys())
+    record.pictures[0].sealedEmbedding =
+      PlainPicture(
+        frame: 0, coded: [], encoder: encoder.id, embedding: seen.embedding.bytes, regions: []
+      ).sealed(in: id, owner: owner, under: key, entropy: SystemEntropy()).sealedEmbedding
   }
 
   @Test func picturesOfAnyEncoderOrNoneAreFound() async throws {
@@ -77,17 +91,30 @@ import Testing
     let honest = try await fixture.store(TestImages.png(0), encoder: encoder)
     let other = try await fixture.store(TestImages.png(1), owner: "mo-2", encoder: encoder)
     let liar = try await fixture.store(TestImages.png(2), owner: "mo-2", encoder: encoder) {
-      let input = ShownImage(try ImageDecoder.decode(TestImages.png(7)).image).fitted(side: 224)
-      let seen = try #require(try await fixture.user.readers.encode(input, with: encoder, for: nil))
-      let (id, key) = try $0.sealingKey(in: TestImages.keys())
-      $0.pictures[0].sealedEmbedding =
-        PlainPicture(
-          frame: 0, coded: [], encoder: encoder.id, embedding: seen.embedding.bytes, regions: []
-        ).sealed(in: id, owner: "mo-2", under: key, entropy: SystemEntropy()).sealedEmbedding
+      try await claim(embeddingOf: TestImages.png(7), in: &$0, owner: "mo-2")
     }
     let found = try await fixture.query(TestImages.png(7)).filter { !$0.file.isEmpty }
     #expect(Set(found.map(\.result.imageID)) == [honest.bytes, other.bytes])
     #expect(fixture.network.audit.alarms.flatMap(\.images) == [liar.bytes])
+    await fixture.stop()
+  }
+
+  @Test func aRegionIsRankedByTheEncoderEvenIfLabelsFavourDescriptors() async throws {
+    // Descriptors tell the two kinds apart. The embeddings are those of unrelated pictures.
+    func picture(_ index: Int) -> [UInt8] {
+      Phantom.pngFile(seed: 9, index: 4 * (index / 2) + 3 * (index % 2), side: 64)
+    }
+    for index in 0..<60 {
+      try await fixture.store(picture(index), labels: ["kind": "k\(index % 2)"], encoder: encoder) {
+        try await claim(embeddingOf: TestImages.png(index / 2), in: &$0, owner: "mo-1")
+      }
+    }
+    func head(_ region: PictureRegion?) async throws -> HeadStatus? {
+      try await fixture.search(picture(70)) { $0.region = region }.summary.head
+    }
+    try await eventually { try await head(nil)?.pictures == 60 }
+    #expect(try await head(nil)?.byDescriptors == true)
+    #expect(try await head(PictureRegion(x: 16, y: 16, width: 32, height: 32)) == nil)
     await fixture.stop()
   }
 

@@ -2,9 +2,10 @@ import Base
 import ImageTestSupport
 import Messages
 import RPC
+import TestScheduling
 import Testing
 
-@Suite struct GetImageTests {
+@Suite(.calls) struct GetImageTests {
   @Test(arguments: TestImages.kinds) func returnsTheOriginal(
     kind: (name: String, bytes: [UInt8])
   ) async throws {

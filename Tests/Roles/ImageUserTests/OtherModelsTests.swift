@@ -5,13 +5,14 @@ import ImageTestSupport
 import Imaging
 import Messages
 import Similarity
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import ImageUser
 
 /// A user whose models differ from those of the owners, with a real master.
-@Suite struct OtherModelsTests {
+@Suite(.calls) struct OtherModelsTests {
   private let fixture: UserFixture
   private let query = TestImages.png(0)
 

@@ -2,12 +2,13 @@ import Base
 import ImageTestSupport
 import Messages
 import RPC
+import TestScheduling
 import Testing
 
 @testable import ImageUser
 
 /// The index follows the masters and reports what is missing.
-@Suite struct PictureIndexTests {
+@Suite(.calls) struct PictureIndexTests {
   private static func found(_ results: [QueryResult]) -> Set<ImageID> {
     Set(results.compactMap { ImageID($0.imageID) })
   }

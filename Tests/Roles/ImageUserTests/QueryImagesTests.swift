@@ -3,9 +3,10 @@ import ImagePipeline
 import ImageTestSupport
 import Messages
 import RPC
+import TestScheduling
 import Testing
 
-@Suite struct QueryImagesTests {
+@Suite(.calls) struct QueryImagesTests {
   private func originals(_ count: Int) -> Set<[UInt8]> {
     Set((0..<count).map { TestImages.png($0) })
   }

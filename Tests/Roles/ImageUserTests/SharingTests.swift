@@ -3,15 +3,17 @@ import Enrollment
 import ImageCipher
 import ImagePipeline
 import ImageTestSupport
+import Keys
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import ImageUser
 
 /// A user among several sites and dishonest owners, with a real master.
-@Suite struct SharingTests {
+@Suite(.calls) struct SharingTests {
   private static let grants = [Grant(collection: "mo-1:research", site: "north")]
   private let network: TestNetwork
 

@@ -4,12 +4,13 @@ import ImagePipeline
 import ImageTestSupport
 import Messages
 import RPC
+import TestScheduling
 import Testing
 
 @testable import ImageUser
 @testable import Imaging
 
-@Suite struct SimilarTests {
+@Suite(.calls) struct SimilarTests {
   @Test func theAnswerJoinsTheStudyAndARetryHasTheSameUIDs() async throws {
     let fixture = try UserFixture()
     let query = try scan(0, patient: 1)

@@ -1,8 +1,10 @@
 import Base
+import DaemonSupport
 import Enrollment
 import ImageEncoder
 import ImagePipeline
 import ImageTestSupport
+import Keys
 import Messages
 import RPC
 import TestSupport

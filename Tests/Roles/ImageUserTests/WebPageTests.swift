@@ -2,6 +2,7 @@ import Base
 import ImageTestSupport
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
@@ -71,7 +72,7 @@ private final class Browser {
 
 private let lastingKey = PeerKey(digest: [1], expiresAtMilliseconds: .max)
 
-@Suite struct WebPageTests {
+@Suite(.calls) struct WebPageTests {
   @Test func onlyReadersOfTheSiteGetAnswersAndOnlyUntilTheyAreRevoked() async throws {
     let browser = try Browser(UserFixture())
     #expect(await browser.ask("/").fields["Cache-Control"] == "no-store")

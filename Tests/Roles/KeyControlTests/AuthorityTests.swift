@@ -1,12 +1,13 @@
 import Base
 import Enrollment
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import KeyControl
 
-@Suite struct AuthorityTests {
+@Suite(.calls) struct AuthorityTests {
   private let identity: Identity
   private let authority: CertificateAuthority
 

@@ -3,11 +3,12 @@ import Federation
 import Glibc
 import Messages
 import Simulator
+import TestScheduling
 import Testing
 
 @testable import KeyControl
 
-@Suite struct CampaignFolderTests {
+@Suite(.calls) struct CampaignFolderTests {
   private typealias Campaign = KeyControl.Campaign
 
   private func folder(_ disk: SimulatedDisk) -> CampaignFolder {

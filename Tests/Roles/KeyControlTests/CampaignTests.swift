@@ -1,11 +1,12 @@
 import Campaigns
 import Federation
 import Messages
+import TestScheduling
 import Testing
 
 @testable import KeyControl
 
-@Suite struct CampaignTests {
+@Suite(.calls) struct CampaignTests {
   @Test func theFirstRoundWaitsForAllNamedMembersOrForAnOfficer() throws {
     let five = try Consortium(named: "abcde")
     try five.accept("abcde", by: "abce")

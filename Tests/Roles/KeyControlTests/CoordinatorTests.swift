@@ -4,12 +4,13 @@ import Messages
 import Monitoring
 import RPC
 import Simulator
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import KeyControl
 
-@Suite struct CoordinatorTests {
+@Suite(.calls) struct CoordinatorTests {
   private let clock = ManualClock()
   private let first = ParameterBytes.encode(Consortium.first)
 

@@ -2,12 +2,13 @@ import Base
 import Enrollment
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import KeyControl
 
-@Suite struct DecisionTests {
+@Suite(.calls) struct DecisionTests {
   private let rules: Rules
 
   init() throws {

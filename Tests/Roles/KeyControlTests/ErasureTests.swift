@@ -2,12 +2,13 @@ import Base
 import Enrollment
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import KeyControl
 
-@Suite struct ErasureTests {
+@Suite(.calls) struct ErasureTests {
   private let rules: Rules
 
   init() throws {

@@ -1,6 +1,7 @@
 import Base
 import DaemonSupport
 import Enrollment
+import Keys
 import Logging
 import Messages
 import RPC
@@ -33,7 +34,7 @@ final class Fixture: Sendable {
     try await configuration.openStore().change { [contents = rules.contents] in $0 = contents }
     running = Locked(
       try await KeyControlDaemon.start(
-        configuration, DaemonContext(logger: log.logger, group: group), clock: clock))
+        configuration, DaemonContext(logger: log.logger, group: group, clock: clock)))
     _ = Teardown { await self.stop() }
   }
 

@@ -1,13 +1,15 @@
 import Base
 import Enrollment
+import Keys
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import KeyControl
 
-@Suite struct GrantTests {
+@Suite(.calls) struct GrantTests {
   private let rules: Rules
   private let officer: Identity
 

@@ -1,14 +1,16 @@
 import Base
 import Enrollment
 import Foundation
+import Keys
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import KeyControl
 
-@Suite(.teardown) struct JoinTests {
+@Suite(.calls, .teardown) struct JoinTests {
   private let fixture: Fixture
   private let folder: TemporaryDirectory
   /// The node that joins as a slave.
@@ -186,8 +188,7 @@ import Testing
     // An unreadable join file is an error. A loop of links is unreadable for root too.
     #expect(symlink("loop", folder.path("loop")) == 0)
     let hidden = folder.path("loop/a.join")
-    let unseen = PrivateFile.Failure.disk(
-      DiskError(operation: .examine, path: hidden, code: ELOOP))
+    let unseen = DiskError(.examine, hidden, code: ELOOP)
     await #expect(throws: EnrollmentError.file(unseen)) { try await load(joinFile: hidden) }
   }
 

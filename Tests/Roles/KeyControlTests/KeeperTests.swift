@@ -1,44 +1,37 @@
 import Base
 import DaemonSupport
 import Enrollment
+import Keys
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import KeyControl
 
 /// Renewals and reloads of a running node's certificate.
-@Suite(.serialized, .teardown, .timeLimit(.minutes(10))) struct KeeperTests {
+@Suite(.calls, .serialized, .teardown) struct KeeperTests {
   private let fixture: Fixture
   private let folder: TemporaryDirectory
   /// The identity with which a master joined five days ago, so that its renewal is due.
   private let joined: NodeIdentity
+  private let clock: ManualClock
+  private let workers: Workers
 
   init() async throws {
     fixture = try await Fixture(Rules(daysAgo: 5, ["mcs-1": .master]))
     folder = try TemporaryDirectory("node")
     try folder.install(fixture.member("mcs-1"))
     joined = try fixture.enrollment(in: folder).load()
+    clock = ManualClock()
+    workers = Workers(clock: clock, logger: fixture.log.logger)
   }
 
-  private func keeper(
-    keyControl: Address? = nil,
-    clock: any Base.Clock = SystemClock(),
-    sleep: @escaping @Sendable (Duration) async throws -> Void = { try await Task.sleep(for: $0) }
-  ) -> CertificateKeeper {
+  private func keeper(keyControl: Address? = nil) -> CertificateKeeper {
     CertificateKeeper(
       joined, from: fixture.enrollment(in: folder, keyControl: keyControl, clock: clock),
-      logger: fixture.log.logger, clock: clock, sleep: sleep, random: { 0 })
-  }
-
-  /// Returns at once and advances the clock instead of waiting.
-  private func sleeping(_ clock: ManualClock) -> @Sendable (Duration) async throws -> Void {
-    { duration in
-      try Task.checkCancellation()
-      clock.advance(seconds: UInt64(duration.components.seconds) + 1)
-      await Task.yield()
-    }
+      workers: workers, random: { 0 })
   }
 
   /// Starts a server on the node whose status call waits for the gate.
@@ -81,7 +74,7 @@ import Testing
 
     keeper.start()
     await eventually { fixture.log.contains("notice certificate renewed") }
-    keeper.stop()
+    await workers.stop()
     let renewed = keeper.identity
     #expect(renewed.credentials.certificatePEM != joined.credentials.certificatePEM)
     #expect(renewed.credentials.privateKeyPEM == joined.credentials.privateKeyPEM)
@@ -111,7 +104,7 @@ import Testing
     let keeper = keeper()
     keeper.start()
     await eventually { fixture.log.contains("not now") }
-    keeper.stop()
+    await workers.stop()
     #expect(keeper.identity.credentials.certificatePEM == joined.credentials.certificatePEM)
     #expect(
       try folder.read("state/identity/certificate.pem")
@@ -119,16 +112,15 @@ import Testing
   }
 
   @Test func aFailedRenewalIsRetried() async throws {
-    let clock = ManualClock()
-    let keeper = keeper(keyControl: Fixture.nowhere, clock: clock, sleep: sleeping(clock))
+    let keeper = keeper(keyControl: Fixture.nowhere)
     keeper.start()
     let failed = { @Sendable in
       fixture.log.lines.filter {
         $0.hasPrefix("warning certificate renewal failed; it will be retried")
       }
     }
-    await eventually { failed().count >= 3 }
-    keeper.stop()
+    await clock.advance(workers) { failed().count >= 3 }
+    await workers.stop()
     #expect(failed()[0].contains("retry_seconds=12 "))
     #expect(failed()[2].contains("retry_seconds=48 "))
     #expect(keeper.identity.credentials.certificatePEM == joined.credentials.certificatePEM)
@@ -151,9 +143,8 @@ import Testing
     try await ask(serve(keeper))
 
     // The certificate has expired by this node's clock.
-    let late = ManualClock()
-    late.advance(seconds: 400 * 86_400)
-    let lateKeeper = self.keeper(clock: late)
+    clock.advance(seconds: 400 * 86_400)
+    let lateKeeper = self.keeper()
     do {
       try lateKeeper.reload()
       Issue.record("an expired certificate was taken")

@@ -1,14 +1,16 @@
 import Base
 import Enrollment
 import Foundation
+import Keys
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import KeyControl
 
-@Suite struct KeyServiceTests {
+@Suite(.calls) struct KeyServiceTests {
   private let options = CallOptions(timeout: .seconds(280))
 
   /// Rotates a key after a master has confirmed the key store.
@@ -50,7 +52,7 @@ import Testing
       #expect(error?.code == .permissionDenied, "\(role)")
     }
     let stranger = try fixture.stranger()
-    let request = FetchKeysRequest(recipientKey: try KeyDelivery.Recipient().publicKey)
+    let request = FetchKeysRequest(recipientKey: KeyDelivery.Recipient().publicKey)
     let error = await failure {
       try await stranger.unary(KeyControlMethods.fetchKeys, request, options)
     }
@@ -61,7 +63,7 @@ import Testing
   @Test func onlyTheReceiverCanOpenDeliveredKeys() async throws {
     let fixture = try await Fixture()
     let channel = try fixture.channel(.imageUser, "mu-1")
-    let recipient = try KeyDelivery.Recipient()
+    let recipient = KeyDelivery.Recipient()
     var request = FetchKeysRequest(recipientKey: recipient.publicKey)
     let reply = try await channel.unary(KeyControlMethods.fetchKeys, request, options)
     let sealed = try #require(reply.keys)
@@ -254,7 +256,7 @@ import Testing
     let credentials = Credentials(
       certificatePEM: leaf.pem, privateKeyPEM: key.pem, authorityPEM: authority.certificate.pem)
     let channel = fixture.channel(try TLSContext.client(credentials))
-    let request = FetchKeysRequest(recipientKey: try KeyDelivery.Recipient().publicKey)
+    let request = FetchKeysRequest(recipientKey: KeyDelivery.Recipient().publicKey)
     let error = await failure {
       try await channel.unary(KeyControlMethods.fetchKeys, request, options)
     }
@@ -284,7 +286,7 @@ import Testing
     await fixture.stop()
   }
 
-  @Test(.timeLimit(.minutes(5))) func anotherClustersCertificateIsRefused() async throws {
+  @Test func anotherClustersCertificateIsRefused() async throws {
     // Use one authority for two clusters, so that only the cluster's name differs.
     let fixture = try await Fixture()
     func fetch(_ cluster: String, _ timeout: Duration) async throws -> KeyRing {

@@ -2,7 +2,9 @@ import Base
 import DaemonSupport
 import Enrollment
 import Foundation
+import Keys
 import Messages
+import TestScheduling
 import TestSupport
 import Testing
 
@@ -16,7 +18,7 @@ private struct GoldenEntropy: Entropy {
   }
 }
 
-@Suite struct KeyStoreTests {
+@Suite(.calls) struct KeyStoreTests {
   private let sealKey = SealKey(secret: SecretBytes([UInt8](0..<32)), neededShares: 3)
 
   private func golden() throws -> [UInt8] {

@@ -2,12 +2,13 @@ import Base
 import Enrollment
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import KeyControl
 
-@Suite(.teardown, .timeLimit(.minutes(10))) struct LoginTests {
+@Suite(.calls, .teardown) struct LoginTests {
   @Test func aKeyWithAPassphraseWorksFromLoginToLogoutOrExpiry() async throws {
     let (fixture, folder) = (try await Fixture(), try TemporaryDirectory())
     let (passphrase, clock) = (SecretBytes(Array("correct horse".utf8)), ManualClock())

@@ -2,6 +2,7 @@ import Base
 import Enrollment
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
@@ -10,7 +11,7 @@ import Testing
 
 private struct IdleService: NodeService {}
 
-@Suite(.timeLimit(.minutes(10))) struct NodeTests {
+@Suite(.calls) struct NodeTests {
   /// Machines start in any order.
   @Test func aNewNodeWaitsForTheKeyControlEntity() async throws {
     let fixture = try await Fixture()

@@ -3,13 +3,14 @@ import DaemonSupport
 import Enrollment
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import KeyControl
 
 /// An older copy of the key store is restored after keys were rotated.
-@Suite(.teardown) struct OldKeyStoreTests {
+@Suite(.calls, .teardown) struct OldKeyStoreTests {
   private let fixture: Fixture
   private let before: [UInt8]
 

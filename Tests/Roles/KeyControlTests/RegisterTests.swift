@@ -2,12 +2,13 @@ import Base
 import Enrollment
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import KeyControl
 
-@Suite struct RegisterTests {
+@Suite(.calls) struct RegisterTests {
   private let rules: Rules
 
   init() throws { rules = try Rules(["eva": .officer, "scs-1": .slave]) }

@@ -1,15 +1,17 @@
 import Base
 import Campaigns
 import Enrollment
+import Keys
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import KeyControl
 
 /// The file of model n is the byte n.
-@Suite(.teardown, .timeLimit(.minutes(10))) struct RegistryTests {
+@Suite(.calls, .teardown) struct RegistryTests {
   private let rules: Rules
 
   init() throws {

@@ -1,12 +1,13 @@
 import Base
 import DaemonSupport
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import KeyControl
 
-@Suite(.timeLimit(.minutes(10))) struct SealShareTests {
+@Suite(.calls) struct SealShareTests {
   private let folder: TemporaryDirectory
   private let configuration: KeyControlConfiguration
 

@@ -1,13 +1,15 @@
 import Base
 import Enrollment
+import Keys
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import KeyControl
 
-@Suite(.teardown, .timeLimit(.minutes(10))) struct SuccessionTests {
+@Suite(.calls, .teardown) struct SuccessionTests {
   /// A step is two days, because a node has 56 hours to renew. The person works every 30th step.
   @Test func twentyFiveYearsOfRenewalsOutlastTwoSuccessionsOfTheAuthority() async throws {
     let rules = try Rules()

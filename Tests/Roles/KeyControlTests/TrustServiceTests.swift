@@ -1,14 +1,16 @@
 import Base
 import Enrollment
+import Keys
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import KeyControl
 
 /// Officers and daemons call a running key control entity.
-@Suite(.teardown, .timeLimit(.minutes(10))) struct TrustServiceTests {
+@Suite(.calls, .teardown) struct TrustServiceTests {
   private let fixture: Fixture
   private let eva: Channel
 

@@ -1,7 +1,9 @@
 import Base
 import Enrollment
+import Keys
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
@@ -116,7 +118,7 @@ struct ChangingState {
   }
 }
 
-@Suite(.timeLimit(.minutes(2))) struct ChangeTests {
+@Suite(.calls) struct ChangeTests {
   @Test func aReaderReceivesEachChangeOnce() async throws {
     var changing = try ChangingState()
     var reader = ChangeReader()
@@ -152,7 +154,7 @@ struct ChangingState {
   /// An owner's daemon may repeat a deletion after another daemon has stored the image again.
   @Test func aRepeatedDeletionChangesNothing() async throws {
     var changing = try ChangingState()
-    await changing.state.fillIndex()
+    try await changing.state.fillIndex()
     try await changing.store(1)
     try await changing.delete(1, request: 1)
     try await changing.store(1)
@@ -340,7 +342,7 @@ struct ChangingState {
   }
 }
 
-@Suite struct ChangeMessageTests {
+@Suite(.calls) struct ChangeMessageTests {
   /// One entry of the log can re-code a thousand images.
   @Test func aLargePageIsSplitAndOnlyItsLastPartAdvancesTheReader() {
     let record = ImageRecord(sealedTags: [UInt8](repeating: 1, count: 64 << 10))

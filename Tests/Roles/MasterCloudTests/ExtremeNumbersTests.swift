@@ -2,6 +2,7 @@ import Base
 import Glibc
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
@@ -9,7 +10,7 @@ import Testing
 
 /// Members send requests with extreme values. Masters and slaves must answer them, keep working,
 /// and be able to restart.
-@Suite(.timeLimit(.minutes(5))) struct ExtremeNumbersTests {
+@Suite(.calls) struct ExtremeNumbersTests {
   /// The number of variants of each request. SFMEDIR_LONG_TESTS runs them all.
   private static let limit =
     getenv("SFMEDIR_LONG_TESTS") == nil ? 60 : Int.max
@@ -120,7 +121,7 @@ import Testing
       await channel.storm(SlaveCloudMethods.keepMark, like: request, limit: Self.limit)
     }
     let person = try harness.channel(.operator, "alice")
-    await harness.master.pollSlaves()
+    try await harness.master.poller.poll()
     _ = await rpcError {
       try await person.unary(
         MasterCloudMethods.acceptState, Empty(), CallOptions(timeout: .seconds(30)))

@@ -1,26 +1,28 @@
 import Base
 import Enrollment
+import Keys
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import MasterCloud
 
-@Suite(.teardown, .timeLimit(.minutes(10))) struct GrantAndKeyTests {
+@Suite(.calls, .teardown) struct GrantAndKeyTests {
   private let harness: MasterHarness
   private let delivered = Locked(KeyRing.master())
 
   init() async throws {
     let keys = KeySource(.master()) { [delivered] _ in delivered.withLock { $0 } }
     harness = try await MasterHarness(slaves: 3, keys: keys, background: false) { $0.undoDays = 14 }
-    await harness.master.state.fillIndex()
+    try await harness.master.state.fillIndex()
   }
 
   private func publish(_ ring: KeyRing) async throws {
     delivered.withLock { $0 = ring }
     try await harness.keys.refresh()
-    try await harness.master.storeInventory()
+    try await harness.master.upkeep.storeInventory()
   }
 
   private func reseal(_ request: ResealImageRequest) async -> Reason? {
@@ -81,7 +83,7 @@ import Testing
     #expect(try await harness.owner.delete(images[1].removal))
     try await publish(.master(thresholds: 1...2, closed: [.threshold]))
     #expect(await usage() == [2])
-    try await harness.master.rewrapThresholds()
+    try await harness.master.upkeep.rewrapThresholds()
     #expect(await usage() == [0])
     let again = try await harness.restart(keys: .unchanging(.master(thresholds: 2...2))) {
       $0.undoDays = 14

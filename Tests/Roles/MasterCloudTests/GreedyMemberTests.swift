@@ -2,13 +2,14 @@ import Base
 import Messages
 import RPC
 import Shadows
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import MasterCloud
 
 /// One member takes all resources it can get, or never answers, while others work.
-@Suite(.teardown, .timeLimit(.minutes(5))) struct GreedyMemberTests {
+@Suite(.calls, .teardown) struct GreedyMemberTests {
   @Test func otherOwnersStoreImagesInTime() async throws {
     let harness = try await MasterHarness { $0.maximumUploadBytesInMemory = 64 << 20 }
     let greedy = try (0..<40).map { _ in try harness.channel(.imageOwner, "mo-greedy") }

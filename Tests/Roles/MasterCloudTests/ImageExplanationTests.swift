@@ -70,7 +70,7 @@ extension RepairTests {
     for away in 0...2 {
       if away > 0 {
         await harness.slaves[away - 1].kill()
-        await harness.master.pollSlaves()
+        try await harness.master.poller.poll()
       }
       reply = try await Self.explain(image, on: harness)
       #expect(reply.good == 5 - away && reply.missing == 0)
@@ -87,37 +87,18 @@ extension RepairTests {
     }
   }
 
-  /// The system clock with an event right before its second reading.
-  private final class EventfulClock: Base.Clock {
-    private let state = Locked((readings: 0, event: { @Sendable () -> Void in }))
-
-    func expect(_ event: @escaping @Sendable () -> Void) { state.withLock { $0 = (0, event) } }
-
-    func monotonicNanoseconds() -> UInt64 {
-      let event = state.withLock { state in
-        state.readings += 1
-        return state.readings == 2 ? state.event : nil
-      }
-      event?()
-      return SystemClock().monotonicNanoseconds()
-    }
-
-    func wallMilliseconds() -> UInt64 { SystemClock().wallMilliseconds() }
-  }
-
   /// Every check of the slaves' health reads the clock. If the reply used two checks, a slave would
   /// become silent between them here.
   @Test func theExplanationUsesOneCheckOfTheSlaves() async throws {
     let authority = try TestAuthority()
     let refusing = try Self.refusing(2, authority)
-    let clock = EventfulClock()
     let harness = try await MasterHarness(
       slaves: 2, extra: refusing, sharing: Sharing(threshold: 2, shadowCount: 4),
-      authority: authority, background: false, clock: clock,
+      authority: authority, background: false,
       change: { $0.repair.repairAfter = .seconds(3600) })
     let image = try #require(try await Self.put(1, on: harness).first)
     let slaves = harness.master.slaves
-    clock.expect { [weak slaves] in
+    harness.clock.before(reading: 2) { [weak slaves] in
       slaves?.reportFailure(of: "scs-r1", RPCError(.unavailable, "no answer"))
     }
     let reply = try await Self.explain(image, on: harness, verify: true)

@@ -2,13 +2,14 @@ import Messages
 import RPC
 import Raft
 import SQLite
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import MasterCloud
 
-/// `make check-versions` runs two real versions together.
-@Suite(.teardown, .timeLimit(.minutes(5))) struct LevelTests {
+/// `make check WHAT=versions` runs two real versions together.
+@Suite(.calls, .teardown) struct LevelTests {
   @Test func anOlderVersionStartsUntilTheLevelIsRaised() async throws {
     var harness = try await MasterHarness(slaves: 3, change: { $0.highestLevel = 2 })
     let image = try await harness.store(TestImage(seed: 1, bytes: 100))

@@ -1,5 +1,6 @@
 import Base
 import Enrollment
+import Keys
 import Logging
 import Messages
 import RPC
@@ -76,7 +77,7 @@ final class TestSlave: Sendable {
     configuration.verifiesAtOpen = verifying
     let service = try SlaveService(
       node: node, directory: directory.path("segments"), disk: disk, configuration: configuration,
-      maintenance: maintenance, logger: logger)
+      maintenance: maintenance, workers: Workers(logger: logger))
     var router = Router()
     service.register(on: &router)
     return (service, router)
@@ -155,6 +156,7 @@ final class MasterHarness: Sendable {
   let keys: KeySource
   let configuration: MasterConfiguration
   let master: MasterService
+  let clock: ManualClock
   let server: Server
   /// Connects a node with this role and name to the master.
   let channel: @Sendable (Role, String) throws -> Channel
@@ -168,7 +170,7 @@ final class MasterHarness: Sendable {
     slaves count: Int = 5, extra: [SlowSlave] = [], sharing: Sharing? = nil,
     authority: TestAuthority? = nil, directory: TemporaryDirectory? = nil,
     reusing slaves: [TestSlave]? = nil, keys: KeySource? = nil, scheme: String = "bai",
-    background: Bool = true, clock: any Base.Clock = SystemClock(), log: CapturedLog? = nil,
+    background: Bool = true, clock: ManualClock = ManualClock(), log: CapturedLog? = nil,
     change: (inout MasterConfiguration) -> Void = { _ in }
   ) async throws {
     let logger = log?.logger ?? MasterServiceTests.quietLogger
@@ -196,7 +198,8 @@ final class MasterHarness: Sendable {
       configuration: configuration, keys: self.keys,
       dialer: TestServers.network.dialer(
         as: authority.identity(.master, "mcs-1"), group: group, logger: logger),
-      clock: clock, logger: logger)
+      workers: Workers(clock: clock, logger: logger))
+    self.clock = clock
     self.master = master
     var router = Router()
     master.register(on: &router)
@@ -216,17 +219,22 @@ final class MasterHarness: Sendable {
       await master.stop()
       withExtendedLifetime(directory) {}
     }
-    // Background tasks depend on time. Tests of repair run the steps themselves.
+    // Tests of repair run the steps themselves.
     if background {
       await master.start()
     } else {
       await master.startLog()
       // On a busy machine a slave may miss the first poll.
       for _ in 0..<4 {
-        await master.pollSlaves()
+        try await master.poller.poll()
         if self.slaves.allSatisfy({ master.slaves.isReachable($0.node) }) { break }
       }
     }
+  }
+
+  /// Lets the master's workers run until the condition is true.
+  func work(until condition: () async throws -> Bool) async rethrows {
+    try await clock.advance(master.workers, until: condition)
   }
 
   func stopAll() async {
@@ -256,14 +264,14 @@ final class MasterHarness: Sendable {
   }
 
   /// Inspects all slaves and runs one round of repair.
-  func repairRound() async {
+  func repairRound() async throws {
     let slaves = master.slaves
     await withTaskGroup(of: Void.self) { group in
       for slave in slaves.slaves.keys where slaves.isReachable(slave) {
         group.addTask { [master] in await master.repair.inspect(slave) }
       }
     }
-    await master.repair.round(isForced: true)
+    try await master.repair.round(isForced: true)
   }
 
   /// Whether placement would use this slave.

@@ -2,12 +2,13 @@ import Base
 import Messages
 import RPC
 import SQLite
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import MasterCloud
 
-@Suite(.teardown, .timeLimit(.minutes(5))) struct MasterPurgeTests {
+@Suite(.calls, .teardown) struct MasterPurgeTests {
   @Test func aSingleMasterPurgesADeletedRecordDuringUploads() async throws {
     let harness = try await MasterHarness(slaves: 3, background: false)
     let gone = try await harness.store(TestImage(seed: 1, bytes: 100)).record
@@ -29,8 +30,10 @@ import Testing
     let harness = try await MasterHarness(slaves: 3, background: false)
     try harness.directory.write("recovery.old/state.sqlite", [1])
     #expect(
-      try await harness.master.purge(through: 0).map { $0.contains("recovery.old") } == [true])
-    try harness.directory.write(MasterService.backupFile, [1])
+      try await harness.master.purge(through: 0).map { $0.contains("recovery.old") } == [
+        true
+      ])
+    try harness.directory.write(StateBackup.backupFile, [1])
     #expect(await rpcError { try await harness.master.purge(through: 0) }?.reason == .notPurged)
   }
 

@@ -1,15 +1,17 @@
 import Base
 import Enrollment
+import Keys
 import Logging
 import Messages
 import RPC
 import Shadows
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import MasterCloud
 
-@Suite(.teardown, .timeLimit(.minutes(3))) struct MasterServiceTests {
+@Suite(.calls, .teardown) struct MasterServiceTests {
   @Test func aStoredImageIsReturnedUnchanged() async throws {
     let harness = try await MasterHarness()
     for (seed, bytes) in [(1, 16), (2, 511), (3, 512), (4, 70_000), (5, 1_500_000)] {
@@ -50,7 +52,7 @@ import Testing
     #expect(try await image.put(on: harness.owner).existed)
     #expect(try await harness.status().images == 1)
     // The shadows of the losing uploads are deleted.
-    try await eventually {
+    try await harness.work {
       try await harness.shadowsOnSlaves() == harness.status().shadows
     }
   }
@@ -186,7 +188,7 @@ import Testing
     let missing = await rpcError { try await fetch(image.record.imageID, on: harness.user) }
     #expect(missing?.code == .notFound)
     #expect(try await Self.search(0xbeef, 5, on: harness.user).isEmpty)
-    try await eventually { try await harness.shadowsOnSlaves() == 0 }
+    try await harness.work { try await harness.shadowsOnSlaves() == 0 }
     // The same image can be stored again.
     #expect(try await !image.put(on: harness.owner).existed)
     #expect(try await harness.returns(image))

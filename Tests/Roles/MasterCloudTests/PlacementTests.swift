@@ -2,13 +2,14 @@ import Base
 import Messages
 import RPC
 import Shadows
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import MasterCloud
 
 /// The placement rules, tested on values without a cluster.
-@Suite struct PlacementTests {
+@Suite(.calls) struct PlacementTests {
   private static func policy(
     surviving level: FailureDomain = .host, sharing: Sharing? = nil
   ) -> PlacementPolicy {

@@ -17,15 +17,15 @@ extension RepairTests {
     var cluster = RandomCluster(harness, entropy)
     for step in 0..<40 {
       try await cluster.performRandomEvent(step: step)
-      await harness.master.pollSlaves()
-      await harness.repairRound()
+      try await harness.master.poller.poll()
+      try await harness.repairRound()
       if entropy.uniform(below: 2) == 0 { try await harness.master.sweeper.sweep() }
       try await cluster.expectReadableImages(step: step)
     }
     try await cluster.restoreSlaves()
-    await harness.master.pollSlaves()
+    try await harness.master.poller.poll()
     for _ in 0..<2 {
-      await harness.repairRound()
+      try await harness.repairRound()
       try await harness.master.sweeper.sweep()
     }
     try await Self.expectWhole(cluster.images, on: harness, shadows: 4)

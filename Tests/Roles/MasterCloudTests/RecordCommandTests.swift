@@ -1,21 +1,23 @@
 import Base
 import Enrollment
+import Keys
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import MasterCloud
 
 /// The log commands that change stored records.
-@Suite(.timeLimit(.minutes(10))) struct RecordCommandTests {
+@Suite(.calls) struct RecordCommandTests {
   private static let keys = [KeyName.index, .threshold, .image(CollectionName(owner: "mo-1"))]
   private static let withholding = SetWithheld(owner: "mo-1", patientToken: [7], withheld: true)
   private let state: ClusterState
 
   init() async throws {
     state = try ClusterState(path: ":memory:")
-    await state.fillIndex()
+    try await state.fillIndex()
   }
 
   @discardableResult private func apply(_ command: LogCommand.Command?) async throws -> LogOutcome {
@@ -54,7 +56,7 @@ import Testing
     try await apply(begin(record))
     let names = [[7], [9], record.imageID, [8]]
     func ask(as owner: String = "mo-1") async throws -> CheckExcludedReply {
-      try await state.read { try $0.exclusions(among: names, of: owner) }
+      try await state.read { try $0.records.exclusions(among: names, of: owner) }
     }
     let first = try await ask()
     #expect(!first.excluded.contains(true))
@@ -92,20 +94,26 @@ import Testing
   /// Compares all counters and the search index with the records. Returns the closed keys' usage.
   private func checkCounts() async throws -> [UInt64] {
     let ids = try await state.imageIDs(after: [], limit: 100)
-    let rows = try await state.read { machine in try ids.compactMap { try machine.row($0) } }
-    let usage = try await state.read { try $0.usage(of: Self.keys.map { KnownKey(KeyID($0, 1)) }) }
+    let rows = try await state.read { machine in
+      try ids.compactMap { try machine.imageTable.row($0) }
+    }
+    let usage = try await state.read {
+      try $0.keyTable.usage(of: Self.keys.map { KnownKey(KeyID($0, 1)) })
+    }
     for entry in usage {
       let key = try #require(entry.key).id
       #expect(Int(entry.records) == rows.count { $0.keys.contains(key) })
     }
     let visible = rows.map(\.record).filter { !$0.isRemoved }
-    let collections = try await state.read { try $0.imageCounts() }.filter { $0.value > 0 }
+    let collections = try await state.read { try $0.imageTable.imageCounts() }.filter {
+      $0.value > 0
+    }
     #expect(
       collections
         == Dictionary(grouping: visible, by: \.collectionName).mapValues { UInt64($0.count) })
     #expect(try await state.counts().removedImages == UInt64(rows.count - visible.count))
     let own = visible.filter { $0.owner == "mo-1" }.map(\.coding).filter { $0 != Coding() }
-    let codings = try await state.read { try $0.codings(of: "mo-1") }
+    let codings = try await state.read { try $0.imageTable.codings(of: "mo-1") }
     #expect(codings.count == Set(own.map { $0.encoded() }).count)
     for entry in codings { #expect(Int(entry.images) == own.count { $0 == entry.coding }) }
     let codes = [MaskedCode(test: 0), MaskedCode(test: 0, keyVersion: 2)]
@@ -135,7 +143,7 @@ import Testing
       images.append(
         .init(imageID: record.imageID, previousDigest: record.revision, pictures: record.pictures))
     }
-    let mark = try await state.read { try $0.lastChange() }
+    let mark = try await state.read { try $0.changeLog.lastChange() }
     for start in [0, 20, 40] {
       try await apply(.setCodes(SetCodes(owner: "mo-1", images: Array(images[start..<start + 20]))))
     }

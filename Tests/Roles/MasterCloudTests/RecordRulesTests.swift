@@ -1,12 +1,14 @@
 import Base
 import Enrollment
+import Keys
 import Messages
 import RPC
+import TestScheduling
 import Testing
 
 @testable import MasterCloud
 
-@Suite struct RecordRulesTests {
+@Suite(.calls) struct RecordRulesTests {
   private let fingerprint = KeyRing.fingerprint(of: SecretBytes([UInt8](repeating: 3, count: 32)))
 
   /// Checks a record on a master that knows only version 2 of the image key.

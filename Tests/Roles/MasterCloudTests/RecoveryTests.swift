@@ -4,8 +4,8 @@ import Foundation
 import Messages
 import RPC
 import Raft
-import Replication
 import Shadows
+import TestScheduling
 import TestSupport
 import Testing
 
@@ -19,7 +19,7 @@ private let moves = [
 ]
 
 /// The recovery of a cluster from what one master has.
-@Suite(.timeLimit(.minutes(2))) struct RecoveryTests {
+@Suite(.calls) struct RecoveryTests {
   private static let members = [Member(id: "mcs-1", role: .data)]
 
   private static func start(_ harness: MasterHarness) async throws -> MasterHarness {
@@ -199,7 +199,7 @@ private let moves = [
     _ = try await harness.master.slaves.channel(to: old.slave).unary(
       SlaveCloudMethods.deleteShadows, DeleteShadowsRequest(names: [old.name]), options)
 
-    await harness.repairRound()
+    try await harness.repairRound()
     let place = try #require(
       try await state.image(images[0].record.imageID)?.placements.first { $0.index == old.index })
     #expect(place.slave == free)

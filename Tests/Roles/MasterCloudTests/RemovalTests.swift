@@ -1,14 +1,16 @@
 import Base
 import Enrollment
+import Keys
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import MasterCloud
 
 /// Removal, restoration and erasure.
-@Suite(.teardown, .timeLimit(.minutes(10))) struct RemovalTests {
+@Suite(.calls, .teardown) struct RemovalTests {
   private let harness: MasterHarness
   private let image = TestImage(1)
   private let everywhere = ReadPath.allCases
@@ -17,7 +19,7 @@ import Testing
     harness = try await MasterHarness(
       slaves: 3, keys: .unchanging(.master(versions: 2)), background: false
     ) { $0.undoDays = 14 }
-    await harness.master.state.fillIndex()
+    try await harness.master.state.fillIndex()
     _ = try await harness.store(image)
   }
 
@@ -31,7 +33,7 @@ import Testing
   /// Works on the order from its beginning, as a new leader does.
   private func carryOut(_ order: ErasureOrder) async throws -> ErasureOutcome? {
     for announced in [nil, order] { _ = await harness.master.leaderReport(erasure: announced) }
-    try await harness.master.carryOutOrder()
+    try await harness.master.upkeep.carryOutOrder()
     return await harness.master.leaderReport(erasure: order)?.erasure
   }
 
@@ -43,8 +45,8 @@ import Testing
     let record = copy.record
     let reasons = try await harness.master.state.read {
       [
-        try $0.instanceRefusal(of: record, replacing: [])?.reason,
-        try $0.instanceRefusal(of: record, replacing: record.imageID)?.reason,
+        try $0.tokenTable.instanceRefusal(of: record, replacing: [])?.reason,
+        try $0.tokenTable.instanceRefusal(of: record, replacing: record.imageID)?.reason,
       ]
     }
     #expect(reasons == [.instanceErased, nil])
@@ -74,9 +76,9 @@ import Testing
     try await harness.owner.ask(
       MasterCloudMethods.resealImage, image.resealing { $0.removedAtMilliseconds = 1 })
     let end = removed.removedAtMilliseconds + 14 * 86_400_000
-    try await harness.master.eraseExpired(at: end - 1)
+    try await harness.master.upkeep.eraseExpired(at: end - 1)
     #expect(try await harness.master.state.counts().removedImages == 1)
-    try await harness.master.eraseExpired(at: end)
+    try await harness.master.upkeep.eraseExpired(at: end)
     #expect(try await !harness.owner.ask(MasterCloudMethods.restoreImage, image.removal).existed)
     #expect(try await harness.master.state.counts().pendingDeletions == 3)
     #expect(try await harness.returns(kept))

@@ -15,7 +15,7 @@ extension RepairTests {
     let images = try await Self.put(12, on: harness)
     try #require(try await harness.master.state.shadowCount(on: "scs-1") > 4)
     await harness.slaves[0].kill()
-    await harness.master.pollSlaves()
+    try await harness.master.poller.poll()
     try FileManager.default.removeItem(atPath: harness.slaves[0].directory.path("segments"))
     try await Self.restart(harness.slaves[0], on: harness)
     let bad = BadShadows(maximumNames: 3)
@@ -25,7 +25,7 @@ extension RepairTests {
     #expect(bad.count(on: "scs-1") == 3)
     for name in bad.names(on: "scs-1") { bad.remove(name, on: "scs-1") }
     #expect(try await !audit.run("scs-1").isWhole)
-    await harness.repairRound()
+    try await harness.repairRound()
     try await Self.expectWhole(images, on: harness, shadows: 3)
   }
 
@@ -84,7 +84,7 @@ extension RepairTests {
     } else {
       await #expect(throws: RPCError.self) { try await audit.run("scs-1") }
     }
-    await harness.repairRound()
+    try await harness.repairRound()
     _ = try await harness.status()
     await server.shutdown(graceMilliseconds: 0)
   }
@@ -166,7 +166,7 @@ extension RepairTests {
           sharing: Sharing(threshold: 2, shadowCount: 4), background: false,
           change: Self.repairAtOnce)
         try await next.master.sweeper.sweep()
-        await next.repairRound()
+        try await next.repairRound()
         try await next.master.sweeper.sweep()
         try await Self.expectWhole([image], on: next, shadows: 4)
         // No slave has a surplus shadow.

@@ -4,6 +4,7 @@ import Messages
 import RPC
 import Shadows
 import SlaveCloud
+import TestScheduling
 import TestSupport
 import Testing
 
@@ -11,7 +12,7 @@ import Testing
 
 /// Repair, draining and the return of slaves. The tests run each step themselves, so nothing
 /// depends on time.
-@Suite(.teardown, .timeLimit(.minutes(5))) struct RepairTests {
+@Suite(.calls, .teardown) struct RepairTests {
   static let repairAtOnce: @Sendable (inout MasterConfiguration) -> Void = {
     $0.repair.repairAfter = .zero
     $0.repair.bytesPerSecond = 0
@@ -64,7 +65,7 @@ import Testing
   ) async throws {
     try slave.restart(verifying: verifying)
     repeat {
-      await harness.master.pollSlaves()
+      try await harness.master.poller.poll()
       await Task.yield()
     } while !harness.master.slaves.isReachable(slave.node)
   }
@@ -112,10 +113,10 @@ import Testing
     let images = try await Self.put(12, on: harness)
     let before = try await harness.master.state.shadowCount(on: "scs-1")
     await harness.slaves[0].kill()
-    await harness.master.pollSlaves()
+    try await harness.master.poller.poll()
     #expect(try await Self.endangered(on: harness).count == before)
     #expect(try await Self.explain(images[0], on: harness).shadows.count == 4)
-    await harness.repairRound()
+    try await harness.repairRound()
     try await Self.expectWhole(images, on: harness, shadows: 4)
     #expect(try await harness.master.state.shadowCount(on: "scs-1") == 0)
     #expect(try await Self.endangered(on: harness).isEmpty)
@@ -124,11 +125,11 @@ import Testing
     #expect(progress.pendingShadows == 0)
     #expect(progress.doneShadows == UInt64(before))
     // A second round finds nothing to do.
-    await harness.repairRound()
+    try await harness.repairRound()
     #expect(harness.master.repair.progress.status.rebuiltShadows == UInt64(before))
     // The images survive as many losses as before.
     for slave in harness.slaves[1...2] { await slave.kill() }
-    await harness.master.pollSlaves()
+    try await harness.master.poller.poll()
     for image in images { #expect(try await harness.returns(image)) }
   }
 
@@ -137,15 +138,15 @@ import Testing
     { $0.repair.repairAfter = .seconds(3600) }
     let images = try await Self.put(4, on: harness)
     await harness.slaves[0].kill()
-    await harness.master.pollSlaves()
-    await harness.repairRound()
+    try await harness.master.poller.poll()
+    try await harness.repairRound()
     #expect(harness.master.repair.progress.status.rebuiltShadows == 0)
     let endangered = try await Self.endangered(on: harness)
     #expect(endangered.count == (try await harness.master.state.shadowCount(on: "scs-1")))
     #expect(endangered.allSatisfy { $0.good == 2 && $0.shadows == 3 && $0.lossesSurvived == 0 })
     // An operator may declare the slave lost earlier.
     try await Self.set("scs-1", .lost, on: harness)
-    await harness.repairRound()
+    try await harness.repairRound()
     try await Self.expectWhole(images, on: harness, shadows: 3)
   }
 
@@ -154,7 +155,7 @@ import Testing
       slaves: 8, sharing: Sharing(threshold: 2, shadowCount: 4))
     let images = try await Self.put(30, on: harness)
     for slave in harness.slaves[0...1] { await slave.kill() }
-    await harness.master.pollSlaves()
+    try await harness.master.poller.poll()
     let findings = try await harness.master.survey.run()
     var expected: [ImageID: Int] = [:]
     for image in images {
@@ -174,8 +175,8 @@ import Testing
     let harness = try await Self.harness(slaves: 3, sharing: Sharing(threshold: 2, shadowCount: 3))
     let images = try await Self.put(7, on: harness)
     for slave in harness.slaves[0...1] { await slave.kill() }
-    await harness.master.pollSlaves()
-    await harness.repairRound()
+    try await harness.master.poller.poll()
+    try await harness.repairRound()
     let lost = try await Self.endangered(on: harness, lostOnly: true)
     #expect(Set(lost.map(\.imageID)) == Set(images.map(\.record.imageID)))
     #expect(lost.allSatisfy { $0.missing == 1 && $0.lossesSurvived == 0 })
@@ -187,7 +188,7 @@ import Testing
     #expect(explained.plan.contains("nothing can be done"))
     // One slave returns: all images can be read, and one shadow of each still waits for a slave.
     try await Self.restart(harness.slaves[1], on: harness)
-    await harness.repairRound()
+    try await harness.repairRound()
     progress = harness.master.repair.progress.status
     #expect(progress.lostImages == 0)
     #expect(progress.waitingShadows == 7)
@@ -220,7 +221,7 @@ import Testing
     let status = try await harness.status()
     #expect(status.slaves[0].badShadows == UInt64(held))
     #expect(status.slaves[0].corruptShadows == UInt64(held))
-    await harness.repairRound()
+    try await harness.repairRound()
     try await Self.expectWhole(images, on: harness, shadows: 3)
     #expect(harness.master.bad.all.isEmpty)
   }
@@ -234,11 +235,11 @@ import Testing
     try damageSegments(in: slave.directory.path("segments"), from: 200, every: 1000)
     try await Self.restart(slave, verifying: true, on: harness)
     // No client reads these images. The slave's own report or the audit finds the damage.
-    await harness.repairRound()
+    try await harness.repairRound()
     #expect(harness.master.repair.progress.status.rebuiltShadows == UInt64(held))
     try await Self.expectWhole(images, on: harness, shadows: 3)
     try await harness.master.sweeper.sweep()
-    await harness.master.pollSlaves()
+    try await harness.master.poller.poll()
     #expect(harness.master.slaves.ownBadShadows(of: "scs-1") == 0)
   }
 
@@ -248,13 +249,13 @@ import Testing
     let slave = harness.slaves[0]
     let held = try await harness.master.state.shadowCount(on: "scs-1")
     // The first audit finds no problem.
-    await harness.repairRound()
+    try await harness.repairRound()
     #expect(harness.master.bad.all.isEmpty)
     await slave.kill()
-    await harness.master.pollSlaves()
+    try await harness.master.poller.poll()
     try FileManager.default.removeItem(atPath: slave.directory.path("segments"))
     try await Self.restart(slave, on: harness)
-    await harness.repairRound()
+    try await harness.repairRound()
     #expect(harness.master.repair.progress.status.rebuiltShadows == UInt64(held))
     try await Self.expectWhole(images, on: harness, shadows: 3)
   }
@@ -266,7 +267,7 @@ import Testing
     try await ShadowWriter(slaves: harness.master.slaves).write(
       ShadowBody([1, 2, 3]), named: [UInt8](repeating: 9, count: 16), to: "scs-1",
       CallOptions(timeout: .seconds(60)))
-    await harness.repairRound()
+    try await harness.repairRound()
     #expect(try await harness.status().slaves[0].unknownShadows == 1)
     try await harness.master.sweeper.sweep()
     #expect(try await harness.shadows(on: harness.slaves[0]) == before + 1)

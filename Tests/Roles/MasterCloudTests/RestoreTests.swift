@@ -1,13 +1,14 @@
 import Foundation
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import MasterCloud
 
 /// Masters that were restored from older copies of their directories.
-@Suite(.teardown, .timeLimit(.minutes(2))) struct RestoreTests {
+@Suite(.calls, .teardown) struct RestoreTests {
   private static let options = CallOptions(timeout: .seconds(30))
 
   /// A stopped master with its slaves, and a copy of its directory that lacks the second image.
@@ -26,7 +27,7 @@ import Testing
       harness = try await before.restart(background: false)
       _ = try await second.put(on: harness.owner)
       // This poll sends the slaves the new mark.
-      await harness.master.pollSlaves()
+      try await harness.master.poller.poll()
       await harness.stop()
     }
 
@@ -59,7 +60,7 @@ import Testing
     #expect(try await old.returns(restored.first))
     #expect(try await !restored.second.put(on: old.owner).existed)
     // The slaves now have the mark of the accepted state.
-    await old.master.pollSlaves()
+    try await old.master.poller.poll()
     let again = try await old.restart(background: false)
     #expect(try await again.returns(restored.second))
     await again.stop()
@@ -71,7 +72,7 @@ import Testing
   @Test func acceptingACurrentStateIsRefused() async throws {
     let harness = try await MasterHarness(background: false)
     _ = try await TestImage(seed: 1, bytes: 100).put(on: harness.owner)
-    await harness.master.pollSlaves()
+    try await harness.master.poller.poll()
     let person = try harness.channel(.operator, "alice")
     let error = await rpcError {
       try await person.unary(MasterCloudMethods.acceptState, Empty(), Self.options)
@@ -112,12 +113,12 @@ import Testing
       generation: .max, appliedIndex: .max, changeIndex: .max,
       changeHistory: [UInt8](repeating: 255, count: 8))
     for slave in slaves { try await keep(mark, on: slave) }
-    await harness.master.pollSlaves()
+    try await harness.master.poller.poll()
     #expect(try await Self.alarm(harness) == "")
     (mark.generation, mark.appliedIndex, mark.changeIndex) = (0, 1 << 40, 1 << 40)
     for (number, slave) in slaves.prefix(3).enumerated() {
       try await keep(mark, on: slave)
-      await harness.master.pollSlaves()
+      try await harness.master.poller.poll()
       #expect(try await Self.alarm(harness).isEmpty == (number < 2), "\(number + 1) of 5 slaves")
     }
   }

@@ -1,11 +1,12 @@
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import MasterCloud
 
-@Suite(.teardown, .timeLimit(.minutes(5))) struct RosterTests {
+@Suite(.calls, .teardown) struct RosterTests {
   private func add(_ entry: SlaveEntry, to harness: MasterHarness) async -> RPCError? {
     await rpcError {
       try await harness.channel(.operator, "operator-1").unary(
@@ -15,7 +16,7 @@ import Testing
 
   @Test func aMasterNeedsNoListOfSlavesAfterItHasLed() async throws {
     let harness = try await MasterHarness(slaves: 3, background: false)
-    await harness.master.recordConfiguredSlaves()
+    try await harness.master.duties.recordConfiguredSlaves()
     let image = try await harness.store(TestImage(seed: 1, bytes: 100))
     let new = try TestSlave("scs-4", harness.authority, harness.group, harness.logger)
     var entry = new.address.entry
@@ -28,7 +29,7 @@ import Testing
 
   @Test func theLatestOfACommandAndAnEditedFileCounts() async throws {
     var harness = try await MasterHarness(slaves: 3, background: false)
-    await harness.master.recordConfiguredSlaves()
+    try await harness.master.duties.recordConfiguredSlaves()
     let address = harness.slaves[0].address.entry.address
     #expect(await add(.init(node: "scs-1", address: address, rack: "b"), to: harness) == nil)
     #expect(await add(.init(node: "scs-1", address: address), to: harness) == nil)

@@ -1,15 +1,17 @@
 import Base
 import Enrollment
+import Keys
 import Messages
 import RPC
 import Shadows
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import MasterCloud
 
 /// The searchable part of a record: its limits, and who receives which part.
-@Suite(.teardown, .timeLimit(.minutes(3))) struct SearchRecordTests {
+@Suite(.calls, .teardown) struct SearchRecordTests {
   private static let options = CallOptions(timeout: .seconds(30))
 
   private static func image(

@@ -1,7 +1,9 @@
 import Base
 import Enrollment
+import Keys
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
@@ -15,7 +17,7 @@ extension TestImage {
   }
 }
 
-@Suite(.teardown, .timeLimit(.minutes(10))) struct SetCodesTests {
+@Suite(.calls, .teardown) struct SetCodesTests {
   private let harness: MasterHarness
   private let old = MaskedCode(test: 0)
   private let new = MaskedCode(test: 0, codeSpace: "new")
@@ -23,7 +25,7 @@ extension TestImage {
   init() async throws {
     let keys = KeySource.unchanging(.master(versions: 2, codeSpaces: ["radiology-1", "new"]))
     harness = try await MasterHarness(slaves: 3, keys: keys, background: false) { $0.undoDays = 14 }
-    await harness.master.state.fillIndex()
+    try await harness.master.state.fillIndex()
   }
 
   private func skipped(_ images: RecodedImage...) async throws -> UInt32 {
@@ -56,7 +58,7 @@ extension TestImage {
     }
     #expect(try await found([old]) == [one.id])
     #expect(try await found([new]).count == 2)
-    let earlier = try await harness.master.state.read { try $0.superseded(one.id) }
+    let earlier = try await harness.master.state.read { try $0.supersededTable.superseded(one.id) }
     #expect(earlier?.pictures == one.record.pictures)
   }
 

@@ -1,11 +1,12 @@
 import Base
 import Shadows
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import MasterCloud
 
-@Suite(.teardown, .timeLimit(.minutes(5))) struct ShadowFeedTests {
+@Suite(.calls, .teardown) struct ShadowFeedTests {
   private let sharing = Sharing(threshold: 2, shadowCount: 4)
   private let key = SecretBytes(randomCount: ShadowTags.keyByteCount, entropy: SystemEntropy())
 

@@ -23,7 +23,7 @@ extension RepairTests {
     #expect(try await fetch(images[0].record.imageID, on: user).bytes == images[0].sealed)
     let more = try await Self.put(5, on: harness, seed: 2)
     #expect(try await harness.master.state.shadowCount(on: "scs-2") == held)
-    await harness.repairRound()
+    try await harness.repairRound()
     try await Self.expectWhole(images + more, on: harness, shadows: 3)
     let progress = harness.master.repair.progress.status
     #expect(progress.copiedShadows == UInt64(held))
@@ -57,8 +57,8 @@ extension RepairTests {
     #expect(!had.isEmpty)
     await harness.slaves[victim].kill()
     try await Self.set(lost, .lost, replacement: replacement, on: harness)
-    await harness.master.pollSlaves()
-    await harness.repairRound()
+    try await harness.master.poller.poll()
+    try await harness.repairRound()
     try await Self.expectWhole(images, on: harness, shadows: 3)
     for id in had {
       let stored = try #require(try await harness.master.state.image(id))
@@ -74,8 +74,8 @@ extension RepairTests {
     let held = try await harness.shadows(on: slave)
     #expect(held > 0)
     await slave.kill()
-    await harness.master.pollSlaves()
-    await harness.repairRound()
+    try await harness.master.poller.poll()
+    try await harness.repairRound()
     try await harness.master.sweeper.sweep()
     try await Self.restart(slave, on: harness)
     #expect(try await harness.shadows(on: slave) == held)
@@ -99,13 +99,13 @@ extension RepairTests {
     }
     #expect(await remove()?.reason == .slaveInUse)
     await harness.slaves[0].kill()
-    await harness.master.pollSlaves()
+    try await harness.master.poller.poll()
     // The slave may only be restarting.
     #expect(await remove()?.reason == .slaveInUse)
     try await Self.set("scs-1", .lost, on: harness)
-    await harness.master.pollSlaves()
+    try await harness.master.poller.poll()
     #expect(await remove()?.reason == .slaveInUse)
-    await harness.repairRound()
+    try await harness.repairRound()
     #expect(try await !harness.master.state.garbage(on: "scs-1", limit: 10).isEmpty)
     // Garbage on a lost slave does not count as a pending deletion.
     #expect(try await harness.status().pendingDeletions == 0)
@@ -160,13 +160,13 @@ extension RepairTests {
     }
     try await expectSpread()
     await slaves[4].kill()
-    await harness.master.pollSlaves()
-    await harness.repairRound()
+    try await harness.master.poller.poll()
+    try await harness.repairRound()
     try await Self.expectWhole(images, on: harness, shadows: 4)
     try await expectSpread()
     // No image is lost with a whole zone.
     for slave in slaves[6...8] { await slave.kill() }
-    await harness.master.pollSlaves()
+    try await harness.master.poller.poll()
     let user = try harness.channel(.imageUser, "mu-1")
     for image in images {
       #expect(try await fetch(image.record.imageID, on: user).bytes == image.sealed)
@@ -206,7 +206,7 @@ extension RepairTests {
     #expect(status.slaves[3].message.contains("nearly full"))
     // Two more slaves fill up, so uploads are refused for lack of slaves.
     for index in [0, 1] { all[index].disk.freeBytes = reserve }
-    await harness.master.pollSlaves()
+    try await harness.master.poller.poll()
     let owner = try harness.channel(.imageOwner, "mo-1")
     let error = await rpcError {
       try await TestImage(seed: 77, bytes: 100).put(on: owner)
@@ -214,12 +214,12 @@ extension RepairTests {
     #expect(error?.reason == .notEnoughSlaves)
     // Repair may use half of the reserve, new images none of it.
     await all[4].slave.kill()
-    await harness.master.pollSlaves()
-    await harness.repairRound()
+    try await harness.master.poller.poll()
+    try await harness.repairRound()
     try await Self.expectWhole(images, on: harness, shadows: 3)
     // Below half of the reserve the slave stores nothing.
     all[3].disk.freeBytes = reserve / 2
-    await harness.master.pollSlaves()
+    try await harness.master.poller.poll()
     #expect(!harness.accepts("scs-4", for: .repair))
     let refusal = await rpcError {
       try await ShadowWriter(slaves: harness.master.slaves).write(
@@ -250,8 +250,8 @@ extension RepairTests {
     for disk in all[0...2].map(\.disk) { disk.freeBytes = 400_000 }
     for _ in 0..<40 {
       // Set the free space that the stored shadows leave.
-      await harness.master.pollSlaves()
-      await harness.repairRound()
+      try await harness.master.poller.poll()
+      try await harness.repairRound()
       try await harness.master.sweeper.sweep()
       for (slave, disk) in all {
         let stored = UInt64(try await harness.master.state.shadowCount(on: slave.node)) * 5_700

@@ -1,12 +1,13 @@
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import MasterCloud
 
 /// Single commands: moves of shadows, conditions of slaves, quotas and repeated requests.
-@Suite(.timeLimit(.minutes(2))) struct StateCommandTests {
+@Suite(.calls) struct StateCommandTests {
   /// A state with one image, whose shadows 1 and 2 are on scs-1 and scs-2.
   private struct Stored {
     let directory: TemporaryDirectory

@@ -3,12 +3,13 @@ import Messages
 import RPC
 import Raft
 import SQLite
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import MasterCloud
 
-@Suite(.timeLimit(.minutes(2))) struct StateTests {
+@Suite(.calls) struct StateTests {
   /// Random commands as uploads, deletions and sweeps propose them, including invalid ones.
   private static func commands(_ entropy: SeededEntropy, count: Int) -> [LogCommand] {
     (0..<count).map { index in
@@ -97,7 +98,7 @@ import Testing
       let directory = try TemporaryDirectory("state")
       // Keep few changes, so that old ones are deleted.
       let one = try ClusterState(path: directory.path("one.sqlite"), keptChanges: 3)
-      await one.fillIndex()
+      try await one.fillIndex()
       _ = try await one.apply(commands, first: 1)
       var two = try ClusterState(path: directory.path("two.sqlite"), keptChanges: 3)
       var index = 0
@@ -112,14 +113,14 @@ import Testing
             path: directory.path("two.sqlite"), keptChanges: 3, indexedAtOnce: 3)
         }
       }
-      await two.fillIndex()
+      try await two.fillIndex()
       #expect(try await Self.contents(one) == Self.contents(two))
       let changes = try Self.changes(directory.path("one.sqlite"))
       #expect(try changes == Self.changes(directory.path("two.sqlite")))
       #expect(changes.count <= 3)
       // An index that was updated and one that was rebuilt give the same results.
       let rebuilt = try ClusterState(path: directory.path("one.sqlite"))
-      await rebuilt.fillIndex()
+      try await rebuilt.fillIndex()
       for code in 0..<6 {
         let masked = MaskedCode(test: UInt64(code))
         let kept = try await one.search([masked], count: 20).map(\.record.imageID)
@@ -171,7 +172,7 @@ import Testing
   @Test func invalidCommandsChangeNothing() async throws {
     let directory = try TemporaryDirectory("state")
     let state = try ClusterState(path: directory.path("state.sqlite"))
-    await state.fillIndex()
+    try await state.fillIndex()
     let image = TestImage(seed: 1, bytes: 10)
     func commit(_ change: (inout ImageRecord) -> Void) -> LogCommand {
       var record = image.record
@@ -283,11 +284,11 @@ import Testing
     // A cancelled fill must not leave searches waiting.
     let filling = Task {
       withUnsafeCurrentTask { $0?.cancel() }
-      return await state.fillIndex()
+      return try await state.fillIndex()
     }
-    #expect(await !filling.value)
+    await #expect(throws: CancellationError.self) { try await filling.value }
     await #expect(throws: CancellationError.self) { try await searching.value }
-    #expect(await state.fillIndex())
+    #expect(try await state.fillIndex())
     #expect(try await state.search([code], count: 9).count > 0)
   }
 
@@ -382,7 +383,7 @@ import Testing
     #expect(try await receiver.appliedIndex() == 7)
     try await receiver.install(directory.path("sent"), base: base)
     // Searches find the same images on both.
-    await sender.fillIndex()
+    try await sender.fillIndex()
     let code = MaskedCode(test: 0)
     let found = try await receiver.search([code], count: 1000).map(\.record.imageID)
     #expect(try await found == sender.search([code], count: 1000).map(\.record.imageID))

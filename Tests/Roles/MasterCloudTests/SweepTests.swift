@@ -2,6 +2,7 @@ import Base
 import Messages
 import RPC
 import Shadows
+import TestScheduling
 import TestSupport
 import Testing
 
@@ -35,7 +36,7 @@ actor CrashingLog: ReplicatedLog {
   func close() async {}
 }
 
-@Suite(.teardown, .timeLimit(.minutes(2))) struct SweepTests {
+@Suite(.calls, .teardown) struct SweepTests {
   /// The master crashes after the shadows are written and before the placement commits.
   @Test func shadowsOfAnInterruptedUploadAreDeleted() async throws {
     let authority = try TestAuthority()
@@ -75,7 +76,7 @@ actor CrashingLog: ReplicatedLog {
     // The next master with this directory finds the intent and deletes the shadows.
     let master = try await MasterHarness(
       authority: authority, directory: directory, reusing: slaves)
-    try await eventually { try await master.shadowsOnSlaves() == 0 }
+    try await master.work { try await master.shadowsOnSlaves() == 0 }
     let status = try await master.status()
     #expect(status.images == 0)
     #expect(status.pendingUploads == 0)

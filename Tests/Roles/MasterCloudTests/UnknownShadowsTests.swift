@@ -1,9 +1,10 @@
+import TestScheduling
 import Testing
 
 @testable import MasterCloud
 
 /// The order in which repair compares unknown shadows with missing ones.
-@Suite struct UnknownShadowsTests {
+@Suite(.calls) struct UnknownShadowsTests {
   private static func name(_ number: UInt8) -> [UInt8] { [UInt8](repeating: number, count: 16) }
 
   private static func expect(_ names: Set<UInt8>, next shadows: inout UnknownShadows) {

@@ -9,7 +9,7 @@ import Testing
 
 /// A way in which a user learns of an image.
 enum ReadPath: CaseIterable {
-  case original, record, search, list, changes, regions
+  case original, record, search, list, changes, regions, completion
 }
 
 extension TestImage {
@@ -65,6 +65,9 @@ extension Channel {
       return try await collect(MasterCloudMethods.streamChanges, StreamChangesRequest()).flatMap(
         \.changes
       ).map(\.imageID)
+    case .completion:
+      let request = CompletionRequest(digits: String(image.id.hex.prefix(12)))
+      return try await ask(MasterCloudMethods.completeID, request).imageIDs
     case .regions:
       let request = FetchRegionsRequest(imageIDs: [image.id])
       return try await collect(MasterCloudMethods.fetchRegions, request).flatMap(\.regions).map(

@@ -5,14 +5,14 @@ import Logging
 import Messages
 import RPC
 import Raft
-import Replication
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import MasterCloud
 
 /// Voters with real journals, states and links in one process.
-@Suite(.timeLimit(.minutes(2))) struct VoterTests {
+@Suite(.calls) struct VoterTests {
   /// The members and the settings that all voters of a test share.
   private struct Cluster {
     let authority: TestAuthority

@@ -1,11 +1,12 @@
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import SlaveCloud
 
-@Suite struct DeletionGateTests {
+@Suite(.calls) struct DeletionGateTests {
   private let clock = ManualClock()
   private let gate: DeletionGate
 

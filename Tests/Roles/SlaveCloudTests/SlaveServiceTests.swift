@@ -6,12 +6,13 @@ import Messages
 import RPC
 import RPCTesting
 import SegmentStore
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import SlaveCloud
 
-@Suite(.teardown) struct SlaveServiceTests {
+@Suite(.calls, .teardown) struct SlaveServiceTests {
   private let options = CallOptions(timeout: .seconds(120))
   private let directory: TemporaryDirectory
 
@@ -45,7 +46,8 @@ import Testing
   ) -> SegmentMaintenance {
     var settings = Self.settings
     settings.scrubBytesPerSecond = scrubBytesPerSecond
-    return SegmentMaintenance(segments: segments, configuration: settings, logger: log.logger)
+    return SegmentMaintenance(
+      segments: segments, configuration: settings, workers: Workers(logger: log.logger))
   }
 
   private func name(_ number: Int) -> [UInt8] {
@@ -174,7 +176,7 @@ import Testing
       service = try SlaveService(
         node: "scs-1", directory: directory.path("segments"), disk: disk,
         configuration: SlaveServiceTests.configuration, maintenance: SlaveServiceTests.settings,
-        logger: logger)
+        workers: Workers(logger: logger))
       let network = InProcessNetwork()
       let address = Address(host: "scs-1", port: 1)
       var router = Router()

@@ -58,7 +58,9 @@ struct CampaignOffer: Sendable {
     guard request.code == code else {
       throw RPCError(
         .notAsShown,
-        "the code does not fit the present terms and keys; run 'sfmedir federation show' again")
+        "the code does not fit the present terms and keys; run 'sfmedir admin federation "
+          + "show' again"
+      )
     }
     guard !summary.state.isOver, site.clock.wallMilliseconds() < terms.endsAtMilliseconds else {
       throw RPCError(.campaignEnded, "the campaign \(terms.name) is over")

@@ -4,6 +4,7 @@ import Enrollment
 import Federation
 import ImageCipher
 import ImagePipeline
+import Keys
 import Messages
 import RPC
 import Similarity

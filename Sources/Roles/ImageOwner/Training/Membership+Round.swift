@@ -126,7 +126,7 @@ extension Membership {
   /// Follows the campaign during the training, which continues while the coordinator is away.
   private func waitForEnd(of offered: CampaignOrder, after first: UInt64) async {
     var (sequence, failures) = (first, 0)
-    while !Task.isCancelled, !hasExpired {
+    while !hasExpired {
       if let view = try? await follow(after: sequence) {
         guard view.order?.order == offered.order, !view.isOver else { return }
         setDeadline(view)
@@ -134,7 +134,8 @@ extension Membership {
       } else {
         (sequence, failures) = (0, failures + 1)
       }
-      await pause(since: .now, failures: failures)
+      let pause = failures == 0 ? Self.shortestPause : Self.backoff.delay(afterFailures: failures)
+      do { try await site.workers.clock.sleep(for: pause) } catch { return }
     }
   }
 

@@ -22,17 +22,24 @@ actor Membership {
   /// Invariant: it equals the file (M4).
   private(set) var sum: SumMember
   var work = RoundWork()
-  private var task: Task<Void, Never>?
+  private let workers: Workers
+  private var isStarted = false
+  /// The sequence of the last view; 0 asks for a view at once.
+  private var sequence: UInt64 = 0
   /// The last error, until a pass succeeds.
   private var problem = ""
   /// The part of the link's traffic that rounds have been charged with.
   private var charged: (sent: UInt64, received: UInt64) = (0, 0)
 
+  static let backoff = Backoff(first: .milliseconds(80), longest: .seconds(5))
+  /// Even without failures, a coordinator cannot make the member spin.
+  static let shortestPause = Duration.milliseconds(10)
   /// So that the status fits into one message.
   private static let maximumHistoryBytes = 768 << 10
 
   init(_ stored: StoredMembership, _ site: TrainingSite) throws {
     self.site = site
+    workers = site.workers.group()
     terms = try Terms(parsing: stored.terms)
     consent = stored.consent ?? ConsentRequest()
     record = stored.status ?? MembershipStatus()
@@ -63,15 +70,17 @@ actor Membership {
   var isActive: Bool { record.participation == .active }
 
   func start() {
-    guard task == nil else { return }
+    guard !exchange(&isStarted, with: true) else { return }
     if isActive, sum.stage != .idle { log(.notice, "member resumes") }
-    task = Task { await run() }
+    sequence = 0
+    workers.start(Worker("campaign", every: Self.shortestPause, backoff: Self.backoff)) {
+      try await self.passIfMember()
+    }
   }
 
   func stop() async {
-    task?.cancel()
-    await task?.value
-    task = nil
+    await workers.stop()
+    isStarted = false
     await trainer.stop()
   }
 
@@ -87,26 +96,19 @@ actor Membership {
 
   // MARK: Following
 
-  private func run() async {
-    var (sequence, failures): (UInt64, Int) = (0, 0)
-    while !Task.isCancelled, isActive || record.participation == .leaving {
-      let began = ContinuousClock.now
-      do {
-        sequence = try await pass(after: sequence)
-        (failures, problem) = (0, "")
-      } catch {
-        if Task.isCancelled { return }
-        (sequence, failures) = (0, failures + 1)
-        report(error)
+  private func passIfMember() async throws -> Worker.Next {
+    guard isActive || record.participation == .leaving else { return .done }
+    do { sequence = try await pass(after: sequence) } catch {
+      sequence = 0
+      // A step may close while the member's message is on its way.
+      if [.otherOrder, .tooLate, .staleSession].contains((error as? RPCError)?.reason) {
+        return .after(Self.backoff.delay(afterFailures: 2))
       }
-      await pause(since: failures == 0 ? began : .now, failures: failures)
+      if !Task.isCancelled { problem = "\(error)".shortened(toBytes: 500) }
+      throw error
     }
-  }
-
-  /// Backs off to 5 s. Even without failures, a coordinator cannot make the member spin.
-  func pause(since start: ContinuousClock.Instant, failures: Int) async {
-    let milliseconds = failures == 0 ? 10 : Double(40 << min(failures, 7)) * .random(in: 0.8...1)
-    try? await Task.sleep(until: start + .milliseconds(milliseconds))
+    problem = ""
+    return .idle
   }
 
   /// Handles one view. Returns the sequence after which the next one is needed; 0: at once.
@@ -232,15 +234,6 @@ actor Membership {
       "step": "\(sum.stage.rawValue)",
     ]
     site.owner.logger.log(level: level, message, metadata: place.merging(more) { $1 })
-  }
-
-  private func report(_ error: any Error) {
-    let text = "\(error)".shortened(toBytes: 500)
-    // A step may close while the member's message is on its way.
-    let isLate = [.otherOrder, .tooLate, .staleSession].contains((error as? RPCError)?.reason)
-    guard text != problem, !isLate else { return }
-    problem = text
-    log(.warning, "member step failed; it will be retried", ["reason": "\(text)"])
   }
 }
 

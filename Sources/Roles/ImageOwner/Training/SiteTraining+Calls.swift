@@ -4,7 +4,7 @@ import Logging
 import Messages
 import RPC
 
-/// The service `Member`, which `sfmedir federation` calls.
+/// The service `Member`, which `sfmedir admin federation` calls.
 extension SiteTraining {
   public nonisolated func register(in router: inout Router) {
     router.unary(MemberMethods.showCampaigns) { request, _ in try await self.show(request.name) }
@@ -68,7 +68,7 @@ extension SiteTraining {
       throw RPCError(
         .otherCampaign,
         "\(site.name) has accepted other terms, named \(active.terms.name);"
-          + " run 'sfmedir federation leave' first")
+          + " run 'sfmedir admin federation leave' first")
     }
     // A leave that the coordinator has not received would not be sent after the new consent.
     if await active == nil { try await current?.leave() }

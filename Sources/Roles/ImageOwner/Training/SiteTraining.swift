@@ -22,7 +22,8 @@ public actor SiteTraining {
   private var damage: (any Error)?
 
   public init(
-    _ settings: TrainingSettings, owner: ImageOwner, identity: NodeIdentity, coordinator: Channel
+    _ settings: TrainingSettings, owner: ImageOwner, identity: NodeIdentity, coordinator: Channel,
+    workers: Workers
   ) throws {
     guard let key = SigningKey(pem: identity.credentials.privateKeyPEM) else {
       throw TrainingError.jobFailed("the node's key is not a P-256 key")
@@ -31,8 +32,8 @@ public actor SiteTraining {
     let site = TrainingSite(
       settings: settings, owner: owner, uploads: owner.uploads, coordinator: coordinator,
       nodeSecret: key.secret, nodeKey: try StandardCryptography().nodeKey(of: key.secret),
-      clock: SystemClock()
-    ) { TrainerProcess(program: program, clock: SystemClock()) }
+      clock: workers.clock, workers: workers
+    ) { TrainerProcess(program: program, clock: workers.clock) }
     self.init(site)
   }
 
@@ -157,6 +158,7 @@ struct TrainingSite: Sendable {
   let nodeSecret: SecretBytes
   let nodeKey: [UInt8]
   let clock: any Base.Clock
+  let workers: Workers
   let startTrainer: @Sendable () -> any TrainerConnection
   let counters = Locked(Counters())
 

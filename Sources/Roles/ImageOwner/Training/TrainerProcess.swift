@@ -38,7 +38,7 @@ final class TrainerProcess: TrainerConnection {
   }
 
   private struct Job {
-    let wake: AsyncStream<Void>.Continuation
+    let wake: Wakeup
     /// An update has the size of the model.
     let maximumBulkBytes: Int
     var heardAt: UInt64
@@ -71,22 +71,19 @@ final class TrainerProcess: TrainerConnection {
   func run(_ request: TrainerRequest, bulk: [UInt8], _ supervisor: Supervisor) async throws
     -> (reply: TrainerReply, bulk: [UInt8])
   {
-    let (events, wake) = AsyncStream<Void>.makeStream(bufferingPolicy: .bufferingNewest(1))
+    let wake = Wakeup()
     var pace = try await supervisor(nil)
     change(from: .working, to: pace)
     state.withLockSignalling {
       $0.job = Job(wake: wake, maximumBulkBytes: bulk.count, heardAt: clock.monotonicNanoseconds())
       $0.outbox.append((request, bulk))
     }
-    let ticking = Task {
-      repeat { wake.yield() } while (try? await Task.sleep(for: .milliseconds(100))) != nil
-    }
     defer {
-      ticking.cancel()
       state.withLock { $0.job = nil }
       change(from: pace, to: .working)
     }
-    for await _ in events {
+    while true {
+      try Task.checkCancellation()
       let now = clock.monotonicNanoseconds()
       let (life, job) = state.withLock {
         if pace != .working { $0.job?.heardAt = now }
@@ -100,8 +97,9 @@ final class TrainerProcess: TrainerConnection {
       let wanted = try await supervisor(job.progress)
       change(from: pace, to: wanted)
       pace = wanted
+      // The process runs in real time, whatever the daemon's clock is.
+      await wake.wait(atMost: .milliseconds(100), on: SystemClock())
     }
-    throw CancellationError()
   }
 
   func stop() async {
@@ -138,7 +136,7 @@ final class TrainerProcess: TrainerConnection {
     state.withLock {
       $0.life = .ended(cause)
       return $0.job?.wake
-    }?.yield()
+    }?.signal()
   }
 
   // MARK: Threads
@@ -187,7 +185,7 @@ final class TrainerProcess: TrainerConnection {
       default:
         guard let job = $0.job, job.result == nil else { return false }
         $0.job?.result = (reply, bulk)
-        job.wake.yield()
+        job.wake.signal()
       }
       return true
     }

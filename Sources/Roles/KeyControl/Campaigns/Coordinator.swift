@@ -73,14 +73,15 @@ actor Coordinator {
 
   deinit { thread.stop() }
 
-  /// Applies time limits and revocations until the task is cancelled. No write follows.
-  func run() async {
-    repeat { tick() } while (try? await Task.sleep(for: .milliseconds(250))) != nil
+  /// No write follows.
+  func stop() {
     isStopped = true
     for follower in entries.values.flatMap(\.followers.values) { follower.wait.finish() }
   }
 
+  /// Applies time limits and revocations.
   func tick() {
+    if isStopped { return }
     try? checkIsReady()
     for entry in entries.values where !entry.campaign.hasEnded {
       let isLate = entry.deadlineNanoseconds.map { $0 <= clock.monotonicNanoseconds() } ?? false

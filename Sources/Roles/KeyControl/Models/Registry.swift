@@ -1,6 +1,7 @@
 import Base
 import Campaigns
 import Enrollment
+import Keys
 import Messages
 import RPC
 

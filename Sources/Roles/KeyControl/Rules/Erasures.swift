@@ -1,5 +1,6 @@
 import Base
 import Enrollment
+import Keys
 import Messages
 import RPC
 
@@ -128,7 +129,7 @@ extension KeyStoreContents {
       "Not reached:",
       [
         "backups made before \(timeText(milliseconds: now))",
-        "copies that people have fetched; 'sfmedir audit --image ID' names them",
+        "copies that people have fetched; 'sfmedir admin audit --image ID' names them",
         "thumbnails in summary pictures that a PACS has received",
         "free blocks of the nodes' file systems",
         "the ids of the images, which stay in audit journals and in the masters' history",

@@ -128,21 +128,13 @@ final class KeyControlService: Sendable {
     }
   }
 
-  /// Runs the succession of authorities until the task is cancelled.
-  func maintain() async {
-    repeat {
-      do {
-        let before = bulletin.authorities
-        try await change(nil) { [policy] in try $0.maintain(policy, at: $1) }
-        if bulletin.authorities != before {
-          try await audit.record(
-            AuditEvent(
-              action: "changed the authorities", detail: "\(bulletin.authorities.count) are trusted"
-            ))
-        }
-      } catch {
-        logger.error("the key store cannot be maintained", metadata: ["reason": "\(error)"])
-      }
-    } while (try? await Task.sleep(for: .seconds(600))) != nil
+  /// Advances the succession of authorities.
+  func maintain() async throws {
+    let before = bulletin.authorities
+    try await change(nil) { [policy] in try $0.maintain(policy, at: $1) }
+    guard bulletin.authorities != before else { return }
+    try await audit.record(
+      AuditEvent(
+        action: "changed the authorities", detail: "\(bulletin.authorities.count) are trusted"))
   }
 }

@@ -1,5 +1,6 @@
 import Base
 import Enrollment
+import Keys
 import Logging
 import Messages
 import RPC
@@ -82,7 +83,7 @@ extension KeyControlService {
     }
     let missing = keys.filter { own[$0.id] == nil }
     guard missing.count > missingKeys.count else { return }
-    let recipient = try KeyDelivery.Recipient()
+    let recipient = KeyDelivery.Recipient()
     lost.withLock { $0 = LostKeys(recipient: $0?.recipient ?? recipient, keys: missing) }
     logger.critical(
       "the key store is an older copy",

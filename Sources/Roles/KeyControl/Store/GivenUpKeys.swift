@@ -23,7 +23,7 @@ public struct GivenUpKeys: Sendable {
     do {
       let bytes = try PrivateFile.read(path, maximumBytes: maximumBytes, secret: false)
       return try KeyInventory(decoding: bytes).keys
-    } catch let error as PrivateFile.Failure {
+    } catch let error as DiskError {
       throw .file(error)
     } catch {
       throw .malformed(path: path, reason: "it is not a list of keys")
@@ -32,7 +32,7 @@ public struct GivenUpKeys: Sendable {
 
   private static func write(_ keys: [KnownKey], to path: String) throws(KeyStoreError) {
     let inventory = KeyInventory(keys: keys)
-    do throws(PrivateFile.Failure) { try PrivateFile.write(inventory.encoded(), to: path) } catch {
+    do throws(DiskError) { try PrivateFile.write(inventory.encoded(), to: path) } catch {
       throw .file(error)
     }
   }
@@ -51,7 +51,7 @@ public struct GivenUpKeys: Sendable {
     let missing = try Self.read(missingPath)
     guard !missing.isEmpty else { return "" }
     try Self.write(try load() + missing, to: givenUpPath)
-    do throws(PrivateFile.Failure) { try PrivateFile.remove(missingPath) } catch {
+    do throws(DiskError) { try PrivateFile.remove(missingPath) } catch {
       throw .file(error)
     }
     return missing.names

@@ -15,7 +15,7 @@ enum JoinTokenError: Error, Equatable, Sendable, CustomStringConvertible,
   /// The token expires later than any token that is made now.
   case endsTooLate(Identity)
   case unreadable(String)
-  case file(PrivateFile.Failure)
+  case file(DiskError)
   case wrongRoles(String)
   /// The officer who made the token was revoked since.
   case orphaned
@@ -146,7 +146,7 @@ struct JoinTokens: Sendable {
         throw JoinTokenError.tooMany(maximum: Self.maximumTokens)
       }
       try PrivateFile.write(Array(text.utf8), to: path(digest), replacing: false)
-    } catch let error as PrivateFile.Failure {
+    } catch let error as DiskError {
       throw JoinTokenError.file(error)
     }
     return Created(identity: identity, secret: secret, expiresAtMilliseconds: expires)
@@ -177,7 +177,7 @@ struct JoinTokens: Sendable {
     let used = "\(path).used"
     guard rename(path, used) == 0 else {
       if errno == ENOENT { throw .used }
-      throw .file(PrivateFile.failure(.rename, path))
+      throw .file(DiskError(.rename, path))
     }
     do {
       // Make this durable before a certificate is issued: a token must not return after a crash.
@@ -188,12 +188,12 @@ struct JoinTokens: Sendable {
     }
   }
 
-  private func records() throws(PrivateFile.Failure) -> [Record] {
+  private func records() throws(DiskError) -> [Record] {
     try names().filter { $0.hasSuffix(".token") }.compactMap { try? load("\(directory)/\($0)") }
   }
 
   /// Removes some tokens durably, and returns them.
-  func remove(where isMeant: (Record) -> Bool) throws(PrivateFile.Failure) -> [Record] {
+  func remove(where isMeant: (Record) -> Bool) throws(DiskError) -> [Record] {
     let meant = try records().filter(isMeant)
     for record in meant { try PrivateFile.remove(path(record.digest)) }
     return meant
@@ -202,11 +202,11 @@ struct JoinTokens: Sendable {
   /// Removes every token.
   ///
   /// - Returns: how many there were.
-  func removeAll() throws(PrivateFile.Failure) -> Int {
+  func removeAll() throws(DiskError) -> Int {
     let paths = try names().filter { $0.hasSuffix(".token") }.map { "\(directory)/\($0)" }
     guard let last = paths.last else { return 0 }
     for path in paths where unlink(path) != 0 && errno != ENOENT {
-      throw PrivateFile.failure(.remove, path)
+      throw DiskError(.remove, path)
     }
     try PrivateFile.synchronizeDirectory(of: last)
     return paths.count
@@ -216,7 +216,7 @@ struct JoinTokens: Sendable {
   ///
   /// - Returns: how many tokens are left.
   @discardableResult
-  func sweep(clock: any Clock = SystemClock()) throws(PrivateFile.Failure) -> Int {
+  func sweep(clock: any Clock = SystemClock()) throws(DiskError) -> Int {
     var left = 0
     let now = clock.wallMilliseconds()
     for name in try names() where name.hasSuffix(".token") {
@@ -232,12 +232,12 @@ struct JoinTokens: Sendable {
     return left
   }
 
-  private func names() throws(PrivateFile.Failure) -> [String] {
+  private func names() throws(DiskError) -> [String] {
     do {
       return try SystemDisk().listDirectory(directory)
     } catch {
       if error.code == ENOENT { return [] }
-      throw .disk(error)
+      throw error
     }
   }
 
@@ -261,7 +261,7 @@ struct JoinTokens: Sendable {
     let bytes: [UInt8]
     do {
       bytes = try PrivateFile.read(path, maximumBytes: Self.maximumFileBytes)
-    } catch .missing {
+    } catch  where error.code == ENOENT {
       throw .unknown
     } catch {
       throw .file(error)

@@ -1,11 +1,12 @@
 import Base
 import DaemonSupport
 import Enrollment
+import Glibc
 
 public enum KeyStoreError: Error, Equatable, Sendable, CustomStringConvertible,
   ExitStatusConvertible
 {
-  case file(PrivateFile.Failure)
+  case file(DiskError)
   case malformedSealKey(path: String, count: Int)
   case truncated(path: String)
   case notAKeyStore(path: String)
@@ -53,10 +54,13 @@ public enum KeyStoreError: Error, Equatable, Sendable, CustomStringConvertible,
 
   public var exitStatus: ExitStatus {
     switch self {
-    case .file(.exposed), .malformedSealKey, .sealedKey, .malformedShare, .foreignShare,
+    case .file(let error) where error == .exposed(path: error.path): .notPermitted
+    case .malformedSealKey, .sealedKey, .malformedShare, .foreignShare,
       .sharesNeeded:
       .notPermitted
-    case .file(.missing), .file(.exists), .wrongCluster: .configuration
+    case .file(let error) where error == .missing(path: error.path) || error.code == EEXIST:
+      .configuration
+    case .wrongCluster: .configuration
     case .inUse, .notWaiting: .unavailable
     case .file, .truncated, .notAKeyStore, .unknownVersion, .altered, .malformed:
       .inputOutput

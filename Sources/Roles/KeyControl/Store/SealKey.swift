@@ -1,4 +1,5 @@
 import Base
+import Glibc
 import Shadows
 
 /// The key that seals the key store (docs/formats/key-store.md).
@@ -39,7 +40,7 @@ extension SealKey {
     var bytes: [UInt8]
     do {
       bytes = try PrivateFile.read(path, maximumBytes: Self.byteCount)
-    } catch .tooLarge {
+    } catch  where error.code == EFBIG {
       throw .malformedSealKey(path: path, count: Self.byteCount + 1)
     } catch {
       throw .file(error)

@@ -21,7 +21,7 @@ struct Unsealing: Sendable {
     try PrivateFile.write(Array("0 0".utf8), to: statusPath)
     // As a writer too, so that the pipe has no end between two officers.
     let pipe = mkfifo(pipePath, 0o600) == 0 ? open(pipePath, O_RDWR | O_NONBLOCK | O_CLOEXEC) : -1
-    guard pipe >= 0 else { throw KeyStoreError.file(PrivateFile.failure(.open, pipePath)) }
+    guard pipe >= 0 else { throw KeyStoreError.file(DiskError(.open, pipePath)) }
     defer {
       close(pipe)
       unlink(pipePath)
@@ -57,7 +57,7 @@ struct Unsealing: Sendable {
     let pipe = open(pipePath, O_WRONLY | O_NONBLOCK | O_CLOEXEC | O_NOFOLLOW)
     guard pipe >= 0 else {
       throw errno == EACCES
-        ? KeyStoreError.file(PrivateFile.failure(.open, pipePath)) : .notWaiting(path: directory)
+        ? KeyStoreError.file(DiskError(.open, pipePath)) : .notWaiting(path: directory)
     }
     defer { close(pipe) }
     let before = status

@@ -1,9 +1,23 @@
+import Enrollment
+import Keys
 import Messages
 import RPC
 
 /// Explains to an operator where the shadows of an image are and what repair will do.
-extension MasterService {
-  func explainImage(
+struct ImageExplanation: Sendable {
+  let state: ClusterState
+  let log: any ReplicatedLog
+  let slaves: SlaveDirectory
+  let bad: BadShadows
+  let keys: KeySource
+  let reader: ShadowReader
+  let repair: ClusterRepair
+
+  func register(on router: inout Router) {
+    router.unary(MasterCloudMethods.explainImage) { try await explainImage($0, $1) }
+  }
+
+  private func explainImage(
     _ request: ExplainImageRequest, _ context: CallContext
   ) async throws -> ExplainImageReply {
     let id = try RecordRules.imageID(request.imageID)

@@ -1,33 +1,44 @@
 import Base
+import Logging
 import Messages
 import RPC
 
 /// Operators' calls: status, endangered images, quotas.
-extension MasterService {
-  func registerOperatorMethods(on router: inout Router) {
-    router.unary(MasterCloudMethods.explainImage) { try await self.explainImage($0, $1) }
+struct OperatorCalls: Sendable {
+  let node: String
+  let configuration: MasterConfiguration
+  let state: ClusterState
+  let log: any ReplicatedLog
+  let slaves: SlaveDirectory
+  let restores: RestoreGuard
+  let survey: RepairSurvey
+  let repair: ClusterRepair
+  let logger: Logger
+  let poller: SlavePoller
+
+  func register(on router: inout Router) {
+    router.unary(MasterCloudMethods.clusterStatus) { _, _ in try await status() }
     router.unary(MasterCloudMethods.listEndangered) { request, _ in
-      try await self.listEndangered(request)
+      try await listEndangered(request)
     }
-    router.unary(MasterCloudMethods.setQuota) { request, _ in try await self.setQuota(request) }
+    router.unary(MasterCloudMethods.setQuota) { request, _ in try await setQuota(request) }
     router.unary(MasterCloudMethods.acceptState) { _, context in
-      try await self.restores.accept()
-      self.logger.notice(
+      try await restores.accept()
+      logger.notice(
         "operator accepted the restored state", metadata: ["caller": "\(context.identity)"])
       return Empty()
     }
-    router.streaming(MasterCloudMethods.copyState) { try await self.copyState($0) }
     router.unary(MasterCloudMethods.listOwners) { _, _ in
-      try await self.log.readBarrier()
-      return ListOwnersReply(owners: try await self.state.owners())
+      try await log.readBarrier()
+      return ListOwnersReply(owners: try await state.owners())
     }
   }
 
-  func status() async throws -> ClusterStatusReply {
+  private func status() async throws -> ClusterStatusReply {
     // If the log of this master has failed, the caller must learn that and nothing else.
     try await log.readBarrier()
     // Poll again: the last poll may be too old for a person who is waiting for a change.
-    await pollSlaves(timeout: .seconds(1), sendsMark: false)
+    try await poller.poll(timeout: .seconds(1), sendsMark: false)
     let counts = try await state.counts()
     var reply = ClusterStatusReply(
       node: node, images: counts.images, imageBytes: counts.imageBytes, shadows: counts.shadows,
@@ -72,8 +83,7 @@ extension MasterService {
   private func listEndangered(_ request: ListEndangeredRequest) async throws -> ListEndangeredReply
   {
     try await log.readBarrier()
-    let limit =
-      request.limit == 0 ? Self.maximumListed : min(Int(request.limit), Self.maximumListed)
+    let limit = CallLimits.pageLimit(request.limit)
     var reply = ListEndangeredReply(more: true, scannedThrough: request.after)
     var checked = 0
     while checked < Self.checkedForReply {

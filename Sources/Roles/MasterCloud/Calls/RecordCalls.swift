@@ -1,12 +1,21 @@
 import Base
 import Enrollment
+import Keys
 import Messages
 import RPC
 
 /// What an owner does with its stored records: remove, restore, reseal, re-code, withhold.
-extension MasterService {
-  func registerRecordMethods(on router: inout Router) {
-    router.unary(MasterCloudMethods.deleteImage) { [self] request, context in
+struct RecordCalls: Sendable {
+  let configuration: MasterConfiguration
+  let state: ClusterState
+  let log: any ReplicatedLog
+  let keys: KeySource
+  let queries: AdmissionGate
+  /// One `SetCodes` is as much work as many uploads, so only a few are in the log at a time.
+  let recodings = AdmissionGate(name: "new codes", places: 2, bytes: 1, queueLimit: 256)
+
+  func register(on router: inout Router) {
+    router.unary(MasterCloudMethods.deleteImage) { request, context in
       let (id, owner) = (request.imageID, context.identity.node)
       return try await change(
         request, context,
@@ -14,7 +23,7 @@ extension MasterService {
           ? .deleteImage(DeleteImage(imageID: id, owner: owner))
           : .eraseImage(EraseImage(imageID: id, owner: owner)))
     }
-    router.unary(MasterCloudMethods.restoreImage) { [self] request, context in
+    router.unary(MasterCloudMethods.restoreImage) { request, context in
       if !request.replaces.isEmpty { _ = try RecordRules.imageID(request.replaces) }
       let restore = RestoreImage(
         imageID: request.imageID, owner: context.identity.node, forUpload: request.forUpload,
@@ -22,21 +31,21 @@ extension MasterService {
       return try await change(request, context, by: .restoreImage(restore))
     }
     router.unary(MasterCloudMethods.listRecords) { request, context in
-      let reply = try await self.listRecords(request, context)
+      let reply = try await listRecords(request, context)
       context.audit(images: reply.records.map(\.imageID))
       return reply
     }
-    router.unary(MasterCloudMethods.resealImage) { try await self.resealImage($0, $1) }
-    router.unary(MasterCloudMethods.setCodes) { try await self.setCodes($0, $1) }
-    router.unary(MasterCloudMethods.countCodes) { [self] _, context in
+    router.unary(MasterCloudMethods.resealImage) { try await resealImage($0, $1) }
+    router.unary(MasterCloudMethods.setCodes) { try await setCodes($0, $1) }
+    router.unary(MasterCloudMethods.countCodes) { _, context in
       try await log.readBarrier()
       let owner = context.identity.node
       return try await queries.run(for: context.caller) {
-        CountCodesReply(counts: try await state.read { try $0.codings(of: owner) })
+        CountCodesReply(counts: try await state.read { try $0.imageTable.codings(of: owner) })
       }
     }
-    router.unary(MasterCloudMethods.checkExcluded) { try await self.checkExcluded($0, $1) }
-    router.unary(MasterCloudMethods.setWithheld) { [self] request, context in
+    router.unary(MasterCloudMethods.checkExcluded) { try await checkExcluded($0, $1) }
+    router.unary(MasterCloudMethods.setWithheld) { request, context in
       guard request.patientToken.count == RecordRules.patientTokenBytes else {
         throw RPCError(
           .invalidArgument, "a patient token has \(RecordRules.patientTokenBytes) bytes")
@@ -72,15 +81,15 @@ extension MasterService {
       var selection = RecordSelection(owner: owner, isWhole: !request.abridged) { _ in true }
       switch request.selection {
       case .imageID(let id):
-        let record = try await state.read { try $0.row(id)?.record }
+        let record = try await state.read { try $0.imageTable.row(id)?.record }
         return ListImagesReply(records: [record].compactMap { $0?.owner == owner ? $0 : nil })
       case .supersededID(let id):
-        let record = try await state.read { try $0.superseded(id) }
+        let record = try await state.read { try $0.supersededTable.superseded(id) }
         return ListImagesReply(records: [record].compactMap { $0?.owner == owner ? $0 : nil })
       case .token(let token): selection.token = token
       case .coding(let coding): selection.token = coding.token(of: owner)
       case .outdated:
-        let keys = try await state.read { try $0.outdatedKeys(of: owner) }.filter {
+        let keys = try await state.read { try $0.keyTable.outdatedKeys(of: owner) }.filter {
           $0.name != .threshold
         }
         if keys.isEmpty { return ListImagesReply() }
@@ -88,7 +97,7 @@ extension MasterService {
       case nil: throw RPCError(.invalidArgument, "the request selects no records")
       }
       let (records, more) = try await state.records(
-        after: request.after, limit: Self.pageLimit(request.limit), selection)
+        after: request.after, limit: CallLimits.pageLimit(request.limit), selection)
       return ListImagesReply(records: records, more: more)
     }
   }
@@ -127,5 +136,19 @@ extension MasterService {
       .resealImage(ResealImage(record: record, previousDigest: request.previousDigest))
     ).check()
     return Empty()
+  }
+
+  /// Tells an owner which patients and images it must leave out of training.
+  private func checkExcluded(_ request: CheckExcludedRequest, _ context: CallContext) async throws
+    -> CheckExcludedReply
+  {
+    guard request.names.count <= CallLimits.maximumQueriedIDs else {
+      throw RPCError(.invalidArgument, "a call may have \(CallLimits.maximumQueriedIDs) names")
+    }
+    try await log.readBarrier()
+    let owner = context.identity.node
+    return try await queries.run(for: context.caller) {
+      try await state.read { try $0.records.exclusions(among: request.names, of: owner) }
+    }
   }
 }

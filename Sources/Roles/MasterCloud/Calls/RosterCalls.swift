@@ -1,39 +1,23 @@
 import Base
+import Logging
 import Messages
 import RPC
 
 /// Operators' calls that add, drain and remove slaves.
-extension MasterService {
-  /// How long the leader waits for the daemon of a new node, which may still be starting.
-  private static let newNodeTimeout = Duration.seconds(10)
+struct RosterCalls: Sendable {
+  let state: ClusterState
+  let log: any ReplicatedLog
+  let slaves: SlaveDirectory
+  let bad: BadShadows
+  let logger: Logger
 
-  func registerSlaveMethods(on router: inout Router) {
-    router.unary(MasterCloudMethods.addSlave) { try await self.addSlave($0, $1) }
+  func register(on router: inout Router) {
+    router.unary(MasterCloudMethods.addSlave) { try await addSlave($0, $1) }
     router.unary(MasterCloudMethods.setSlaveCondition) { request, _ in
-      try await self.setSlaveCondition(request)
+      try await setSlaveCondition(request)
     }
     router.unary(MasterCloudMethods.removeSlave) { request, _ in
-      try await self.removeSlave(request.slave)
-    }
-  }
-
-  /// Copies the slaves of this leader's file to the log, so that other masters need no list.
-  func recordConfiguredSlaves() async {
-    await Self.waitUntilCurrent(log)
-    while !Task.isCancelled {
-      do {
-        // New entries could make a restored state look as long as the one that it replaced.
-        if restores.isSound {
-          for slave in try await state.roster().unrecorded(of: configuration.slaves) {
-            try await log.propose(.addSlave(AddSlave(slave: slave.entry, configured: true))).check()
-          }
-          return
-        }
-      } catch {
-        logger.warning("slaves not recorded yet", metadata: ["reason": "\(error)"])
-        try? await Task.sleep(for: .seconds(5))
-      }
-      try? await Task.sleep(for: .milliseconds(100))
+      try await removeSlave(request.slave)
     }
   }
 
@@ -47,10 +31,10 @@ extension MasterService {
     }
     let channel = slaves.connect(to: slave)
     defer { channel.close() }
-    var options = CallOptions(timeout: Self.timeoutOfNewNode(context))
+    var options = CallOptions(timeout: CallLimits.timeoutOfNewNode(context))
     options.waitsForReady = true
     do { _ = try await channel.unary(SlaveCloudMethods.slaveStatus, Empty(), options) } catch {
-      throw Self.cannotJoin(slave.node, error.message)
+      throw RPCError.cannotJoin(slave.node, error.message)
     }
     try await log.propose(.addSlave(AddSlave(slave: slave.entry))).check()
     slaves.set(try await state.roster())
@@ -58,15 +42,6 @@ extension MasterService {
       "operator added a slave",
       metadata: ["slave": "\(slave.node)", "address": "\(slave.address)"])
     return Empty()
-  }
-
-  /// Leaves time to tell the caller why the node does not answer.
-  static func timeoutOfNewNode(_ context: CallContext) -> Duration {
-    min(newNodeTimeout, context.remaining / 2)
-  }
-
-  static func cannotJoin(_ node: String, _ reason: String) -> RPCError {
-    RPCError(.cannotJoin, "\(node) cannot join: \(reason.shortened(toBytes: 400))")
   }
 
   private static func noSuchSlave(_ slave: String) -> RPCError {

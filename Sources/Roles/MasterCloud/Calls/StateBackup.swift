@@ -1,22 +1,29 @@
 import Base
 import Consensus
 import Glibc
+import Logging
 import Messages
 import RPC
 
-/// Copies of the state for backups.
-extension MasterService {
+/// Copies the state for backups.
+struct StateBackup: Sendable {
+  let directory: String
+  let state: ClusterState
+  let log: any ReplicatedLog
+  let logger: Logger
+  let isCopying = Locked(false)
+
   static let backupFile = "backup.outgoing"
 
+  func register(on router: inout Router) {
+    router.streaming(MasterCloudMethods.copyState) { try await copyState($0) }
+  }
+
   /// Sends a consistent copy of the state, after a check of its pages.
-  func copyState(_ call: ServerCall<Empty, StateCopyHeader>) async throws {
+  private func copyState(_ call: ServerCall<Empty, StateCopyHeader>) async throws {
     _ = try await call.receiveMessage()
     try await log.readBarrier()
-    let isFree = isCopying.withLock { isCopying in
-      defer { isCopying = true }
-      return !isCopying
-    }
-    guard isFree else {
+    guard !isCopying.withLock({ exchange(&$0, with: true) }) else {
       throw RPCError(.overloaded, "another backup is running")
     }
     defer { isCopying.withLock { $0 = false } }

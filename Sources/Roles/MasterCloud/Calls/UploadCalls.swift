@@ -1,18 +1,31 @@
 import Base
 import Enrollment
+import Keys
 import Messages
 import RPC
 
-/// Storing and listing images.
-extension MasterService {
-  static let maximumListed = 500
-  static let maximumQueriedIDs = 10_000
+/// Stores the images of owners.
+struct UploadCalls: Sendable {
+  let configuration: MasterConfiguration
+  let state: ClusterState
+  let log: any ReplicatedLog
+  let keys: KeySource
+  let survey: RepairSurvey
+  let uploads: UploadPipeline
+  let fetches: FetchPipeline
+  let uploadsInMemory: AdmissionGate
+  let fetchesInMemory: AdmissionGate
+  let queries: AdmissionGate
+  let foreground: ForegroundGauge
 
-  static func pageLimit(_ requested: UInt32) -> Int {
-    requested == 0 ? maximumListed : min(Int(requested), maximumListed)
+  func register(on router: inout Router) {
+    router.streaming(MasterCloudMethods.putImage) { call in
+      try await foreground.run { try await putImage(call) }
+    }
+    router.unary(MasterCloudMethods.hasImages) { try await hasImages($0, $1) }
   }
 
-  func putImage(_ call: ServerCall<PutImageHeader, PutImageReply>) async throws {
+  private func putImage(_ call: ServerCall<PutImageHeader, PutImageReply>) async throws {
     let header = try await call.receiveMessage()
     guard var record = header.record else {
       throw RPCError(.invalidArgument, "the header has no record")
@@ -48,9 +61,9 @@ extension MasterService {
     let (found, refusal) = try await queries.run(for: context.caller) {
       try await state.read {
         (
-          try $0.image(record.imageID),
-          try $0.instanceRefusal(of: record, replacing: replaced)
-            ?? $0.refusal(of: record, under: record.keys)
+          try $0.imageTable.image(record.imageID),
+          try $0.tokenTable.instanceRefusal(of: record, replacing: replaced)
+            ?? $0.records.refusal(of: record, under: record.keys)
         )
       }
     }
@@ -90,14 +103,14 @@ extension MasterService {
     }
   }
 
-  func hasImages(
+  private func hasImages(
     _ request: HasImagesRequest, _ context: CallContext
   ) async throws -> HasImagesReply {
     let count = request.imageIDs.count + request.instanceTokens.count
-    guard count <= Self.maximumQueriedIDs else {
+    guard count <= CallLimits.maximumQueriedIDs else {
       throw RPCError(
         .invalidArgument,
-        "\(count) image ids in one call, at most \(Self.maximumQueriedIDs)")
+        "\(count) image ids in one call, at most \(CallLimits.maximumQueriedIDs)")
     }
     try await log.readBarrier()
     let stored = try await queries.run(for: context.caller) {
@@ -105,33 +118,12 @@ extension MasterService {
       var stored = try await state.contains(request.imageIDs, owner: owner)
       for token in request.instanceTokens {
         stored.append(
-          try await state.read { try $0.image(that: .describes, token, owner: owner) != nil })
+          try await state.read {
+            try $0.tokenTable.image(that: .describes, token, owner: owner) != nil
+          })
       }
       return stored
     }
     return HasImagesReply(stored: stored)
-  }
-
-  func listImages(
-    _ request: ListImagesRequest, _ context: CallContext
-  ) async throws -> ListImagesReply {
-    try await log.readBarrier(maximumAgeMilliseconds: request.maximumAgeMilliseconds)
-    let limit = Self.pageLimit(request.limit)
-    let access = access(of: context.identity)
-    guard request.studyToken.isEmpty || request.patientToken.isEmpty else {
-      throw RPCError(.invalidArgument, "a list is of a study or of a patient, not of both")
-    }
-    let token = [request.studyToken, request.patientToken].first { !$0.isEmpty }
-    let selection =
-      context.identity.role == .imageOwner
-      ? RecordSelection(owner: context.identity.node, token: token) {
-        $0.isRemoved == request.removed
-      }
-      : RecordSelection(token: token) { !$0.isRemoved && access.opens($0.collectionName) }
-    let (records, more) = try await queries.run(for: context.caller) {
-      try await state.records(after: request.after, limit: limit, selection)
-    }
-    context.audit(images: records.map(\.imageID))
-    return ListImagesReply(records: records.map { $0.visible(to: context.identity) }, more: more)
   }
 }

@@ -1,28 +1,37 @@
 import Base
 import Consensus
+import Logging
 import Messages
 import RPC
 import Raft
-import Replication
 
 /// Calls that list and change the voters, and raise the cluster's level
 /// (docs/design/membership.md).
-extension MasterService {
-  func registerVoterMethods(on router: inout Router) {
+struct VoterCalls: Sendable {
+  let node: String
+  let configuration: MasterConfiguration
+  let state: ClusterState
+  let log: any ReplicatedLog
+  let voter: ConsensusNode<ClusterState>
+  let logger: Logger
+  /// Whether the voters or the level are being changed.
+  let isChangingVoters = Locked(false)
+
+  func register(on router: inout Router) {
     router.unary(MasterCloudMethods.listMasters) { _, _ in
-      let masters = try await self.membership().everyone.filter {
+      let masters = try await membership().everyone.filter {
         $0.role == .data && !$0.address.isEmpty
       }
       return ListMastersReply(
         masters: masters.map { MasterEntry(node: $0.id.name, address: $0.address) })
     }
     router.unary(ConsensusMethods.changeVoters) { request, context in
-      try await self.exclusively { try await self.changeVoters(request, context) }
-      try await self.waitUntilLogCommits()
+      try await exclusively { try await changeVoters(request, context) }
+      try await waitUntilLogCommits()
       return Empty()
     }
     router.unary(MasterCloudMethods.upgradeCluster) { _, _ in
-      try await self.exclusively { try await self.upgrade() }
+      try await exclusively { try await upgrade() }
     }
   }
 
@@ -34,11 +43,7 @@ extension MasterService {
 
   /// Keeps a voter of an old version from joining between the checks of an upgrade and its entry.
   private func exclusively<Value>(_ body: () async throws -> Value) async throws -> Value {
-    let isFree = isChangingVoters.withLock { isChanging in
-      defer { isChanging = true }
-      return !isChanging
-    }
-    guard isFree else {
+    guard !isChangingVoters.withLock({ exchange(&$0, with: true) }) else {
       throw RPCError(.aborted, "another change of the voters or of the level is in progress")
     }
     defer { isChangingVoters.withLock { $0 = false } }
@@ -118,16 +123,16 @@ extension MasterService {
     let reply: CheckJoinReply
     do {
       reply = try await voter.links.ask(
-        new, ConsensusMethods.checkJoin, timeout: Self.timeoutOfNewNode(context))
-    } catch { throw Self.cannotJoin(new.id.name, error.message) }
+        new, ConsensusMethods.checkJoin, timeout: CallLimits.timeoutOfNewNode(context))
+    } catch { throw RPCError.cannotJoin(new.id.name, error.message) }
     let level = try await state.level()
     guard reply.highestLevel >= level else {
-      throw Self.cannotJoin(
+      throw RPCError.cannotJoin(
         new.id.name,
         "its version supports level \(reply.highestLevel), and the cluster is at level \(level)")
     }
     guard Self.isAddress(reply.callerAddress) else {
-      throw Self.cannotJoin(new.id.name, "it has no valid address of \(node)")
+      throw RPCError.cannotJoin(new.id.name, "it has no valid address of \(node)")
     }
     return reply.callerAddress
   }

@@ -5,26 +5,27 @@ import Raft
 final class LeadershipWatch: Sendable {
   private struct State {
     var isLeading = false
+    var elections = 0
     var isOver = false
     var waiters: [CheckedContinuation<Void, Never>] = []
   }
 
   private let state = Locked(State())
-  /// Yields whether this master leads whenever that changes. Only one task may iterate over it.
-  let changes: AsyncStream<Bool>
-  private let continuation: AsyncStream<Bool>.Continuation
+  let changes = Wakeup()
 
-  init() { (changes, continuation) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1)) }
+  /// Another number each time that this master becomes the leader; nil while it does not lead.
+  var period: Int? { state.withLock { $0.isLeading && !$0.isOver ? $0.elections : nil } }
 
   func set(_ leadership: Leadership) {
     let isLeading = leadership.role == .leader
     let (hasChanged, waiters) = state.withLock { state in
       let hasChanged = state.isLeading != isLeading
       state.isLeading = isLeading
+      if hasChanged, isLeading { state.elections += 1 }
       defer { if isLeading { state.waiters = [] } }
       return (hasChanged, isLeading ? state.waiters : [])
     }
-    if hasChanged { continuation.yield(isLeading) }
+    if hasChanged { changes.signal() }
     for waiter in waiters { waiter.resume() }
   }
 
@@ -44,7 +45,7 @@ final class LeadershipWatch: Sendable {
       defer { state.waiters = [] }
       return state.waiters
     }
-    continuation.finish()
+    changes.signal()
     for waiter in waiters { waiter.resume() }
   }
 }

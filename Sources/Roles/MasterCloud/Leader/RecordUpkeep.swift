@@ -1,10 +1,8 @@
 import Base
-import Consensus
 import Enrollment
-import Logging
+import Keys
 import Messages
 import RPC
-import Raft
 import Shadows
 
 /// The officers' order that the leader works on.
@@ -12,49 +10,24 @@ struct ErasureWork: Sendable {
   var order: ErasureOrder?
   /// Set once the order's records are erased.
   var outcome: ErasureOutcome?
-  var audit: (any AuditTrail)?
 }
 
 /// The leader's part in erasures and in the retirement of keys (docs/design/trust.md).
-extension MasterService {
+struct RecordUpkeep: Sendable {
+  let configuration: MasterConfiguration
+  let state: ClusterState
+  let log: any ReplicatedLog
+  let keys: KeySource
+  let audit: (any AuditTrail)?
+  let erasing = Locked(ErasureWork())
+
   private static let commandsAtOnce = 64
 
-  public func recordErasures(in audit: any AuditTrail) { erasing.withLock { $0.audit = audit } }
-
-  public func voters() async -> [String] { await voter.names }
-
-  /// Nil unless this master leads with a sound state.
-  public func leaderReport(erasure order: ErasureOrder?) async -> LeaderReport? {
-    let outcome = erasing.withLock { work in
+  /// Takes the order that the key control entity has sent. Returns its outcome, if it has one yet.
+  func follow(_ order: ErasureOrder?) -> ErasureOutcome? {
+    erasing.withLock { work in
       if work.order != order { (work.order, work.outcome) = (order, nil) }
       return work.outcome
-    }
-    let status = await voter.driver.status()
-    guard status.leadership.role == .leader, restores.isSound, (try? await log.readBarrier()) != nil
-    else { return nil }
-    let (closed, configured) = (keys.ring.closed, configuration.slaves)
-    return try? await state.read { machine in
-      // Only committed changes of the voters may revoke anybody.
-      let (base, roster) = (try machine.base(), try machine.roster())
-      return LeaderReport(
-        voters: base.membership.everyone.map(\.id.name).sorted(),
-        formerVoters: base.membership.removed.map(\.name),
-        slaves: roster.inUse + roster.unrecorded(of: configured).map(\.node),
-        appliedIndex: base.position.index, usage: try machine.usage(of: closed), erasure: outcome)
-    }
-  }
-
-  /// Repeats a step each second while this master leads with a sound state.
-  func repeatWhileLeading(_ work: String, _ step: () async throws -> Void) async {
-    await Self.waitUntilCurrent(log)
-    while !Task.isCancelled {
-      do { if restores.isSound { try await step() } } catch {
-        if Task.isCancelled { return }
-        logger.warning(
-          "background work interrupted", metadata: ["work": "\(work)", "reason": "\(error)"])
-        try? await Task.sleep(for: .seconds(5))
-      }
-      try? await Task.sleep(for: .seconds(1))
     }
   }
 
@@ -62,7 +35,7 @@ extension MasterService {
   func eraseExpired(at now: UInt64) async throws {
     let until = now - min(now, UInt64(configuration.undoDays) * 86_400_000)
     while case let ids = try await state.read({
-      try $0.removedImages(until: until, limit: Self.commandsAtOnce)
+      try $0.imageTable.removedImages(until: until, limit: Self.commandsAtOnce)
     }), !ids.isEmpty {
       try await erase(
         ids.map { EraseImage(imageID: $0, removedUntilMilliseconds: until) },
@@ -70,7 +43,7 @@ extension MasterService {
     }
     let retired = keys.ring.retired
     while case let ids = try await state.read({
-      try $0.supersededIDs(before: until, orUnder: retired)
+      try $0.supersededTable.supersededIDs(before: until, orUnder: retired)
     }), !ids.isEmpty {
       try await propose([.forgetSuperseded(ForgetSuperseded(imageIDs: ids))])
     }
@@ -80,7 +53,7 @@ extension MasterService {
     let work = erasing.withLock { $0 }
     guard let order = work.order else { return }
     if work.outcome == nil { try await eraseRecords(of: order) }
-    let outcome = try await state.read { try $0.outcome(of: order) }
+    let outcome = try await state.read { try $0.records.outcome(of: order) }
     erasing.withLock { if $0.order == order { $0.outcome = outcome } }
   }
 
@@ -89,7 +62,7 @@ extension MasterService {
     let reason = "order \(order.number)"
     var commands: [EraseImage] = []
     for id in order.imageIDs {
-      guard let owner = try await state.read({ try $0.owner(of: id) }),
+      guard let owner = try await state.read({ try $0.imageTable.owner(of: id) }),
         Identity.site(of: owner) == order.site
       else { continue }
       commands.append(EraseImage(imageID: id, owner: owner, erasure: order.number))
@@ -102,7 +75,8 @@ extension MasterService {
     var (after, more): ([UInt8], Bool) = ([], true)
     while more {
       let page = try await state.records(
-        after: after, limit: Self.maximumListed, RecordSelection(owner: order.owner) { _ in true })
+        after: after, limit: CallLimits.maximumListed,
+        RecordSelection(owner: order.owner) { _ in true })
       try await erase(
         page.records.map {
           EraseImage(imageID: $0.imageID, owner: order.owner, erasure: order.number)
@@ -113,7 +87,7 @@ extension MasterService {
 
   private func erase(_ commands: [EraseImage], because reason: String) async throws {
     if commands.isEmpty { return }
-    try await erasing.withLock { $0.audit }?.record(
+    try await audit?.record(
       AuditEvent(action: "erased", images: commands.map(\.imageID), detail: reason))
     try await propose(commands.map { .eraseImage($0) })
   }
@@ -131,9 +105,20 @@ extension MasterService {
     }
   }
 
+  /// Stores the inventory of the cluster's keys in the replicated log. Masters then detect an older
+  /// copy of the key store even if all daemons restart.
+  func storeInventory() async throws {
+    guard let inventory = keys.ring.inventory else { return }
+    let isNews = try await state.read { machine in
+      try inventory.revision > (machine.keyTable.inventory()?.revision ?? 0)
+        || inventory.keys.contains { try $0.state != .open && !machine.keyTable.isClosed($0.id) }
+    }
+    if isNews { try await log.propose(.keepInventory(KeepInventory(inventory: inventory))).check() }
+  }
+
   /// Encrypts the thresholds under closed versions of K_rEK with the current one.
   func rewrapThresholds() async throws {
-    let outdated = try await state.read { try $0.outdatedKeys(of: nil) }.filter {
+    let outdated = try await state.read { try $0.keyTable.outdatedKeys(of: nil) }.filter {
       $0.name == .threshold
     }.map(\.version)
     guard !outdated.isEmpty, let (version, key) = keys.ring.current(.threshold),
@@ -141,7 +126,7 @@ extension MasterService {
     else { return }
     var after: [UInt8] = []
     var failure: RPCError?
-    while case let ids = try await state.imageIDs(after: after, limit: Self.maximumListed),
+    while case let ids = try await state.imageIDs(after: after, limit: CallLimits.maximumListed),
       let last = ids.last
     {
       after = last

@@ -3,7 +3,6 @@ import Consensus
 import Messages
 import RPC
 import Raft
-import Replication
 import SQLite
 
 /// Continues a cluster that has lost its quorum, on one master whose daemon is stopped

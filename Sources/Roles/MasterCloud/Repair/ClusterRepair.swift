@@ -54,7 +54,7 @@ actor ClusterRepair {
     state: ClusterState, slaves: SlaveDirectory, survey: RepairSurvey, audit: SlaveAudit,
     adoption: ShadowAdoption, mover: ShadowMover, pace: RepairPace,
     configuration: RepairConfiguration,
-    clock: any Clock = SystemClock(), logger: Logger
+    clock: any Clock, logger: Logger
   ) {
     placement = mover.placement
     self.state = state
@@ -71,32 +71,28 @@ actor ClusterRepair {
     progress = mover.progress
   }
 
-  /// Repairs, drains, balances and audits until the task is cancelled.
-  func run() async {
+  /// Repairs, drains, balances and audits until the workers stop.
+  func start(on workers: Workers) {
     // Forget earlier audits: another leader may have found missing shadows and not repaired them.
     audits = [:]
-    // A slave that lists its shadows slowly must not delay repairs.
-    async let inspections: Void = inspectPeriodically()
-    while !Task.isCancelled {
-      await round()
-      try? await Task.sleep(for: Self.pause)
+    workers.start(Worker("repair", every: Self.pause, priority: .utility)) {
+      try await self.round()
+      return .idle
     }
-    await inspections
+    workers.start(Worker("slave audit", every: Self.pause, priority: .utility)) {
+      await self.inspectSlaves(on: workers)
+      return .idle
+    }
   }
 
-  /// Inspects each slave in a task of its own, so that a slow one delays no other.
-  private func inspectPeriodically() async {
-    let running = Locked<Set<String>>([])
-    await withDiscardingTaskGroup { group in
-      while !Task.isCancelled {
-        for slave in slaves.slaves.keys where slaves.isReachable(slave) {
-          guard running.withLock({ $0.insert(slave).inserted }) else { continue }
-          group.addTask {
-            await self.inspect(slave)
-            running.withLock { _ = $0.remove(slave) }
-          }
-        }
-        try? await Task.sleep(for: Self.pause)
+  /// Inspects each slave in a worker of its own, so that a slow one delays no other.
+  private func inspectSlaves(on workers: Workers) {
+    let running = Set(workers.statuses.map(\.name))
+    for slave in slaves.slaves.keys where !running.contains("audit of \(slave)") {
+      workers.start(Worker("audit of \(slave)", every: Self.pause, priority: .utility)) { [self] in
+        guard slaves.slaves[slave] != nil else { return .done }
+        if slaves.isReachable(slave) { await inspect(slave) }
+        return .idle
       }
     }
   }
@@ -104,7 +100,7 @@ actor ClusterRepair {
   /// Surveys the images if the situation changed, repairs what the survey found, then balances.
   ///
   /// - Parameter isForced: Survey even if nothing changed.
-  func round(isForced: Bool = false) async {
+  func round(isForced: Bool = false) async throws {
     do {
       try await adoptUnknown()
       let situation = situation
@@ -126,10 +122,9 @@ actor ClusterRepair {
         if isDone { progress.endPass() }
       }
       if progress.status.pendingShadows == 0 { try await balanceIfDue() }
-    } catch is CancellationError {
     } catch {
-      logger.warning("repair pass interrupted", metadata: ["reason": "\(error)"])
       nextSurvey = 0
+      throw error
     }
   }
 

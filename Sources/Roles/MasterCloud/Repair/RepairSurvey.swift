@@ -1,5 +1,6 @@
 import Base
 import Enrollment
+import Keys
 import Logging
 import RPC
 import Shadows

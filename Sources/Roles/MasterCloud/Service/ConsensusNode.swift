@@ -5,7 +5,6 @@ import Logging
 import Messages
 import RPC
 import Raft
-import Replication
 
 /// One voter of the masters' log, on a master or on the witness: its journal, its driver and its
 /// links to the other voters.
@@ -101,7 +100,7 @@ struct JournalBox: @unchecked Sendable {
 /// The folder of a voter's journal inside the daemon's state directory.
 public enum ConsensusFolder {
   /// Copies of the state that are in the state directory while they are transferred.
-  static let transferFiles = ["snapshot.incoming", "snapshot.outgoing", MasterService.backupFile]
+  static let transferFiles = ["snapshot.incoming", "snapshot.outgoing", StateBackup.backupFile]
 
   static func path(in directory: String) -> String { directory + "/raft" }
 

@@ -1,12 +1,15 @@
 import Base
 import Consensus
 import Enrollment
+import Keys
 import Logging
 import Messages
 import RPC
 import Raft
 
 /// A master: the replicated state, the slaves, and the methods of the service MasterCloud.
+///
+/// It only connects the parts: `Calls/` has the methods, and `Leader/` the background jobs.
 public final class MasterService: Sendable {
   let node: String
   let directory: String
@@ -30,20 +33,16 @@ public final class MasterService: Sendable {
   let uploads: UploadPipeline
   let fetches: FetchPipeline
   let sweeper: Sweeper
-  let logger: Logger
+  var logger: Logger { workers.logger }
   let uploadsInMemory: AdmissionGate
   let fetchesInMemory: AdmissionGate
   /// Bounds concurrent queries of the state, because log entries are applied between their steps.
   let queries = AdmissionGate(
     name: "queries of the state", places: 16, bytes: 1, queueLimit: 4096)
-  /// One `SetCodes` is as much work as many uploads, so only a few are in the log at a time.
-  let recodings = AdmissionGate(name: "new codes", places: 2, bytes: 1, queueLimit: 256)
-  /// Whether the state is being copied for a backup.
-  let isCopying = Locked(false)
-  /// Whether the voters or the level are being changed.
-  let isChangingVoters = Locked(false)
-  let erasing = Locked(ErasureWork())
-  private let background = Locked<[Task<Void, Never>]>([])
+  let upkeep: RecordUpkeep
+  /// A group that ``stop()`` stops.
+  let workers: Workers
+  private let leaderWorkers: Workers
 
   private static let maximumImagesInMemory = 1024
   private static let maximumWaitingCalls = 1024
@@ -56,18 +55,16 @@ public final class MasterService: Sendable {
   /// - Parameters:
   ///   - dialer: Connects to the slaves.
   ///   - peers: Connects to the other masters and the witness; nil: `dialer` does.
-  ///   - clock: Measures how long slaves are silent.
+  ///   - audit: Records erasures.
   ///   - onHalt: Called when this master leaves the consensus for good and must be restarted.
   public init(
     node: String, cluster: String, directory: String, configuration: MasterConfiguration,
-    keys: KeySource, dialer: Dialer, peers: Dialer? = nil, clock: any Clock = SystemClock(),
-    logger: Logger, onHalt: @escaping @Sendable (String) -> Void = { _ in }
+    keys: KeySource, dialer: Dialer, peers: Dialer? = nil, audit: (any AuditTrail)? = nil,
+    workers: Workers, onHalt: @escaping @Sendable (String) -> Void = { _ in }
   ) async throws {
-    self.node = node
-    self.directory = directory
-    self.configuration = configuration
-    self.keys = keys
-    self.logger = logger
+    (self.node, self.directory, self.configuration) = (node, directory, configuration)
+    (self.keys, self.workers, leaderWorkers) = (keys, workers.group(), workers.group())
+    let (clock, logger) = (workers.clock, workers.logger)
     uploadsInMemory = Self.gate("uploads", configuration.maximumUploadBytesInMemory)
     fetchesInMemory = Self.gate("images being fetched", configuration.maximumFetchBytesInMemory)
     guard let lock = try SystemDisk().lock(directory + "/master.lock") else {
@@ -124,7 +121,20 @@ public final class MasterService: Sendable {
       logger: logger)
     survey = RepairSurvey(state: state, slaves: slaves, bad: bad, keys: keys, logger: logger)
     repair = Self.makeRepair(
-      configuration, log, reader, survey, active: activeMoves, foreground: foreground)
+      configuration, log, reader, survey, active: activeMoves, foreground: foreground, clock)
+    upkeep = RecordUpkeep(
+      configuration: configuration, state: state, log: log, keys: keys, audit: audit)
+  }
+
+  var poller: SlavePoller {
+    SlavePoller(state: state, slaves: slaves, restores: restores, voter: voter)
+  }
+
+  var duties: LeaderDuties {
+    LeaderDuties(
+      configuration: configuration, state: state, log: log, voter: voter, restores: restores,
+      keys: keys, comparison: comparison, sweeper: sweeper, repair: repair, upkeep: upkeep,
+      workers: leaderWorkers)
   }
 
   private static func gate(_ name: String, _ bytes: Int) -> AdmissionGate {
@@ -156,7 +166,8 @@ public final class MasterService: Sendable {
 
   private static func makeRepair(
     _ configuration: MasterConfiguration, _ log: any ReplicatedLog, _ reader: ShadowReader,
-    _ survey: RepairSurvey, active: ActiveSet<PendingMove>, foreground: ForegroundGauge
+    _ survey: RepairSurvey, active: ActiveSet<PendingMove>, foreground: ForegroundGauge,
+    _ clock: any Clock
   ) -> ClusterRepair {
     let (state, slaves, bad) = (survey.state, survey.slaves, survey.bad)
     let mover = ShadowMover(
@@ -169,14 +180,16 @@ public final class MasterService: Sendable {
         state: state, log: log, slaves: slaves, keys: survey.keys, bad: bad,
         logger: survey.logger),
       mover: mover, pace: RepairPace(configuration.repair, foreground: foreground),
-      configuration: configuration.repair, logger: survey.logger)
+      configuration: configuration.repair, clock: clock, logger: survey.logger)
   }
 
   /// The signed inventory of keys in the state in `directory`; nil if there is none. The daemon
   /// sends it with its first request to the key control entity.
   public static func storedInventory(in directory: String) async throws -> SignedInventory? {
     guard hasState(directory), try !RecoveryFolder.isPending(in: directory) else { return nil }
-    return try await offload { try StateMachine(path: directory + "/state.sqlite").inventory() }
+    return try await offload {
+      try StateMachine(path: directory + "/state.sqlite").keyTable.inventory()
+    }
   }
 
   private static func hasState(_ directory: String) -> Bool {
@@ -185,38 +198,39 @@ public final class MasterService: Sendable {
 
   // MARK: Start and stop
 
-  /// Joins the consensus, polls the slaves once, and starts the background tasks, which run until
-  /// ``stop()``.
+  /// Joins the consensus, polls the slaves once, and starts the workers.
   public func start() async {
     await startLog()
-    await pollSlaves()
-    let polling = Task {
-      for number in 1... {
-        try? await Task.sleep(for: .seconds(1))
-        if Task.isCancelled { return }
-        await self.pollSlaves(sendsMark: number % Self.pollsForEachMark == 0)
-      }
-    }
-    let leading = Task { await runLeaderTasks() }
-    background.withLock { $0 += [polling, leading] }
+    try? await poller.poll()
+    poller.start(on: workers)
+    duties.follow(leadership, on: workers)
   }
 
   /// Joins the consensus. A master that is alone leads when this returns.
   func startLog() async {
     voter.start()
-    let indexing = Task { [state, logger] in await Self.fillIndex(of: state, logger) }
-    background.withLock { $0.append(indexing) }
+    // An installed snapshot fills its own index. The later steps only retry after a failure.
+    workers.start(Worker("search index", every: .seconds(1))) { [self] in
+      let begin = workers.clock.monotonicNanoseconds()
+      guard await !state.canSearch, try await state.fillIndex() else { return .idle }
+      let milliseconds = (workers.clock.monotonicNanoseconds() - begin) / 1_000_000
+      logger.notice("search index ready", metadata: ["after_milliseconds": "\(milliseconds)"])
+      return .idle
+    }
     guard await voter.isAlone else { return }
     await leadership.waitUntilLeading()
-    await Self.waitUntilCurrent(log)
+    try? await Backoff(first: .milliseconds(10), longest: .seconds(1)).run {
+      try await log.readBarrier()
+    } shouldRetry: {
+      ($0 as? RPCError)?.reason != .logFailed
+    }
   }
 
-  private static func fillIndex(of state: ClusterState, _ logger: Logger) async {
-    let clock = SystemClock()
-    let begin = clock.monotonicNanoseconds()
-    guard await state.fillIndex() else { return }
-    let milliseconds = (clock.monotonicNanoseconds() - begin) / 1_000_000
-    logger.notice("search index ready", metadata: ["after_milliseconds": "\(milliseconds)"])
+  public func voters() async -> [String] { await voter.names }
+
+  /// Nil unless this master leads with a sound state.
+  public func leaderReport(erasure order: ErasureOrder?) async -> LeaderReport? {
+    await duties.report(erasure: order)
   }
 
   /// Transfers the leadership to another master before the server drains, so that clients need not
@@ -233,38 +247,42 @@ public final class MasterService: Sendable {
     logger.warning("no other master took over the leadership")
   }
 
-  /// Stops the background tasks and closes all files. Call it after the server has drained: nothing
+  /// Stops the workers and closes all files. Call it after the server has drained: nothing
   /// can be proposed afterwards.
   public func stop() async {
-    let tasks = background.withLock { $0 }
     leadership.end()
-    for task in tasks { task.cancel() }
-    for task in tasks { await task.value }
+    await workers.stop()
+    await leaderWorkers.stop()
     for slave in slaves.slaves.values { slave.channel.close() }
     await log.close()
     lock.release()
   }
 
   public func register(on router: inout Router) {
-    router.streaming(MasterCloudMethods.putImage) { call in
-      try await self.foreground.run { try await self.putImage(call) }
-    }
-    router.unary(MasterCloudMethods.hasImages) { try await self.hasImages($0, $1) }
-    router.streaming(MasterCloudMethods.searchImages) { call in
-      try await self.foreground.run { try await self.searchImages(call) }
-    }
-    router.streaming(MasterCloudMethods.fetchImage) { call in
-      try await self.foreground.run { try await self.fetchImage(call) }
-    }
-    router.streaming(MasterCloudMethods.streamChanges) { try await self.streamChanges($0) }
-    router.streaming(MasterCloudMethods.fetchRegions) { try await self.fetchRegions($0) }
-    router.unary(MasterCloudMethods.reportResults) { try self.reportResults($0, $1) }
-    router.unary(MasterCloudMethods.listImages) { try await self.listImages($0, $1) }
-    router.unary(MasterCloudMethods.clusterStatus) { _, _ in try await self.status() }
-    registerRecordMethods(on: &router)
-    registerOperatorMethods(on: &router)
-    registerSlaveMethods(on: &router)
-    registerVoterMethods(on: &router)
+    UploadCalls(
+      configuration: configuration, state: state, log: log, keys: keys, survey: survey,
+      uploads: uploads, fetches: fetches, uploadsInMemory: uploadsInMemory,
+      fetchesInMemory: fetchesInMemory, queries: queries, foreground: foreground
+    ).register(on: &router)
+    ReadCalls(
+      state: state, log: log, keys: keys, fetches: fetches, fetchesInMemory: fetchesInMemory,
+      queries: queries, foreground: foreground
+    ).register(on: &router)
+    RecordCalls(configuration: configuration, state: state, log: log, keys: keys, queries: queries)
+      .register(on: &router)
+    OperatorCalls(
+      node: node, configuration: configuration, state: state, log: log, slaves: slaves,
+      restores: restores, survey: survey, repair: repair, logger: logger, poller: poller
+    ).register(on: &router)
+    ImageExplanation(
+      state: state, log: log, slaves: slaves, bad: bad, keys: keys, reader: reader, repair: repair
+    ).register(on: &router)
+    StateBackup(directory: directory, state: state, log: log, logger: logger).register(on: &router)
+    RosterCalls(state: state, log: log, slaves: slaves, bad: bad, logger: logger)
+      .register(on: &router)
+    VoterCalls(
+      node: node, configuration: configuration, state: state, log: log, voter: voter, logger: logger
+    ).register(on: &router)
     consensus.register(on: &router)
   }
 }

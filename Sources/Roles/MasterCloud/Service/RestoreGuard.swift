@@ -150,7 +150,7 @@ struct GuardedLog: ReplicatedLog {
     throw RPCError(
       .levelTooLow,
       "this needs level \(needed), and the cluster is at level \(level): install this version on"
-        + " all voters, then run 'sfmedir cluster upgrade'")
+        + " all voters, then run 'sfmedir admin upgrade'")
   }
 
   func readBarrier() async throws(RPCError) {

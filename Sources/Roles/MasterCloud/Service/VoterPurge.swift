@@ -13,7 +13,9 @@ extension MasterService {
   /// - Returns: One sentence for each folder that may still contain such bytes.
   public func purge(through logIndex: UInt64) async throws -> [String] {
     try await voter.purge(through: logIndex) { [state, retired = keys.ring.retired] in
-      guard try await state.read({ try $0.supersededIDs(before: 0, orUnder: retired) }).isEmpty
+      guard
+        try await state.read({ try $0.supersededTable.supersededIDs(before: 0, orUnder: retired) })
+          .isEmpty
       else {
         throw RPCError(.notPurged, "old records under a retired key are still being deleted")
       }

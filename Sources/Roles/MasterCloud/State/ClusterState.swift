@@ -2,6 +2,7 @@ import Base
 import Consensus
 import Enrollment
 import Glibc
+import Keys
 import Messages
 import RPC
 import Raft
@@ -50,24 +51,16 @@ actor ClusterState: ReplicatedStateMachine {
 
   // MARK: Search index
 
-  /// Reads the codes of all images into the index. Only searches wait for it. Failed reads are
-  /// retried.
+  /// Reads the codes of all images into the index. Only searches wait for it; after an error they
+  /// fail until the next attempt.
   ///
-  /// - Returns: True when searches are possible; false if the task was cancelled or another state
-  ///   was installed, which fills its own index.
+  /// - Returns: False if another state was installed, which fills its own index.
   @discardableResult
-  nonisolated func fillIndex() async -> Bool {
+  nonisolated func fillIndex() async throws -> Bool {
     let generation = await indexGeneration
-    while await generation == indexGeneration {
-      do {
-        if try await !fillMore(generation) { break }
-        if !Task.isCancelled { continue }
-        await endFilling(CancellationError(), generation)
-        return false
-      } catch {
-        await endFilling(error, generation)
-        do { try await Task.sleep(for: .seconds(1)) } catch { return false }
-      }
+    do { while try await fillMore(generation) { try Task.checkCancellation() } } catch {
+      await endFilling(error, generation)
+      throw error
     }
     return await indexGeneration == generation
   }
@@ -77,7 +70,7 @@ actor ClusterState: ReplicatedStateMachine {
     guard generation ?? indexGeneration == indexGeneration, let after = index.filledThrough else {
       return false
     }
-    index.fill(try machine.recordsForIndex(after: after, limit: indexedAtOnce))
+    index.fill(try machine.imageTable.recordsForIndex(after: after, limit: indexedAtOnce))
     indexFailure = nil
     if index.isWhole { resumeSearches() }
     return !index.isWhole
@@ -162,26 +155,28 @@ actor ClusterState: ReplicatedStateMachine {
     var answers: [Bool] = []
     for id in ids {
       if answers.count % Self.readAtOnce == Self.readAtOnce - 1 { await Task.yield() }
-      answers.append(try machine.contains(id, owner: owner))
+      answers.append(try machine.imageTable.contains(id, owner: owner))
     }
     return answers
   }
 
-  func lastEpoch(of id: [UInt8]) throws -> UInt32 { try machine.lastEpoch(of: id) }
-  func image(_ id: [UInt8]) throws -> StoredImage? { try machine.image(id) }
+  func lastEpoch(of id: [UInt8]) throws -> UInt32 { try machine.uploadTable.lastEpoch(of: id) }
+  func image(_ id: [UInt8]) throws -> StoredImage? { try machine.imageTable.image(id) }
 
   func records(
     after id: [UInt8], limit: Int, _ selection: RecordSelection = RecordSelection()
   ) async throws -> (records: [ImageRecord], more: Bool) {
     var page = RecordPage(scannedThrough: id)
-    while try machine.addRecords(to: &page, limit: limit, selection) { await Task.yield() }
+    while try machine.imageTable.addRecords(to: &page, limit: limit, selection) {
+      await Task.yield()
+    }
     return (page.records, page.more)
   }
 
-  func pendingUploads() throws -> [PendingUpload] { try machine.pendingUploads() }
+  func pendingUploads() throws -> [PendingUpload] { try machine.uploadTable.pendingUploads() }
 
   func garbage(on slave: String, limit: Int) throws -> [[UInt8]] {
-    try machine.garbage(on: slave, limit: limit)
+    try machine.placementTable.garbage(on: slave, limit: limit)
   }
 
   func counts() throws -> StateCounts { try machine.counts() }
@@ -200,7 +195,7 @@ actor ClusterState: ReplicatedStateMachine {
   func changes(
     after position: ChangePosition, mayBeBehind: Bool
   ) throws -> (page: ChangePage, startsAgain: Bool) {
-    let last = try machine.lastChange()
+    let last = try machine.changeLog.lastChange()
     guard position.index <= last.index || !mayBeBehind else {
       throw RPCError(.behind, "this master has not applied all changes that the reader has")
         .asRefusal
@@ -208,7 +203,7 @@ actor ClusterState: ReplicatedStateMachine {
     let mark = ChangeMark(index: position.index, history: position.history)
     let listed = position.listedThrough
     if mark.index > 0, [0, ImageID.byteCount].contains(listed.count),
-      let page = try machine.changePage(
+      let page = try machine.changeLog.changePage(
         at: listed.isEmpty
           ? .changes(since: mark, through: last.index) : .images(after: listed, since: mark))
     {
@@ -220,7 +215,7 @@ actor ClusterState: ReplicatedStateMachine {
   /// Throws UNAVAILABLE if the changes after the cursor are no longer kept because the reader was
   /// too slow.
   func changes(at cursor: ChangeCursor) throws -> ChangePage {
-    guard let page = try machine.changePage(at: cursor) else {
+    guard let page = try machine.changeLog.changePage(at: cursor) else {
       throw RPCError(
         .changesForgotten, "the changes after this position are no longer kept; start again")
     }
@@ -231,51 +226,55 @@ actor ClusterState: ReplicatedStateMachine {
 
   func mark() throws -> MasterMark { try machine.mark() }
   func lacks(_ mark: MasterMark) throws -> Bool { try machine.lacks(mark) }
-  func inventory() throws -> SignedInventory? { try machine.inventory() }
+  func inventory() throws -> SignedInventory? { try machine.keyTable.inventory() }
 
   func regions(of ids: ArraySlice<[UInt8]>) throws -> (found: [[UInt8]], lookedUp: Int) {
-    try machine.regions(of: ids)
+    try machine.imageTable.regions(of: ids)
   }
 
   // MARK: Repair
 
-  func pendingMoves() throws -> [PendingMove] { try machine.pendingMoves() }
+  func pendingMoves() throws -> [PendingMove] { try machine.moveTable.pendingMoves() }
 
   func shadows(on slave: String, after name: [UInt8], limit: Int) throws -> [PlacedShadow] {
-    try machine.shadows(on: slave, after: name, limit: limit)
+    try machine.placementTable.shadows(on: slave, after: name, limit: limit)
   }
 
   func shadow(named name: [UInt8], on slave: String) throws -> PlacedShadow? {
-    try machine.shadow(named: name, on: slave)
+    try machine.placementTable.shadow(named: name, on: slave)
   }
 
   /// Returns the names that the state does not have on this slave.
   func unknown(_ names: [[UInt8]], on slave: String) throws -> [[UInt8]] {
-    try names.filter { try !machine.knows($0, on: slave) }
+    try names.filter { try !machine.placementTable.knows($0, on: slave) }
   }
 
   func garbage(of id: [UInt8], epoch: UInt32) throws -> [ImageSharing.Place] {
-    try machine.garbage(of: id, epoch: epoch)
+    try machine.placementTable.garbage(of: id, epoch: epoch)
   }
 
-  func garbageCount(on slave: String) throws -> Int { try machine.garbageCount(on: slave) }
-  func shadowCount(on slave: String) throws -> Int { try machine.shadowCount(on: slave) }
+  func garbageCount(on slave: String) throws -> Int {
+    try machine.placementTable.garbageCount(on: slave)
+  }
+  func shadowCount(on slave: String) throws -> Int {
+    try machine.placementTable.shadowCount(on: slave)
+  }
 
   func sharings(of ids: [[UInt8]]) throws -> [ImageSharing] {
-    try ids.compactMap { try machine.sharing(of: $0) }
+    try ids.compactMap { try machine.placementTable.sharing(of: $0) }
   }
 
   func imageIDs(after id: [UInt8], limit: Int) throws -> [[UInt8]] {
-    try machine.imageIDs(after: id, limit: limit)
+    try machine.imageTable.imageIDs(after: id, limit: limit)
   }
 
   /// The slaves on which images have shadows, whether or not they are members.
-  func holders() throws -> [String] { try machine.holders() }
+  func holders() throws -> [String] { try machine.placementTable.holders() }
 
-  func decisions() throws -> [String: SlaveDecision] { try machine.decisions() }
-  func roster() throws -> SlaveRoster { try machine.roster() }
+  func decisions() throws -> [String: SlaveDecision] { try machine.slaveTable.decisions() }
+  func roster() throws -> SlaveRoster { try machine.slaveTable.roster() }
   func level() throws -> UInt32 { try machine.level() }
-  func owners() throws -> [OwnerUsage] { try machine.owners() }
+  func owners() throws -> [OwnerUsage] { try machine.ownerTable.owners() }
 
   func checkpoint() throws -> Index {
     let index = try machine.appliedIndex()
@@ -340,7 +339,7 @@ actor ClusterState: ReplicatedStateMachine {
     indexGeneration += 1
     recentMarks = []
     // On a busy machine the shared threads could delay all searches.
-    Task(executorPreference: thread) { [weak self] in _ = await self?.fillIndex() }
+    Task(executorPreference: thread) { [weak self] in _ = try? await self?.fillIndex() }
   }
 
   /// Returns the nearest images over all given codes, ordered by rank, then by id. After a
@@ -371,7 +370,7 @@ actor ClusterState: ReplicatedStateMachine {
     for (number, (id, rank)) in nearest.enumerated() {
       if number % Self.readAtOnce == Self.readAtOnce - 1 { await Task.yield() }
       // The image may have been removed or moved meanwhile.
-      guard let image = try machine.image(id.bytes), !image.record.isRemoved,
+      guard let image = try machine.imageTable.image(id.bytes), !image.record.isRemoved,
         isOpen(image.record.collectionName)
       else { continue }
       hits.append(Hit(record: image.record, distance: rank.distance))

@@ -2,7 +2,6 @@ import Base
 import Consensus
 import Messages
 import RPC
-import Replication
 
 /// The masters' replicated log, the only way to change their state. A quorum stores a command
 /// before it is applied.

@@ -1,6 +1,7 @@
 import Base
 import Enrollment
 import HammingIndex
+import Keys
 import Messages
 
 /// Finds the stored images whose codes are nearest to a given one.

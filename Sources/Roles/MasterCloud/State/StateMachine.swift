@@ -1,8 +1,8 @@
 import Base
+import Consensus
 import Messages
 import RPC
 import Raft
-import Replication
 import SQLite
 
 /// The state that all masters agree on, in one SQLite file. Only commands of the replicated log
@@ -11,7 +11,7 @@ import SQLite
 /// Applying is deterministic: masters that apply the same commands have the same rows. So this code
 /// must not read clocks, random numbers or anything else that is local. Only the thread of
 /// ``ClusterState`` uses it.
-struct StateMachine {
+struct StateMachine: StateTable {
   let database: Database
   /// How many changes of images are stored for readers. It must be the same on all masters.
   let keptChanges: Int
@@ -31,11 +31,9 @@ struct StateMachine {
     try requireSupport(of: level())
   }
 
-  // MARK: Applying entries
+  var changeLog: ChangeLog { ChangeLog(database: database, keptChanges: keptChanges) }
 
-  func appliedIndex() throws(DatabaseError) -> UInt64 {
-    UInt64(try database.meta("applied_index"))
-  }
+  // MARK: Applying entries
 
   /// The position after which the log continues, and the membership there.
   func base() throws(DatabaseError) -> LogBase {
@@ -62,30 +60,6 @@ struct StateMachine {
   struct Step {
     var entry: Entry
     var command: LogCommand?
-  }
-
-  /// The result of an entry.
-  struct Applied {
-    /// Nil for entries of the consensus itself.
-    var outcome: LogOutcome?
-    /// At most one for each image.
-    var changes: [Change] = []
-    /// The id of the image that the change has removed, or empty.
-    var replaced: [UInt8] = []
-  }
-
-  /// A change of the stored images.
-  enum Change {
-    case stored(ImageRecord)
-    case resealed(ImageRecord)
-    case deleted([UInt8])
-
-    var imageID: [UInt8] {
-      switch self {
-      case .stored(let record), .resealed(let record): record.imageID
-      case .deleted(let id): id
-      }
-    }
   }
 
   /// Applies entries with consecutive indices, starting at `first`.
@@ -121,7 +95,7 @@ struct StateMachine {
       hash = sha256(hash + entry + (decided?.encoded() ?? []))
       history = sha256(history + entry)
       for change in applied.changes {
-        try keep(
+        try changeLog.keep(
           change, replacing: applied.replaced,
           at: ChangeMark(index: index, history: Array(history.prefix(8))))
       }
@@ -181,150 +155,94 @@ struct StateMachine {
     let time = command.proposedAtMilliseconds
     var outcome = LogOutcome()
     switch command.command {
-    case .beginUpload(let begin): outcome = try apply(begin, at: time)
-    case .commitUpload(let commit): return try apply(commit, at: time)
-    case .abortUpload(let abort): try discard(abort.imageID, epoch: abort.epoch)
+    case .beginUpload(let begin): outcome = try uploadTable.apply(begin, at: time)
+    case .commitUpload(let commit): return try uploadTable.apply(commit, at: time)
+    case .abortUpload(let abort): try uploadTable.discard(abort.imageID, epoch: abort.epoch)
     case .deleteImage(let delete):
-      return try setRemoval(of: delete.imageID, owner: delete.owner, to: max(1, time))
-    case .restoreImage(let restore): return try apply(restore, at: time)
-    case .eraseImage(let erase): return try apply(erase)
-    case .resealImage(let reseal): return try apply(reseal, at: time)
-    case .setCodes(let set): return try apply(set, at: time)
-    case .forgetSuperseded(let forget): try forgetSuperseded(forget.imageIDs)
-    case .resealThreshold(let reseal): try apply(reseal)
-    case .setWithheld(let set): try apply(set)
-    case .shadowsCollected(let collected): try apply(collected)
-    case .beginMove(let begin): outcome = try apply(begin)
-    case .commitMove(let commit): outcome = try apply(commit)
+      return try records.setRemoval(of: delete.imageID, owner: delete.owner, to: max(1, time))
+    case .restoreImage(let restore): return try records.apply(restore, at: time)
+    case .eraseImage(let erase): return try records.apply(erase)
+    case .resealImage(let reseal): return try records.apply(reseal, at: time)
+    case .setCodes(let set): return try records.apply(set, at: time)
+    case .forgetSuperseded(let forget): try supersededTable.forgetSuperseded(forget.imageIDs)
+    case .resealThreshold(let reseal): try records.apply(reseal)
+    case .setWithheld(let set): try records.apply(set)
+    case .shadowsCollected(let collected): try placementTable.apply(collected)
+    case .beginMove(let begin): outcome = try moveTable.apply(begin)
+    case .commitMove(let commit): outcome = try moveTable.apply(commit)
     case .abortMove(let abort):
-      try discardMove(abort.imageID, abort.epoch, abort.index, named: abort.name)
-    case .setSlaveCondition(let set): outcome = try apply(set)
-    case .addSlave(let add): outcome = try apply(add)
-    case .removeSlave(let remove): outcome = try apply(remove)
+      try moveTable.discardMove(abort.imageID, abort.epoch, abort.index, named: abort.name)
+    case .setSlaveCondition(let set): outcome = try slaveTable.apply(set)
+    case .addSlave(let add): outcome = try slaveTable.apply(add)
+    case .removeSlave(let remove): outcome = try slaveTable.apply(remove)
     case .raiseLevel(let raise): try apply(raise)
-    case .setQuota(let quota): try apply(quota)
-    case .keepInventory(let keep): try apply(keep)
+    case .setQuota(let quota): try ownerTable.apply(quota)
+    case .keepInventory(let keep): try keyTable.apply(keep)
     case .acceptState(let accept): try apply(accept)
     case nil: outcome = LogOutcome(.invalidArgument, "unknown command")
     }
     return Applied(outcome: outcome)
   }
 
-  private func apply(_ collected: ShadowsCollected) throws(DatabaseError) {
-    for name in collected.names {
-      try database.query(
-        "DELETE FROM garbage WHERE slave = ? AND name = ?", [.text(collected.slave), .blob(name)])
-    }
-  }
-
-  /// The outcome of an upload whose id is in use; nil if the id is free.
-  private func conflict(_ id: [UInt8], owner: String) throws(DatabaseError) -> LogOutcome? {
-    guard let present = try self.owner(of: id) else { return nil }
-    guard present == owner else {
-      return LogOutcome(.idTaken, "another owner's image has this id")
-    }
-    return try isRemoved(id) ? .imageRemoved : LogOutcome(existed: true)
-  }
-
-  private func apply(
-    _ begin: BeginUpload, at time: UInt64
-  ) throws(DatabaseError) -> LogOutcome {
-    if let outcome = try conflict(begin.imageID, owner: begin.owner) { return outcome }
-    let last = try lastEpoch(of: begin.imageID)
-    guard begin.epoch > last else {
-      var outcome = LogOutcome(.staleEpoch, "epoch \(begin.epoch) was used already")
-      outcome.epoch = last
-      return outcome
-    }
-    if let refusal = try quotaRefusal(begin) { return refusal }
+  func counts() throws(DatabaseError) -> StateCounts {
+    var counts = StateCounts()
     try database.query(
       """
-      INSERT INTO epochs VALUES (?, ?, 0)
-      ON CONFLICT (image_id) DO UPDATE SET epoch = excluded.epoch
-      """,
-      [.blob(begin.imageID), .integer(Int64(begin.epoch))])
-    try database.query(
-      "INSERT INTO uploads VALUES (?, ?, ?, ?, ?)",
-      [
-        .blob(begin.imageID), .integer(Int64(begin.epoch)), .integer(Int64(time)),
-        .text(begin.owner), .integer(Int64(clamping: begin.sealedBytes)),
-      ])
-    for placement in begin.placements {
-      try insert(placement, of: begin.imageID, epoch: begin.epoch)
+      SELECT (SELECT coalesce(sum(images), 0) FROM owners),
+        (SELECT coalesce(sum(bytes), 0) FROM owners), (SELECT count(*) FROM uploads),
+        (SELECT count(*) FROM garbage WHERE slave NOT IN
+          (SELECT slave FROM slaves WHERE condition = ?))
+      """, [.integer(Int64(SlaveCondition.lost.rawValue))]
+    ) { (row) throws(DatabaseError) in
+      counts = StateCounts(
+        images: UInt64(row.integer(0)), imageBytes: UInt64(row.integer(1)),
+        pendingUploads: UInt64(row.integer(2)), pendingDeletions: UInt64(row.integer(3)))
     }
-    return LogOutcome()
+    counts.removedImages = counts.images - (try imageTable.imageCounts().values.reduce(0, +))
+    counts.images -= counts.removedImages
+    counts.shadows = UInt64(try database.meta("shadows"))
+    return counts
   }
 
-  private func apply(
-    _ commit: CommitUpload, at time: UInt64
-  ) throws(DatabaseError) -> Applied {
-    guard var record = commit.record else {
-      return Applied(outcome: LogOutcome(.invalidArgument, "the commit has no record"))
+  /// Makes everything that was applied durable. Afterwards the log can be compacted up to here.
+  func checkpoint() throws(DatabaseError) {
+    try commit()
+    // Wait only briefly for other readers of the file, because everything else waits too.
+    try database.query("PRAGMA busy_timeout = 100")
+    defer { try? database.query("PRAGMA busy_timeout = 10000") }
+    var isBusy = false
+    try database.query("PRAGMA wal_checkpoint(TRUNCATE)") { (row) throws(DatabaseError) in
+      isBusy = row.integer(0) != 0
     }
-    let id = record.imageID
-    try database.query(
-      "DELETE FROM uploads WHERE image_id = ? AND epoch = ?",
-      [.blob(id), .integer(Int64(commit.epoch))])
-    guard database.changes == 1 else {
-      return Applied(
-        outcome: LogOutcome(.uploadSwept, "the upload was aborted"))
+    if isBusy {
+      throw DatabaseError(code: 5, description: "SQLite: another reader blocked the checkpoint")
     }
-    (record.storedAtMilliseconds, record.removedAtMilliseconds) = (time, 0)
-    let row = ImageRow(
-      record: record, epoch: commit.epoch, threshold: commit.encryptedThreshold,
-      scheme: commit.scheme)
-    var ending = try conflict(id, owner: record.owner)
-    if ending == nil { ending = try refusal(of: record, under: row.keys) }
-    if ending == nil { ending = try instanceRefusal(of: record, replacing: commit.replaces) }
-    if let ending {
-      // Something changed during the upload, so its shadows are garbage.
-      try discardPlacements(of: id, epoch: commit.epoch)
-      return Applied(outcome: ending)
+  }
+
+  func apply(_ accept: AcceptState) throws(DatabaseError) {
+    let generation = max(try database.meta("generation"), Int64(clamping: accept.generation))
+    try database.setMeta("generation", generation)
+  }
+
+  func mark() throws(DatabaseError) -> MasterMark {
+    let change = try changeLog.lastChange()
+    return MasterMark(
+      generation: UInt64(try database.meta("generation")), appliedIndex: try appliedIndex(),
+      changeIndex: change.index, changeHistory: change.history)
+  }
+
+  /// Whether the mark is from a state that has more than this one or has another history.
+  func lacks(_ mark: MasterMark) throws(DatabaseError) -> Bool {
+    let own = try self.mark()
+    guard mark.generation == own.generation else { return mark.generation > own.generation }
+    if mark.appliedIndex > own.appliedIndex || mark.changeIndex > own.changeIndex { return true }
+    var oldest: Int64 = .max
+    try database.query("SELECT coalesce(min(log_index), 0) FROM changes") {
+      (row) throws(DatabaseError) in oldest = row.integer(0)
     }
-    let replaced = try removeOtherCopy(of: record, at: time)
-    try insert(row)
-    try count(images: 1, bytes: Int64(clamping: record.sealedBytes), of: record.owner)
-    // The tags are known only now.
-    try removePlacements(of: id, epoch: commit.epoch)
-    for placement in commit.placements { try insert(placement, of: id, epoch: commit.epoch) }
-    return Applied(outcome: LogOutcome(), changes: [.stored(record)], replaced: replaced)
-  }
-
-  private func insert(
-    _ placement: ShadowPlacement, of id: [UInt8], epoch: UInt32
-  ) throws(DatabaseError) {
-    try database.query(
-      "INSERT OR IGNORE INTO placements VALUES (?, ?, ?, ?, ?, ?)",
-      [
-        .blob(id), .integer(Int64(epoch)), .integer(Int64(placement.index)),
-        .text(placement.slave), .blob(placement.name), .blob(placement.tag),
-      ])
-    try database.addToMeta("shadows", Int64(database.changes))
-  }
-
-  private func removePlacements(of id: [UInt8], epoch: UInt32) throws(DatabaseError) {
-    try database.query(
-      "DELETE FROM placements WHERE image_id = ? AND epoch = ?",
-      [.blob(id), .integer(Int64(epoch))])
-    try database.addToMeta("shadows", -Int64(database.changes))
-  }
-
-  /// Discards an upload that will not be finished.
-  private func discard(_ id: [UInt8], epoch: UInt32) throws(DatabaseError) {
-    try database.query(
-      "DELETE FROM uploads WHERE image_id = ? AND epoch = ?", [.blob(id), .integer(Int64(epoch))])
-    // If the upload committed or was aborted before, its placements must stay.
-    if database.changes == 1 { try discardPlacements(of: id, epoch: epoch) }
-  }
-
-  func discardPlacements(of id: [UInt8], epoch: UInt32) throws(DatabaseError) {
-    let key: [DatabaseValue] = [.blob(id), .integer(Int64(epoch))]
-    try database.query(
-      """
-      INSERT OR IGNORE INTO garbage SELECT slave, name, image_id, epoch, shadow FROM placements
-      WHERE image_id = ? AND epoch = ?
-      """, key)
-    try removePlacements(of: id, epoch: epoch)
-    try discardMoves(of: id, epoch: epoch)
+    // Marks older than the stored changes cannot be compared.
+    guard mark.changeIndex > 0, mark.changeIndex >= UInt64(oldest) else { return false }
+    return try !changeLog.continues(
+      ChangeMark(index: mark.changeIndex, history: mark.changeHistory))
   }
 }

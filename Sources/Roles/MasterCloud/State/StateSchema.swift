@@ -147,19 +147,12 @@ struct StateSchema {
 extension Database {
   /// A counter of the whole state; 0 if it is not set.
   func meta(_ key: String) throws(DatabaseError) -> Int64 {
-    var value: Int64 = 0
-    try query("SELECT value FROM meta WHERE key = ?", [.text(key)]) {
-      (row) throws(DatabaseError) in value = row.integer(0)
-    }
-    return value
+    try first("SELECT value FROM meta WHERE key = ?", [.text(key)]) { $0.integer(0) } ?? 0
   }
 
   /// - Parameter rows: a table and a condition.
   func hasRow(_ rows: String, _ values: [DatabaseValue]) throws(DatabaseError) -> Bool {
-    var isFound = false
-    try query("SELECT 1 FROM \(rows) LIMIT 1", values) { (_) throws(DatabaseError) in isFound = true
-    }
-    return isFound
+    try first("SELECT 1 FROM \(rows) LIMIT 1", values) { _ in true } ?? false
   }
 
   func setMeta(_ key: String, _ value: Int64) throws(DatabaseError) {
@@ -170,11 +163,7 @@ extension Database {
 
   /// A value of the consensus; empty if it is not set.
   func consensus(_ key: String) throws(DatabaseError) -> [UInt8] {
-    var value: [UInt8] = []
-    try query("SELECT value FROM consensus WHERE key = ?", [.text(key)]) {
-      (row) throws(DatabaseError) in value = row.blob(0)
-    }
-    return value
+    try first("SELECT value FROM consensus WHERE key = ?", [.text(key)]) { $0.blob(0) } ?? []
   }
 
   func setConsensus(_ key: String, _ value: [UInt8]) throws(DatabaseError) {

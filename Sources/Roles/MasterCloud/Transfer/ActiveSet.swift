@@ -6,5 +6,7 @@ final class ActiveSet<Element: Hashable & Sendable>: Sendable {
 
   func insert(_ element: Element) { elements.withLock { _ = $0.insert(element) } }
   func remove(_ element: Element) { elements.withLock { _ = $0.remove(element) } }
-  func contains(_ element: Element) -> Bool { elements.withLock { $0.contains(element) } }
+  func contains(_ element: Element) -> Bool {
+    elements.withLock { $0.contains(element) }
+  }
 }

@@ -1,6 +1,7 @@
 import Base
 import Enrollment
 import Glibc
+import Keys
 import RPC
 import Shadows
 

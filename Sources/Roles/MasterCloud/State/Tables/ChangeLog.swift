@@ -1,4 +1,5 @@
 import Enrollment
+import Keys
 import Messages
 import SQLite
 
@@ -46,7 +47,10 @@ struct ChangePage: Sendable {
 }
 
 /// The history of stored and deleted images, for readers that keep a copy.
-extension StateMachine {
+struct ChangeLog: StateTable {
+  let database: Database
+  let keptChanges: Int
+
   /// Bounds how long a page blocks the state. A page exceeds it by at most one record, or by the
   /// rest of an entry that changes many images.
   static let pageBytes = 256 << 10
@@ -54,7 +58,7 @@ extension StateMachine {
 
   /// Adds a change and deletes the oldest one beyond ``keptChanges``. All masters do so at the same
   /// entry.
-  func keep(_ change: Change, replacing replaced: [UInt8], at mark: ChangeMark)
+  func keep(_ change: ImageEvent, replacing replaced: [UInt8], at mark: ChangeMark)
     throws(DatabaseError)
   {
     let index = DatabaseValue.integer(Int64(mark.index))
@@ -109,7 +113,7 @@ extension StateMachine {
       guard try continues(mark) else { return nil }
       page = try changePage(since: mark, through: last)
     }
-    page.images = try imageCounts()
+    page.images = try imageTable.imageCounts()
     return page
   }
 
@@ -180,38 +184,5 @@ extension StateMachine {
     return ChangePage(
       items: items, next: .changes(since: reached, through: last),
       isLast: !isCut)
-  }
-
-  func imageCounts() throws(DatabaseError) -> [CollectionName: UInt64] {
-    var counts: [CollectionName: UInt64] = [:]
-    try database.query("SELECT owner, name, images FROM collections") {
-      (row) throws(DatabaseError) in
-      counts[CollectionName(owner: row.text(0), name: row.text(1))] = UInt64(row.integer(2))
-    }
-    return counts
-  }
-
-  // MARK: Regions
-
-  /// Returns the regions of the first images that fit a page, encoded as `ImageRegions`, and how
-  /// many ids were looked up.
-  func regions(
-    of ids: ArraySlice<[UInt8]>
-  ) throws(DatabaseError) -> (found: [[UInt8]], lookedUp: Int) {
-    var (found, bytes, lookedUp): ([[UInt8]], Int, Int) = ([], 0, 0)
-    for id in ids where bytes < Self.pageBytes {
-      try database.query(
-        """
-        SELECT regions FROM regions JOIN pictures USING (image_id)
-        WHERE image_id = ? AND removed_at = 0
-        """, [.blob(id)]
-      ) {
-        (row) throws(DatabaseError) in
-        found.append(row.blob(0))
-        bytes += row.byteCount(0)
-      }
-      lookedUp += 1
-    }
-    return (found, lookedUp)
   }
 }

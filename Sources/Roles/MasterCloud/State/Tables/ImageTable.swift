@@ -1,35 +1,100 @@
 import Base
+import Enrollment
+import Keys
 import Messages
 import SQLite
 
-extension StateMachine {
-  func owner(of id: [UInt8]) throws(DatabaseError) -> String? {
-    var owner: String?
-    try database.query("SELECT owner FROM images WHERE image_id = ?", [.blob(id)]) {
-      (row) throws(DatabaseError) in owner = row.text(0)
+/// A stored image without its placements.
+struct ImageRow: Sendable {
+  /// With pictures, regions and remainder.
+  var record: ImageRecord
+  var epoch: UInt32
+  var threshold: [UInt8]
+  var scheme: String
+
+  var thresholdKey: KeyID { KeyID(.threshold, UInt32(bigEndian: threshold, at: 0) ?? 0) }
+  var keys: Set<KeyID> { record.keys.union([thresholdKey]) }
+}
+
+extension ImageRecord {
+  var isRemoved: Bool { removedAtMilliseconds > 0 }
+
+  /// The keys with which its owner sealed it.
+  var keys: Set<KeyID> {
+    Set(
+      pictures.flatMap(\.codes).map { KeyID(.index, $0.indexKeyVersion) } + [
+        KeyID(.image(collectionName), imageKeyVersion)
+      ] + [siteKey].compactMap { $0 })
+  }
+}
+
+/// The records of stored images, and the counts that follow from them.
+struct ImageTable: StateTable {
+  let database: Database
+
+  func imageCounts() throws(DatabaseError) -> [CollectionName: UInt64] {
+    var counts: [CollectionName: UInt64] = [:]
+    try database.query("SELECT owner, name, images FROM collections") {
+      (row) throws(DatabaseError) in
+      counts[CollectionName(owner: row.text(0), name: row.text(1))] = UInt64(row.integer(2))
     }
-    return owner
+    return counts
+  }
+
+  /// Returns the regions of the first images that fit a page, encoded as `ImageRegions`, and how
+  /// many ids were looked up.
+  func regions(
+    of ids: ArraySlice<[UInt8]>
+  ) throws(DatabaseError) -> (found: [[UInt8]], lookedUp: Int) {
+    var (found, bytes, lookedUp): ([[UInt8]], Int, Int) = ([], 0, 0)
+    for id in ids where bytes < ChangeLog.pageBytes {
+      try database.query(
+        """
+        SELECT regions FROM regions JOIN pictures USING (image_id)
+        WHERE image_id = ? AND removed_at = 0
+        """, [.blob(id)]
+      ) {
+        (row) throws(DatabaseError) in
+        found.append(row.blob(0))
+        bytes += row.byteCount(0)
+      }
+      lookedUp += 1
+    }
+    return (found, lookedUp)
+  }
+
+  func countCoding(of record: ImageRecord, by step: Int64) throws(DatabaseError) {
+    let coding = record.coding
+    if coding.origins.isEmpty { return }
+    let key: [DatabaseValue] = [.text(record.owner), .blob(coding.encoded())]
+    try database.query(
+      """
+      INSERT INTO codings VALUES (?, ?, ?)
+      ON CONFLICT DO UPDATE SET images = images + excluded.images
+      """, key + [.integer(step)])
+    if step > 0 { return }
+    try database.query("DELETE FROM codings WHERE owner = ? AND coding = ? AND images = 0", key)
+  }
+
+  func codings(of owner: String) throws(DatabaseError) -> [CodingCount] {
+    try database.all(
+      "SELECT coding, images FROM codings WHERE owner = ? LIMIT 1000", [.text(owner)]
+    ) { CodingCount(coding: try? Coding(decoding: $0.blob(0)), images: UInt64($0.integer(1))) }
+  }
+
+  func owner(of id: [UInt8]) throws(DatabaseError) -> String? {
+    try database.first("SELECT owner FROM images WHERE image_id = ?", [.blob(id)]) { $0.text(0) }
   }
 
   func epochOfImage(_ id: [UInt8]) throws(DatabaseError) -> UInt32? {
-    var epoch: UInt32?
-    try database.query("SELECT epoch FROM images WHERE image_id = ?", [.blob(id)]) {
-      (row) throws(DatabaseError) in epoch = UInt32(row.integer(0))
+    try database.first("SELECT epoch FROM images WHERE image_id = ?", [.blob(id)]) {
+      UInt32($0.integer(0))
     }
-    return epoch
   }
 
   func contains(_ id: [UInt8], owner: String) throws(DatabaseError) -> Bool {
     guard try self.owner(of: id) == owner else { return false }
     return try !isRemoved(id)
-  }
-
-  func lastEpoch(of id: [UInt8]) throws(DatabaseError) -> UInt32 {
-    var epoch: UInt32 = 0
-    try database.query("SELECT epoch FROM epochs WHERE image_id = ?", [.blob(id)]) {
-      (row) throws(DatabaseError) in epoch = UInt32(row.integer(0))
-    }
-    return epoch
   }
 
   func image(_ id: [UInt8]) throws -> StoredImage? {
@@ -125,64 +190,107 @@ extension StateMachine {
     return records
   }
 
+  /// Ids are keyed hashes, so honest owners never reach the limit.
+  func imageIDs(startingWith prefix: ImageID.Prefix) throws(DatabaseError) -> [[UInt8]] {
+    try database.all(
+      "SELECT image_id FROM images WHERE image_id BETWEEN ? AND ? LIMIT 100",
+      [.blob(prefix.range.lowerBound.bytes), .blob(prefix.range.upperBound.bytes)]
+    ) { $0.blob(0) }
+  }
+
   func imageIDs(after id: [UInt8], limit: Int) throws(DatabaseError) -> [[UInt8]] {
-    var ids: [[UInt8]] = []
-    try database.query(
+    try database.all(
       "SELECT image_id FROM images WHERE image_id > ? ORDER BY image_id LIMIT ?",
       [.blob(id), .integer(Int64(limit))]
-    ) { (row) throws(DatabaseError) in ids.append(row.blob(0)) }
-    return ids
+    ) { $0.blob(0) }
   }
 
-  func pendingUploads() throws(DatabaseError) -> [PendingUpload] {
-    var uploads: [PendingUpload] = []
-    try database.query("SELECT image_id, epoch FROM uploads") { (row) throws(DatabaseError) in
-      uploads.append(PendingUpload(imageID: row.blob(0), epoch: UInt32(row.integer(1))))
-    }
-    return uploads
-  }
-
-  /// Returns names of shadows that no image uses but the slave may still have.
-  func garbage(on slave: String, limit: Int) throws(DatabaseError) -> [[UInt8]] {
-    var names: [[UInt8]] = []
-    try database.query(
-      "SELECT name FROM garbage WHERE slave = ? LIMIT ?", [.text(slave), .integer(Int64(limit))]
-    ) { (row) throws(DatabaseError) in names.append(row.blob(0)) }
-    return names
-  }
-
-  func counts() throws(DatabaseError) -> StateCounts {
-    var counts = StateCounts()
+  func row(_ id: [UInt8]) throws(DatabaseError) -> ImageRow? {
+    var found: ImageRow?
     try database.query(
       """
-      SELECT (SELECT coalesce(sum(images), 0) FROM owners),
-        (SELECT coalesce(sum(bytes), 0) FROM owners), (SELECT count(*) FROM uploads),
-        (SELECT count(*) FROM garbage WHERE slave NOT IN
-          (SELECT slave FROM slaves WHERE condition = ?))
-      """, [.integer(Int64(SlaveCondition.lost.rawValue))]
+      SELECT i.record, p.record, r.regions, i.epoch, i.encrypted_threshold, i.scheme
+      FROM images i JOIN pictures p USING (image_id) LEFT JOIN regions r USING (image_id)
+      WHERE i.image_id = ?
+      """, [.blob(id)]
     ) { (row) throws(DatabaseError) in
-      counts = StateCounts(
-        images: UInt64(row.integer(0)), imageBytes: UInt64(row.integer(1)),
-        pendingUploads: UInt64(row.integer(2)), pendingDeletions: UInt64(row.integer(3)))
+      guard var record = try? ImageRecord(decoding: row.blob(0) + row.blob(1)),
+        let regions = try? ImageRegions(decoding: row.blob(2)).regions
+      else { throw DatabaseError(code: 0, description: "a stored record cannot be decoded") }
+      for (place, picture) in record.pictures.enumerated() {
+        record.pictures[place].sealedRegions =
+          regions.first { $0.frame == picture.frame }?.sealedRegions ?? []
+      }
+      found = ImageRow(
+        record: record, epoch: UInt32(row.integer(3)), threshold: row.blob(4), scheme: row.text(5))
     }
-    counts.removedImages = counts.images - (try imageCounts().values.reduce(0, +))
-    counts.images -= counts.removedImages
-    counts.shadows = UInt64(try database.meta("shadows"))
-    return counts
+    let remainder = try remainder(of: id)
+    found?.record.sealedRemainder = remainder
+    return found
   }
 
-  /// Makes everything that was applied durable. Afterwards the log can be compacted up to here.
-  func checkpoint() throws(DatabaseError) {
-    try commit()
-    // Wait only briefly for other readers of the file, because everything else waits too.
-    try database.query("PRAGMA busy_timeout = 100")
-    defer { try? database.query("PRAGMA busy_timeout = 10000") }
-    var isBusy = false
-    try database.query("PRAGMA wal_checkpoint(TRUNCATE)") { (row) throws(DatabaseError) in
-      isBusy = row.integer(0) != 0
+  func remainder(of id: [UInt8]) throws(DatabaseError) -> [UInt8] {
+    try database.first("SELECT remainder FROM remainders WHERE image_id = ?", [.blob(id)]) {
+      $0.blob(0)
+    } ?? []
+  }
+
+  func insert(_ row: ImageRow) throws(DatabaseError) {
+    let (record, parts) = (row.record, RecordParts(row.record))
+    let id = DatabaseValue.blob(record.imageID)
+    try database.query(
+      "INSERT INTO images VALUES (?, ?, ?, ?, ?, ?, ?)",
+      [
+        id, .text(record.owner), .integer(Int64(row.epoch)), .blob(parts.record.encoded()),
+        .blob(row.threshold), .text(row.scheme), .integer(Int64(record.sealedBytes)),
+      ])
+    try database.query(
+      "INSERT INTO pictures VALUES (?, ?, ?)",
+      [id, .integer(Int64(record.removedAtMilliseconds)), .blob(parts.pictures.encoded())])
+    if !parts.regions.regions.isEmpty {
+      try database.query("INSERT INTO regions VALUES (?, ?)", [id, .blob(parts.regions.encoded())])
     }
-    if isBusy {
-      throw DatabaseError(code: 5, description: "SQLite: another reader blocked the checkpoint")
+    if !record.sealedRemainder.isEmpty {
+      try database.query(
+        "INSERT INTO remainders VALUES (?, ?)", [id, .blob(record.sealedRemainder)])
     }
+    try tokenTable.insertTokens(of: record)
+    try count(row, by: 1)
+  }
+
+  func delete(_ row: ImageRow) throws(DatabaseError) {
+    for table in ["images", "pictures", "regions", "remainders"] {
+      try database.query("DELETE FROM \(table) WHERE image_id = ?", [.blob(row.record.imageID)])
+    }
+    try tokenTable.deleteTokens(of: row.record)
+    try count(row, by: -1)
+  }
+
+  private func count(_ row: ImageRow, by step: Int64) throws(DatabaseError) {
+    for key in row.keys {
+      try database.query(
+        """
+        INSERT INTO key_usage VALUES (?, ?, ?, ?, ?)
+        ON CONFLICT DO UPDATE SET records = records + excluded.records
+        """, key.values + [.text(row.record.owner), .integer(step)])
+    }
+    if row.record.isRemoved { return }
+    try countCoding(of: row.record, by: step)
+    try database.query(
+      """
+      INSERT INTO collections VALUES (?, ?, ?)
+      ON CONFLICT DO UPDATE SET images = images + excluded.images
+      """, [.text(row.record.owner), .text(row.record.collection), .integer(step)])
+  }
+
+  func isRemoved(_ id: [UInt8]) throws(DatabaseError) -> Bool {
+    try database.hasRow("pictures WHERE image_id = ? AND removed_at > 0", [.blob(id)])
+  }
+
+  func removedImages(until time: UInt64, limit: Int) throws(DatabaseError) -> [[UInt8]] {
+    try database.all(
+      "SELECT image_id FROM pictures WHERE removed_at > 0 AND removed_at <= ? LIMIT ?",
+      [.integer(Int64(clamping: time)), .integer(Int64(limit))]
+    ) { $0.blob(0) }
   }
 }

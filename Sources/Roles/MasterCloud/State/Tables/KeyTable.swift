@@ -1,4 +1,5 @@
 import Enrollment
+import Keys
 import Messages
 import SQLite
 
@@ -11,7 +12,9 @@ extension KeyID {
 
 /// Which keys the records need. A version is closed before it is destroyed, and from then on the
 /// number of its records only falls.
-extension StateMachine {
+struct KeyTable: StateTable {
+  let database: Database
+
   func apply(_ keep: KeepInventory) throws(DatabaseError) {
     guard let new = keep.inventory else { return }
     if new.revision > (try inventory()?.revision ?? 0) {
@@ -57,5 +60,11 @@ extension StateMachine {
           UInt32(row.integer(2))))
     }
     return keys
+  }
+
+  /// The cluster's keys as the key control entity signed them last; nil if they are unknown.
+  func inventory() throws(DatabaseError) -> SignedInventory? {
+    let bytes = try database.consensus("key_inventory")
+    return bytes.isEmpty ? nil : try? SignedInventory(decoding: bytes)
   }
 }

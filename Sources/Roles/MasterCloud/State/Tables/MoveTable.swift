@@ -1,22 +1,23 @@
-import Base
 import Messages
 import RPC
 import SQLite
 
 /// Moves of shadows between slaves.
-extension StateMachine {
+struct MoveTable: StateTable {
+  let database: Database
+
   func apply(_ begin: BeginMove) throws(DatabaseError) -> LogOutcome {
-    guard try epochOfImage(begin.imageID) == begin.epoch else {
+    guard try imageTable.epochOfImage(begin.imageID) == begin.epoch else {
       return LogOutcome(.aborted, "the image was deleted", reason: .noSuchImage)
     }
-    let present = try place(begin.imageID, begin.epoch, begin.index)
+    let present = try placementTable.place(begin.imageID, begin.epoch, begin.index)
     if begin.adopted, let present, present.slave == begin.slave, present.name == begin.name {
       return LogOutcome()
     }
     guard present?.name == begin.oldName else {
       return LogOutcome(.shadowMoved, "the shadow has moved")
     }
-    let condition = try decision(on: begin.slave).condition
+    let condition = try slaveTable.decision(on: begin.slave).condition
     // A draining slave may keep what it has until the shadow moves.
     guard condition == .active || (begin.adopted && condition == .draining) else {
       return LogOutcome(.slaveNotActive, "slave '\(begin.slave)' accepts no shadows")
@@ -146,36 +147,10 @@ extension StateMachine {
   }
 
   func pendingMoves() throws(DatabaseError) -> [PendingMove] {
-    var moves: [PendingMove] = []
-    try database.query("SELECT image_id, epoch, shadow, slave, name FROM moves") {
-      (row) throws(DatabaseError) in
-      moves.append(
-        PendingMove(
-          imageID: row.blob(0), epoch: UInt32(row.integer(1)), index: UInt32(row.integer(2)),
-          slave: row.text(3), name: row.blob(4)))
+    try database.all("SELECT image_id, epoch, shadow, slave, name FROM moves", []) { row in
+      PendingMove(
+        imageID: row.blob(0), epoch: UInt32(row.integer(1)), index: UInt32(row.integer(2)),
+        slave: row.text(3), name: row.blob(4))
     }
-    return moves
-  }
-
-  /// Returns the places where slaves may still have shadows of the image that it no longer uses.
-  func garbage(of id: [UInt8], epoch: UInt32) throws(DatabaseError) -> [ImageSharing.Place] {
-    var places: [ImageSharing.Place] = []
-    try database.query(
-      "SELECT shadow, slave, name FROM garbage WHERE image_id = ? AND epoch = ?",
-      [.blob(id), .integer(Int64(epoch))]
-    ) { (row) throws(DatabaseError) in
-      places.append(
-        ImageSharing.Place(
-          index: UInt32(row.integer(0)), slave: row.text(1), name: row.blob(2)))
-    }
-    return places
-  }
-
-  func garbageCount(on slave: String) throws(DatabaseError) -> Int {
-    var count = 0
-    try database.query("SELECT count(*) FROM garbage WHERE slave = ?", [.text(slave)]) {
-      (row) throws(DatabaseError) in count = Int(row.integer(0))
-    }
-    return count
   }
 }

@@ -1,10 +1,10 @@
-import Base
 import Messages
-import RPC
 import SQLite
 
 /// Usage and quotas of image owners.
-extension StateMachine {
+struct OwnerTable: StateTable {
+  let database: Database
+
   func apply(_ quota: SetQuota) throws(DatabaseError) {
     try database.query(
       """

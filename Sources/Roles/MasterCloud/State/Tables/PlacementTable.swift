@@ -1,21 +1,34 @@
-import Base
 import Messages
-import RPC
 import SQLite
 
-/// The places of shadows.
-extension StateMachine {
+/// The places of shadows, and those that slaves must delete.
+struct PlacementTable: StateTable {
+  let database: Database
+
+  /// Returns the places where slaves may still have shadows of the image that it no longer uses.
+  func garbage(of id: [UInt8], epoch: UInt32) throws(DatabaseError) -> [ImageSharing.Place] {
+    try database.all(
+      "SELECT shadow, slave, name FROM garbage WHERE image_id = ? AND epoch = ?",
+      [.blob(id), .integer(Int64(epoch))]
+    ) { row in
+      ImageSharing.Place(
+        index: UInt32(row.integer(0)), slave: row.text(1), name: row.blob(2))
+    }
+  }
+
+  func garbageCount(on slave: String) throws(DatabaseError) -> Int {
+    try database.first("SELECT count(*) FROM garbage WHERE slave = ?", [.text(slave)]) {
+      Int($0.integer(0))
+    } ?? 0
+  }
+
   func place(
     _ id: [UInt8], _ epoch: UInt32, _ index: UInt32
   ) throws(DatabaseError) -> ImageSharing.Place? {
-    var place: ImageSharing.Place?
-    try database.query(
+    try database.first(
       "SELECT slave, name FROM placements WHERE image_id = ? AND epoch = ? AND shadow = ?",
-      Self.key(id, epoch, index)
-    ) { (row) throws(DatabaseError) in
-      place = ImageSharing.Place(index: index, slave: row.text(0), name: row.blob(1))
-    }
-    return place
+      MoveTable.key(id, epoch, index)
+    ) { ImageSharing.Place(index: index, slave: $0.text(0), name: $0.blob(1)) }
   }
 
   /// Returns the shadows of stored images on a slave, ordered by name. Shadows of pending uploads
@@ -23,34 +36,25 @@ extension StateMachine {
   func shadows(
     on slave: String, after name: [UInt8], limit: Int
   ) throws(DatabaseError) -> [PlacedShadow] {
-    var shadows: [PlacedShadow] = []
-    try database.query(
+    try database.all(
       """
       SELECT p.image_id, p.shadow, p.name
       FROM placements p INDEXED BY placements_by_slave
       JOIN images i ON i.image_id = p.image_id AND i.epoch = p.epoch
       WHERE p.slave = ? AND p.name > ? ORDER BY p.name LIMIT ?
       """, [.text(slave), .blob(name), .integer(Int64(limit))]
-    ) { (row) throws(DatabaseError) in
-      shadows.append(
-        PlacedShadow(imageID: row.blob(0), index: UInt32(row.integer(1)), name: row.blob(2)))
-    }
-    return shadows
+    ) { PlacedShadow(imageID: $0.blob(0), index: UInt32($0.integer(1)), name: $0.blob(2)) }
   }
 
   /// Returns the shadow of a stored image that has this name on this slave.
   func shadow(named name: [UInt8], on slave: String) throws(DatabaseError) -> PlacedShadow? {
-    var found: PlacedShadow?
-    try database.query(
+    try database.first(
       """
       SELECT p.image_id, p.shadow FROM placements p
       JOIN images i ON i.image_id = p.image_id AND i.epoch = p.epoch
       WHERE p.slave = ? AND p.name = ?
       """, [.text(slave), .blob(name)]
-    ) { (row) throws(DatabaseError) in
-      found = PlacedShadow(imageID: row.blob(0), index: UInt32(row.integer(1)), name: name)
-    }
-    return found
+    ) { PlacedShadow(imageID: $0.blob(0), index: UInt32($0.integer(1)), name: name) }
   }
 
   /// Whether the state has this name on this slave: as a placement, as garbage or as a pending
@@ -82,11 +86,9 @@ extension StateMachine {
   }
 
   func shadowCount(on slave: String) throws(DatabaseError) -> Int {
-    var count = 0
-    try database.query("SELECT count(*) FROM placements WHERE slave = ?", [.text(slave)]) {
-      (row) throws(DatabaseError) in count = Int(row.integer(0))
-    }
-    return count
+    try database.first("SELECT count(*) FROM placements WHERE slave = ?", [.text(slave)]) {
+      Int($0.integer(0))
+    } ?? 0
   }
 
   func sharing(of id: [UInt8]) throws(DatabaseError) -> ImageSharing? {
@@ -112,5 +114,49 @@ extension StateMachine {
           index: UInt32(row.integer(0)), slave: row.text(1), name: row.blob(2)))
     }
     return sharing
+  }
+
+  /// Returns names of shadows that no image uses but the slave may still have.
+  func garbage(on slave: String, limit: Int) throws(DatabaseError) -> [[UInt8]] {
+    try database.all(
+      "SELECT name FROM garbage WHERE slave = ? LIMIT ?", [.text(slave), .integer(Int64(limit))]
+    ) { $0.blob(0) }
+  }
+
+  func apply(_ collected: ShadowsCollected) throws(DatabaseError) {
+    for name in collected.names {
+      try database.query(
+        "DELETE FROM garbage WHERE slave = ? AND name = ?", [.text(collected.slave), .blob(name)])
+    }
+  }
+
+  func insert(
+    _ placement: ShadowPlacement, of id: [UInt8], epoch: UInt32
+  ) throws(DatabaseError) {
+    try database.query(
+      "INSERT OR IGNORE INTO placements VALUES (?, ?, ?, ?, ?, ?)",
+      [
+        .blob(id), .integer(Int64(epoch)), .integer(Int64(placement.index)),
+        .text(placement.slave), .blob(placement.name), .blob(placement.tag),
+      ])
+    try database.addToMeta("shadows", Int64(database.changes))
+  }
+
+  func removePlacements(of id: [UInt8], epoch: UInt32) throws(DatabaseError) {
+    try database.query(
+      "DELETE FROM placements WHERE image_id = ? AND epoch = ?",
+      [.blob(id), .integer(Int64(epoch))])
+    try database.addToMeta("shadows", -Int64(database.changes))
+  }
+
+  func discardPlacements(of id: [UInt8], epoch: UInt32) throws(DatabaseError) {
+    let key: [DatabaseValue] = [.blob(id), .integer(Int64(epoch))]
+    try database.query(
+      """
+      INSERT OR IGNORE INTO garbage SELECT slave, name, image_id, epoch, shadow FROM placements
+      WHERE image_id = ? AND epoch = ?
+      """, key)
+    try removePlacements(of: id, epoch: epoch)
+    try moveTable.discardMoves(of: id, epoch: epoch)
   }
 }

@@ -1,134 +1,75 @@
 import Base
 import Enrollment
+import Keys
 import Messages
+import RPC
 import SQLite
-
-/// A stored image without its placements.
-struct ImageRow: Sendable {
-  /// With pictures, regions and remainder.
-  var record: ImageRecord
-  var epoch: UInt32
-  var threshold: [UInt8]
-  var scheme: String
-
-  var thresholdKey: KeyID { KeyID(.threshold, UInt32(bigEndian: threshold, at: 0) ?? 0) }
-  var keys: Set<KeyID> { record.keys.union([thresholdKey]) }
-}
-
-extension ImageRecord {
-  var isRemoved: Bool { removedAtMilliseconds > 0 }
-
-  /// The keys with which its owner sealed it.
-  var keys: Set<KeyID> {
-    Set(
-      pictures.flatMap(\.codes).map { KeyID(.index, $0.indexKeyVersion) } + [
-        KeyID(.image(collectionName), imageKeyVersion)
-      ] + [siteKey].compactMap { $0 })
-  }
-}
 
 extension LogOutcome {
   static let imageRemoved = LogOutcome(.imageRemoved, "the image is removed and can be restored")
   static let notOwner = LogOutcome(.notOwner, "the image belongs to another owner")
 }
 
-/// The life of a record after its upload: removal, restoration, resealing and erasure.
-extension StateMachine {
-  func row(_ id: [UInt8]) throws(DatabaseError) -> ImageRow? {
-    var found: ImageRow?
-    try database.query(
-      """
-      SELECT i.record, p.record, r.regions, i.epoch, i.encrypted_threshold, i.scheme
-      FROM images i JOIN pictures p USING (image_id) LEFT JOIN regions r USING (image_id)
-      WHERE i.image_id = ?
-      """, [.blob(id)]
-    ) { (row) throws(DatabaseError) in
-      guard var record = try? ImageRecord(decoding: row.blob(0) + row.blob(1)),
-        let regions = try? ImageRegions(decoding: row.blob(2)).regions
-      else { throw DatabaseError(code: 0, description: "a stored record cannot be decoded") }
-      for (place, picture) in record.pictures.enumerated() {
-        record.pictures[place].sealedRegions =
-          regions.first { $0.frame == picture.frame }?.sealedRegions ?? []
+/// The life of a record after its upload: removal, restoration, resealing, re-coding and erasure.
+struct RecordCommands: StateTable {
+  let database: Database
+
+  func apply(_ set: SetCodes, at time: UInt64) throws(DatabaseError) -> Applied {
+    for image in set.images {
+      if let owner = try imageTable.owner(of: image.imageID), owner != set.owner {
+        return Applied(outcome: .notOwner)
       }
-      found = ImageRow(
-        record: record, epoch: UInt32(row.integer(3)), threshold: row.blob(4), scheme: row.text(5))
     }
-    let remainder = try remainder(of: id)
-    found?.record.sealedRemainder = remainder
-    return found
+    var (outcome, changes): (LogOutcome, [ImageEvent]) = (LogOutcome(), [])
+    for image in set.images {
+      guard let old = try imageTable.row(image.imageID), !old.record.isRemoved else {
+        outcome.skipped += 1
+        continue
+      }
+      // A retry finds its own pictures.
+      if old.record.pictures == image.pictures { continue }
+      var new = old
+      new.record.pictures = image.pictures
+      guard old.record.revision == image.previousDigest, try mayReplace(old.record, by: new.record)
+      else {
+        outcome.skipped += 1
+        continue
+      }
+      try imageTable.delete(old)
+      // A first embedding replaces nothing, and a copy of each new record would double the state.
+      if old.record.pictures.map(\.withoutEmbedding) != image.pictures.map(\.withoutEmbedding)
+        || old.record.pictures.contains(where: { !$0.sealedEmbedding.isEmpty })
+      {
+        try supersededTable.keepSuperseded(old.record, at: time)
+      }
+      try imageTable.insert(new)
+      changes.append(.resealed(new.record))
+    }
+    return Applied(outcome: outcome, changes: changes)
   }
 
-  func remainder(of id: [UInt8]) throws(DatabaseError) -> [UInt8] {
-    var remainder: [UInt8] = []
-    try database.query("SELECT remainder FROM remainders WHERE image_id = ?", [.blob(id)]) {
-      (row) throws(DatabaseError) in remainder = row.blob(0)
-    }
-    return remainder
-  }
-
-  func insert(_ row: ImageRow) throws(DatabaseError) {
-    let (record, parts) = (row.record, RecordParts(row.record))
-    let id = DatabaseValue.blob(record.imageID)
-    try database.query(
-      "INSERT INTO images VALUES (?, ?, ?, ?, ?, ?, ?)",
-      [
-        id, .text(record.owner), .integer(Int64(row.epoch)), .blob(parts.record.encoded()),
-        .blob(row.threshold), .text(row.scheme), .integer(Int64(record.sealedBytes)),
-      ])
-    try database.query(
-      "INSERT INTO pictures VALUES (?, ?, ?)",
-      [id, .integer(Int64(record.removedAtMilliseconds)), .blob(parts.pictures.encoded())])
-    if !parts.regions.regions.isEmpty {
-      try database.query("INSERT INTO regions VALUES (?, ?)", [id, .blob(parts.regions.encoded())])
-    }
-    if !record.sealedRemainder.isEmpty {
-      try database.query(
-        "INSERT INTO remainders VALUES (?, ?)", [id, .blob(record.sealedRemainder)])
-    }
-    try insertTokens(of: record)
-    try count(row, by: 1)
-  }
-
-  func delete(_ row: ImageRow) throws(DatabaseError) {
-    for table in ["images", "pictures", "regions", "remainders"] {
-      try database.query("DELETE FROM \(table) WHERE image_id = ?", [.blob(row.record.imageID)])
-    }
-    try deleteTokens(of: row.record)
-    try count(row, by: -1)
-  }
-
-  private func count(_ row: ImageRow, by step: Int64) throws(DatabaseError) {
-    for key in row.keys {
-      try database.query(
-        """
-        INSERT INTO key_usage VALUES (?, ?, ?, ?, ?)
-        ON CONFLICT DO UPDATE SET records = records + excluded.records
-        """, key.values + [.text(row.record.owner), .integer(step)])
-    }
-    if row.record.isRemoved { return }
-    try countCoding(of: row.record, by: step)
-    try database.query(
-      """
-      INSERT INTO collections VALUES (?, ?, ?)
-      ON CONFLICT DO UPDATE SET images = images + excluded.images
-      """, [.text(row.record.owner), .text(row.record.collection), .integer(step)])
+  private func mayReplace(_ old: ImageRecord, by new: ImageRecord) throws(DatabaseError) -> Bool {
+    for key in new.keys where try keyTable.isClosed(key) { return false }
+    // The usage of keys counts the record's version only, so another one could be destroyed.
+    return new.pictures.flatMap(\.keyVersions).allSatisfy { $0 == old.imageKeyVersion }
+      && new.pictures.map(\.frame) == old.pictures.map(\.frame)
   }
 
   /// Hides an image, or restores it if `time` is 0.
   func setRemoval(of id: [UInt8], owner: String, to time: UInt64) throws(DatabaseError) -> Applied {
-    guard var row = try row(id) else { return Applied(outcome: LogOutcome()) }
+    guard var row = try imageTable.row(id) else { return Applied(outcome: LogOutcome()) }
     guard row.record.owner == owner else { return Applied(outcome: .notOwner) }
     guard row.record.isRemoved != (time > 0) else { return Applied(outcome: LogOutcome()) }
-    try delete(row)
+    try imageTable.delete(row)
     row.record.removedAtMilliseconds = time
-    try insert(row)
+    try imageTable.insert(row)
     return Applied(
       outcome: LogOutcome(existed: true), changes: [time > 0 ? .deleted(id) : .stored(row.record)])
   }
 
   func apply(_ erase: EraseImage) throws(DatabaseError) -> Applied {
     let nothing = Applied(outcome: LogOutcome())
-    guard let row = try row(erase.imageID) else { return nothing }
+    guard let row = try imageTable.row(erase.imageID) else { return nothing }
     let record = row.record
     guard erase.owner.isEmpty || erase.owner == record.owner else {
       return Applied(outcome: .notOwner)
@@ -142,17 +83,18 @@ extension StateMachine {
         "INSERT OR IGNORE INTO erasures VALUES (?, ?)",
         [.integer(Int64(bitPattern: erase.erasure)), .blob(erase.imageID)])
       guard database.changes == 1 else { return nothing }
-      try keepTombstone(of: record)
+      try tokenTable.keepTombstone(of: record)
     }
-    try forgetSuperseded([erase.imageID])
-    try discardPlacements(of: erase.imageID, epoch: row.epoch)
-    try count(images: -1, bytes: -Int64(record.sealedBytes), of: record.owner)
-    try delete(row)
+    try supersededTable.forgetSuperseded([erase.imageID])
+    try placementTable.discardPlacements(of: erase.imageID, epoch: row.epoch)
+    try ownerTable.count(images: -1, bytes: -Int64(record.sealedBytes), of: record.owner)
+    try imageTable.delete(row)
     return Applied(outcome: LogOutcome(existed: true), changes: [.deleted(erase.imageID)])
   }
 
   func apply(_ reseal: ResealImage, at time: UInt64) throws(DatabaseError) -> Applied {
-    guard var new = reseal.record, var row = try row(new.imageID), row.record.owner == new.owner
+    guard var new = reseal.record, var row = try imageTable.row(new.imageID),
+      row.record.owner == new.owner
     else {
       return Applied(
         outcome: LogOutcome(.noSuchImage, "this owner has no such image"))
@@ -169,20 +111,20 @@ extension StateMachine {
     new.tokens = old.tokens
     new.storedAtMilliseconds = old.storedAtMilliseconds
     new.removedAtMilliseconds = old.removedAtMilliseconds
-    try delete(row)
-    try keepSuperseded(old, at: time)
+    try imageTable.delete(row)
+    try supersededTable.keepSuperseded(old, at: time)
     row.record = new
-    try insert(row)
+    try imageTable.insert(row)
     return Applied(outcome: LogOutcome(), changes: new.isRemoved ? [] : [.resealed(new)])
   }
 
   func apply(_ reseal: ResealThreshold) throws(DatabaseError) {
-    guard let old = try row(reseal.imageID), old.epoch == reseal.epoch else { return }
+    guard let old = try imageTable.row(reseal.imageID), old.epoch == reseal.epoch else { return }
     var new = old
     new.threshold = reseal.encryptedThreshold
-    if try isClosed(new.thresholdKey) { return }
-    try delete(old)
-    try insert(new)
+    if try keyTable.isClosed(new.thresholdKey) { return }
+    try imageTable.delete(old)
+    try imageTable.insert(new)
   }
 
   func apply(_ set: SetWithheld) throws(DatabaseError) {
@@ -196,7 +138,7 @@ extension StateMachine {
   /// Why the owner must seal a new record differently; nil if it can be stored.
   func refusal(of record: ImageRecord, under keys: Set<KeyID>) throws(DatabaseError) -> LogOutcome?
   {
-    for key in keys where try isClosed(key) {
+    for key in keys where try keyTable.isClosed(key) {
       return LogOutcome(.keyClosed, "the record is sealed under a key that has a successor")
     }
     guard !record.withheld, !record.patientToken.isEmpty,
@@ -205,21 +147,6 @@ extension StateMachine {
         [.text(record.owner), .blob(record.patientToken), .blob(record.aliasToken)])
     else { return nil }
     return LogOutcome(.patientWithheld, "the patient's images are withheld")
-  }
-
-  // MARK: Reading
-
-  func isRemoved(_ id: [UInt8]) throws(DatabaseError) -> Bool {
-    try database.hasRow("pictures WHERE image_id = ? AND removed_at > 0", [.blob(id)])
-  }
-
-  func removedImages(until time: UInt64, limit: Int) throws(DatabaseError) -> [[UInt8]] {
-    var ids: [[UInt8]] = []
-    try database.query(
-      "SELECT image_id FROM pictures WHERE removed_at > 0 AND removed_at <= ? LIMIT ?",
-      [.integer(Int64(clamping: time)), .integer(Int64(limit))]
-    ) { (row) throws(DatabaseError) in ids.append(row.blob(0)) }
-    return ids
   }
 
   /// What an order has erased, and which slaves still have shadows of its images.
@@ -244,10 +171,67 @@ extension StateMachine {
       }
     }
     // A slave from a master's file can have shadows before the roster has it.
-    let roster = try roster()
+    let roster = try slaveTable.roster()
     outcome.awaitedSlaves = slaves.subtracting(roster.removed).filter {
       roster.decisions[$0]?.condition != .lost
     }.sorted()
     return outcome
+  }
+
+  /// Makes room for a record that is about to become visible. Returns the removed id, or none.
+  func removeOtherCopy(of record: ImageRecord, at time: UInt64) throws(DatabaseError) -> [UInt8] {
+    guard let token = record.tokens?.instance,
+      let id = try tokenTable.image(that: .describes, token, owner: record.owner)
+    else { return [] }
+    _ = try setRemoval(of: id, owner: record.owner, to: max(1, time))
+    return id
+  }
+
+  func apply(_ restore: RestoreImage, at time: UInt64) throws(DatabaseError) -> Applied {
+    var replaced: [UInt8] = []
+    if let record = try imageTable.row(restore.imageID)?.record, record.owner == restore.owner,
+      record.isRemoved
+    {
+      if restore.forUpload,
+        let refusal = try tokenTable.instanceRefusal(of: record, replacing: restore.replaces)
+      {
+        return Applied(outcome: refusal)
+      }
+      replaced = try removeOtherCopy(of: record, at: time)
+    }
+    var applied = try setRemoval(of: restore.imageID, owner: restore.owner, to: 0)
+    applied.replaced = replaced
+    return applied
+  }
+
+  func exclusions(among names: [[UInt8]], of owner: String) throws(DatabaseError)
+    -> CheckExcludedReply
+  {
+    let asked = Set(names)
+    var found: Set<[UInt8]> = []
+    var version: [UInt8] = []
+    try database.query(
+      "SELECT patient FROM withheld WHERE owner = ? ORDER BY patient", [.text(owner)]
+    ) { (row) throws(DatabaseError) in
+      found.insert(row.blob(0))
+      version += row.blob(0)
+    }
+    // Rows of erasures are never deleted, so their number identifies them.
+    try database.query("SELECT count(*) FROM erasures", []) { (row) throws(DatabaseError) in
+      version.append(bigEndian: row.integer(0))
+    }
+    if !asked.isEmpty {
+      try database.query("SELECT image_id FROM erasures", []) { (row) throws(DatabaseError) in
+        if asked.contains(row.blob(0)) { found.insert(row.blob(0)) }
+      }
+    }
+    for name in asked
+    where try database.hasRow(
+      "tokens WHERE token = ? AND purpose = ?",
+      [.blob(name), .integer(TokenPurpose.erased.rawValue)])
+    {
+      found.insert(name)
+    }
+    return CheckExcludedReply(excluded: names.map(found.contains), version: sha256(version))
   }
 }

@@ -1,10 +1,11 @@
-import Base
 import Messages
 import RPC
 import SQLite
 
 /// The slaves, and operators' decisions about them.
-extension StateMachine {
+struct SlaveTable: StateTable {
+  let database: Database
+
   func apply(_ set: SetSlaveCondition) throws(DatabaseError) -> LogOutcome {
     guard [.active, .draining, .lost].contains(set.condition) else {
       return LogOutcome(.invalidArgument, "unknown condition \(set.condition.rawValue)")
@@ -65,7 +66,7 @@ extension StateMachine {
   }
 
   func apply(_ remove: RemoveSlave) throws(DatabaseError) -> LogOutcome {
-    var inUse = try shadowCount(on: remove.slave)
+    var inUse = try placementTable.shadowCount(on: remove.slave)
     try database.query("SELECT count(*) FROM moves WHERE slave = ?", [.text(remove.slave)]) {
       (row) throws(DatabaseError) in inUse += Int(row.integer(0))
     }

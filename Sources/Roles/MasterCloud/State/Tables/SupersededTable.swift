@@ -1,10 +1,13 @@
 import Enrollment
+import Keys
 import Messages
 import SQLite
 
 /// Masters cannot tell a resealed record from garbage. So they keep the old one for as long as a
 /// removal can be undone, or a thief with an owner's key could destroy its archive at once.
-extension StateMachine {
+struct SupersededTable: StateTable {
+  let database: Database
+
   /// Further changes only extend the time. They must not displace the good record.
   func keepSuperseded(_ record: ImageRecord, at time: UInt64) throws(DatabaseError) {
     let indexVersion = record.pictures.flatMap(\.codes).map(\.indexKeyVersion).min() ?? 0
@@ -26,11 +29,9 @@ extension StateMachine {
   }
 
   func superseded(_ id: [UInt8]) throws(DatabaseError) -> ImageRecord? {
-    var record: ImageRecord?
-    try database.query("SELECT record FROM superseded WHERE image_id = ?", [.blob(id)]) {
-      (row) throws(DatabaseError) in record = try? ImageRecord(decoding: row.blob(0))
-    }
-    return record
+    try database.first("SELECT record FROM superseded WHERE image_id = ?", [.blob(id)]) {
+      try? ImageRecord(decoding: $0.blob(0))
+    } ?? nil
   }
 
   /// Some ids whose old records were last superseded before a time, or need one of the keys.

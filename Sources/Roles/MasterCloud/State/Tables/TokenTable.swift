@@ -1,19 +1,22 @@
 import Base
 import Enrollment
 import Messages
+import RPC
 import SQLite
+
+/// Why a record has a token. Tokens of patients, studies and instances never collide.
+enum TokenPurpose: Int64 {
+  case describes = 0
+  case rejects = 1
+  /// Officers have erased this instance. The row outlives the record.
+  case erased = 2
+}
 
 /// The index of tokens, and the rules for DICOM instances.
 ///
 /// Invariant: of an owner's images with one instance token, at most one is not removed.
-extension StateMachine {
-  /// Why a record has a token. Tokens of patients, studies and instances never collide.
-  enum TokenPurpose: Int64 {
-    case describes = 0
-    case rejects = 1
-    /// Officers have erased this instance. The row outlives the record.
-    case erased = 2
-  }
+struct TokenTable: StateTable {
+  let database: Database
 
   private func tokenRows(of record: ImageRecord) -> [[DatabaseValue]] {
     func rows(_ tokens: [[UInt8]], _ purpose: TokenPurpose) -> [[DatabaseValue]] {
@@ -52,8 +55,7 @@ extension StateMachine {
   func image(
     that purpose: TokenPurpose, _ token: [UInt8], owner: String, inStudy study: [UInt8]? = nil
   ) throws(DatabaseError) -> [UInt8]? {
-    var id: [UInt8]?
-    try database.query(
+    try database.first(
       """
       SELECT t.image_id FROM tokens t CROSS JOIN pictures p ON p.image_id = t.image_id
       CROSS JOIN images i ON i.image_id = t.image_id
@@ -66,8 +68,7 @@ extension StateMachine {
         .blob(token), .integer(purpose.rawValue), .text(owner), .integer(study == nil ? 1 : 0),
         .blob(study ?? []),
       ]
-    ) { (row) throws(DatabaseError) in id = row.blob(0) }
-    return id
+    ) { $0.blob(0) }
   }
 
   /// Why an upload of this instance must not take effect; nil if it may.
@@ -92,32 +93,6 @@ extension StateMachine {
     guard let present, present != expected
     else { return nil }
     return LogOutcome(.instanceExists, "another copy of this instance is stored")
-  }
-
-  /// Makes room for a record that is about to become visible. Returns the removed id, or none.
-  func removeOtherCopy(of record: ImageRecord, at time: UInt64) throws(DatabaseError) -> [UInt8] {
-    guard let token = record.tokens?.instance,
-      let id = try image(that: .describes, token, owner: record.owner)
-    else { return [] }
-    _ = try setRemoval(of: id, owner: record.owner, to: max(1, time))
-    return id
-  }
-
-  func apply(_ restore: RestoreImage, at time: UInt64) throws(DatabaseError) -> Applied {
-    var replaced: [UInt8] = []
-    if let record = try row(restore.imageID)?.record, record.owner == restore.owner,
-      record.isRemoved
-    {
-      if restore.forUpload,
-        let refusal = try instanceRefusal(of: record, replacing: restore.replaces)
-      {
-        return Applied(outcome: refusal)
-      }
-      replaced = try removeOtherCopy(of: record, at: time)
-    }
-    var applied = try setRemoval(of: restore.imageID, owner: restore.owner, to: 0)
-    applied.replaced = replaced
-    return applied
   }
 }
 

@@ -1,0 +1,124 @@
+import Base
+import Consensus
+import Enrollment
+import Keys
+import Messages
+import RPC
+import Raft
+
+/// The background jobs that only the leader runs.
+struct LeaderDuties: Sendable {
+  let configuration: MasterConfiguration
+  let state: ClusterState
+  let log: any ReplicatedLog
+  let voter: ConsensusNode<ClusterState>
+  let restores: RestoreGuard
+  let keys: KeySource
+  let comparison: StateComparison
+  let sweeper: Sweeper
+  let repair: ClusterRepair
+  let upkeep: RecordUpkeep
+  /// A group that only this type starts and stops.
+  let workers: Workers
+
+  /// Starts the jobs whenever this master becomes the leader, and stops them when it no longer
+  /// leads. Stop `supervisor` before ``workers``.
+  func follow(_ leadership: LeadershipWatch, on supervisor: Workers) {
+    var (period, hasStarted): (Int?, Bool) = (nil, false)
+    let backoff = Backoff(first: .milliseconds(10), longest: .seconds(1))
+    let worker = Worker(
+      "leadership", every: .seconds(60), wakeOn: leadership.changes, backoff: backoff)
+    supervisor.start(worker) {
+      if case let current = leadership.period, current != period {
+        await workers.stop()
+        (period, hasStarted) = (current, false)
+        // Also while the state is refused: the voters may be restored from different copies.
+        if period != nil { startComparingStates() }
+      }
+      guard period != nil, !hasStarted else { return .idle }
+      // The entries that earlier leaders committed must be applied first.
+      try await log.readBarrier()
+      await start()
+      hasStarted = true
+      return .idle
+    }
+  }
+
+  private func start() async {
+    startWhileSound("sweep", every: .seconds(5)) { try await sweeper.sweep() }
+    startWhileSound("erasure") { try await upkeep.carryOutOrder() }
+    startWhileSound("expiry") {
+      try await upkeep.eraseExpired(at: workers.clock.wallMilliseconds())
+    }
+    startWhileSound("rewrap") { try await upkeep.rewrapThresholds() }
+    workers.start(Worker("configured slaves", every: .milliseconds(100))) {
+      try await recordConfiguredSlaves() ? .done : .idle
+    }
+    startStoringInventory()
+    if configuration.repair.isOn { await repair.start(on: workers) }
+  }
+
+  private func startComparingStates() {
+    let pause = Duration.seconds(5)
+    workers.start(Worker("state comparison", every: pause, after: pause, priority: .utility)) {
+      comparison.compare(await state.marks(), with: await voter.marksOfOthers())
+      return .idle
+    }
+  }
+
+  /// The step is left out while the state may be an older copy.
+  private func startWhileSound(
+    _ name: String, every interval: Duration = .seconds(1),
+    _ step: @escaping @Sendable () async throws -> Void
+  ) {
+    workers.start(Worker(name, every: interval)) {
+      if restores.isSound { try await step() }
+      return .idle
+    }
+  }
+
+  /// Copies the slaves of this leader's file to the log, so that other masters need no list.
+  /// Returns false if it must wait.
+  @discardableResult
+  func recordConfiguredSlaves() async throws -> Bool {
+    // New entries could make a restored state look as long as the one that it replaced.
+    guard restores.isSound else { return false }
+    for slave in try await state.roster().unrecorded(of: configuration.slaves) {
+      try await log.propose(.addSlave(AddSlave(slave: slave.entry, configured: true))).check()
+    }
+    return true
+  }
+
+  private func startStoringInventory() {
+    var (isSent, stored): (Bool, [UInt8]?) = (false, nil)
+    workers.start(Worker("key inventory", every: .milliseconds(500), priority: .utility)) {
+      // The key control entity rotates keys only after a master has sent it the inventory.
+      if !exchange(&isSent, with: true) {
+        try await keys.refresh(inventory: try? await state.inventory())
+      }
+      let inventory = keys.ring.inventory?.inventory
+      if inventory != stored { try await upkeep.storeInventory() }
+      stored = inventory
+      return .idle
+    }
+  }
+
+  /// Nil unless this master leads with a sound state.
+  func report(erasure order: ErasureOrder?) async -> LeaderReport? {
+    let outcome = upkeep.follow(order)
+    let status = await voter.driver.status()
+    guard status.leadership.role == .leader, restores.isSound, (try? await log.readBarrier()) != nil
+    else { return nil }
+    let (closed, configured) = (keys.ring.closed, configuration.slaves)
+    return try? await state.read { machine in
+      // Only committed changes of the voters may revoke anybody.
+      let (base, roster) = (try machine.base(), try machine.slaveTable.roster())
+      return LeaderReport(
+        voters: base.membership.everyone.map(\.id.name).sorted(),
+        formerVoters: base.membership.removed.map(\.name),
+        slaves: roster.inUse + roster.unrecorded(of: configured).map(\.node),
+        appliedIndex: base.position.index, usage: try machine.keyTable.usage(of: closed),
+        erasure: outcome)
+    }
+  }
+}

@@ -1,0 +1,47 @@
+import Messages
+import SQLite
+
+/// A part of the replicated state, with the rules for changing it. Each part reaches the others
+/// through these properties.
+protocol StateTable {
+  var database: Database { get }
+}
+
+extension StateTable {
+  var imageTable: ImageTable { ImageTable(database: database) }
+  var keyTable: KeyTable { KeyTable(database: database) }
+  var moveTable: MoveTable { MoveTable(database: database) }
+  var ownerTable: OwnerTable { OwnerTable(database: database) }
+  var placementTable: PlacementTable { PlacementTable(database: database) }
+  var records: RecordCommands { RecordCommands(database: database) }
+  var slaveTable: SlaveTable { SlaveTable(database: database) }
+  var supersededTable: SupersededTable { SupersededTable(database: database) }
+  var tokenTable: TokenTable { TokenTable(database: database) }
+  var uploadTable: UploadTable { UploadTable(database: database) }
+
+  func appliedIndex() throws(DatabaseError) -> UInt64 { UInt64(try database.meta("applied_index")) }
+}
+
+/// The result of an entry.
+struct Applied {
+  /// Nil for entries of the consensus itself.
+  var outcome: LogOutcome?
+  /// At most one for each image.
+  var changes: [ImageEvent] = []
+  /// The id of the image that the change has removed, or empty.
+  var replaced: [UInt8] = []
+}
+
+/// A change of the stored images.
+enum ImageEvent {
+  case stored(ImageRecord)
+  case resealed(ImageRecord)
+  case deleted([UInt8])
+
+  var imageID: [UInt8] {
+    switch self {
+    case .stored(let record), .resealed(let record): record.imageID
+    case .deleted(let id): id
+    }
+  }
+}
