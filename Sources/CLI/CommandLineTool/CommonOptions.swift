@@ -23,6 +23,8 @@ public struct ConnectionOptions: ParsableArguments, Sendable {
   @Option(help: ArgumentHelp("The reason for this command, for the audit.", valueName: "text"))
   public var purpose: String?
 
+  @OptionGroup var output: OutputOptions
+
   public init() {}
 
   public mutating func validate() throws {
@@ -42,6 +44,15 @@ public struct ConnectionOptions: ParsableArguments, Sendable {
       configuration, logger: WarningLog.logger(output: output, verbose: verbose),
       interceptors: interceptors.compactMap { $0 })
   }
+}
+
+/// A command that calls a cluster.
+protocol ClusterCommand: ToolCommand {
+  var connection: ConnectionOptions { get }
+}
+
+extension ClusterCommand {
+  var outputOptions: OutputOptions { connection.output }
 }
 
 /// Options for commands that read the masters' state.
@@ -65,6 +76,10 @@ struct AgeOptions: ParsableArguments, Sendable {
 extension ConnectionOptions {
   func trustCalls(_ output: Output) async throws -> TrustCalls {
     TrustCalls(try await connect(output), timeouts, patience: .seconds(timeout ?? 600), output)
+  }
+
+  func masterCalls(_ output: Output) async throws -> MasterCalls {
+    MasterCalls(try await connect(output), timeouts)
   }
 
   /// Calls the owner's daemon, and waits for it if it restarts.

@@ -1,3 +1,4 @@
+import Base
 import Glibc
 import Terminal
 
@@ -13,7 +14,7 @@ package enum DefaultModel {
     let named = option ?? getenv("SFMEDIR_MODEL").map { String(cString: $0) }
     if let named, !named.isEmpty {
       guard Files.exists(named) else {
-        throw CommandFailure(FileError("open", named, number: ENOENT), during: "the model")
+        throw CommandFailure(DiskError(.open, named, code: ENOENT), during: "the model")
       }
       return Files.absolute(named)
     }
@@ -37,10 +38,10 @@ package enum DefaultModel {
     var folder = executableDirectory
     for _ in 0..<6 {
       folders.append(folder == "/" ? "/Models" : "\(folder)/Models")
-      let parent = Files.parent(of: folder)
+      let parent = folder.parentFolder
       if parent == folder { break }
       folder = parent
     }
-    return folders + ["\(Files.parent(of: executableDirectory))/share/sfmedir/models"]
+    return folders + ["\(executableDirectory.parentFolder)/share/sfmedir/models"]
   }
 }

@@ -288,7 +288,7 @@ package struct DevCluster: Sendable {
   @discardableResult
   package func stop(
     _ nodes: [DevNode]
-  ) throws(FileError) -> [(node: DevNode, outcome: DevProcesses.StopOutcome)] {
+  ) throws(DiskError) -> [(node: DevNode, outcome: DevProcesses.StopOutcome)] {
     var outcomes: [(node: DevNode, outcome: DevProcesses.StopOutcome)] = []
     for group in plan.stopOrder {
       outcomes += try processes.stop(

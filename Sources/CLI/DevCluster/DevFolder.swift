@@ -24,7 +24,7 @@ package struct DevFolder: Sendable, Equatable {
     ("secrets", 0o700),
   ]
 
-  func create() throws(FileError) {
+  func create() throws(DiskError) {
     try Files.createDirectories(path)
     for (name, mode) in Self.subfolders {
       try Files.createDirectories("\(path)/\(name)", mode: mode)
@@ -34,7 +34,7 @@ package struct DevFolder: Sendable, Equatable {
   /// Nil if there is no cluster in the folder.
   package func loadPlan() throws -> DevPlan? {
     guard Files.exists(planFile) else { return nil }
-    let bytes = try Files.contents(of: planFile, limitBytes: 1 << 20)
+    let bytes = try RegularFile.contents(of: planFile, maximumBytes: 1 << 20)
     guard let value = try? JSONValue(parsing: String(decoding: bytes, as: UTF8.self)),
       case .object(let object) = value, let plan = DevPlan(object)
     else {
@@ -45,18 +45,18 @@ package struct DevFolder: Sendable, Equatable {
     return plan
   }
 
-  func save(_ plan: DevPlan) throws(FileError) {
+  func save(_ plan: DevPlan) throws(DiskError) {
     try Files.write(Array((plan.json.line + "\n").utf8), to: planFile)
   }
 
   /// Whether the file that the node read at its start differs from the plan.
   func isOutdated(_ node: DevNode, _ plan: DevPlan) -> Bool {
     let text = DevConfigurationText(plan: plan, folder: self).daemon(node)
-    return (try? Files.contents(of: configuration(node.name), limitBytes: 1 << 20))
+    return (try? RegularFile.contents(of: configuration(node.name), maximumBytes: 1 << 20))
       != Array(text.utf8)
   }
 
-  func writeConfigurations(_ plan: DevPlan) throws(FileError) {
+  func writeConfigurations(_ plan: DevPlan) throws(DiskError) {
     let text = DevConfigurationText(plan: plan, folder: self)
     for node in plan.nodes {
       try Files.write(Array(text.daemon(node).utf8), to: configuration(node.name))
@@ -67,7 +67,7 @@ package struct DevFolder: Sendable, Equatable {
   }
 
   /// Removes the files that `dev` created, and the folder if it is then empty.
-  package func wipe() throws(FileError) {
+  package func wipe() throws(DiskError) {
     let names = try Files.names(in: path)
     for (name, _) in Self.subfolders { try Files.removeTree("\(path)/\(name)") }
     for name in names where name == "lock" || name == "cli.toml" || Self.isClientFile(name) {
@@ -76,7 +76,7 @@ package struct DevFolder: Sendable, Equatable {
     // Remove this file last, so that an interrupted wipe can be repeated.
     try Files.removeTree(planFile)
     guard rmdir(path) == 0 || errno == ENOTEMPTY || errno == EEXIST else {
-      throw FileError("remove", path)
+      throw DiskError(.remove, path)
     }
   }
 
@@ -102,7 +102,7 @@ package struct DevFolder: Sendable, Equatable {
     let file = "\(path)/lock"
     let lock: (any DiskLock)?
     do throws(DiskError) { lock = try SystemDisk().lock(file) } catch {
-      throw FileError("create", file, number: error.code)
+      throw DiskError(.create, file, code: error.code)
     }
     guard let lock else {
       throw CommandFailure(

@@ -108,7 +108,7 @@ package struct DevPlan: Sendable, Equatable {
           .object([
             "node": .string(node.name), "role": .string(node.role.rawValue),
             "port": JSONValue(node.port), "program": .string(node.executableName),
-            "arguments": .array(node.arguments.map { .string($0) }),
+            "arguments": JSONValue(node.arguments),
           ])
         }),
     ]

@@ -24,7 +24,8 @@ package struct DevProcesses: Sendable {
 
   /// Nil if the node does not run.
   package func running(_ node: DevNode) -> ProcessIdentity? {
-    guard let bytes = try? Files.contents(of: folder.processFile(node.name), limitBytes: 4096),
+    guard
+      let bytes = try? RegularFile.contents(of: folder.processFile(node.name), maximumBytes: 4096),
       let value = try? JSONValue(parsing: String(decoding: bytes, as: UTF8.self)),
       case .object(let object) = value, let process = ProcessIdentity(object),
       ProcessTable.isRunning(process)
@@ -32,7 +33,7 @@ package struct DevProcesses: Sendable {
     return process
   }
 
-  package func start(_ node: DevNode) throws(FileError) -> ProcessIdentity {
+  package func start(_ node: DevNode) throws(DiskError) -> ProcessIdentity {
     let process = try Spawn.daemon(
       executable(node), ["--config", folder.configuration(node.name)] + node.arguments,
       log: folder.log(node.name))
@@ -53,7 +54,7 @@ package struct DevProcesses: Sendable {
   /// Ignores cancellation of the task, because running daemons must be stopped.
   package func stop(
     _ nodes: [DevNode], graceMilliseconds: Int
-  ) throws(FileError) -> [(node: DevNode, outcome: StopOutcome)] {
+  ) throws(DiskError) -> [(node: DevNode, outcome: StopOutcome)] {
     let processes = nodes.map { ($0, running($0)) }
     for case (_, let process?) in processes { try ProcessTable.signal(process, SIGTERM) }
     let left = waitForEnd(processes.compactMap(\.1), milliseconds: graceMilliseconds)
@@ -61,7 +62,7 @@ package struct DevProcesses: Sendable {
     // A process that is blocked in a disk read ends only after that read.
     let stuck = waitForEnd(left, milliseconds: 10_000)
     if let stuck = stuck.first {
-      throw FileError("end", "process \(stuck.pid)", number: ETIMEDOUT)
+      throw DiskError(.end, "process \(stuck.pid)", code: ETIMEDOUT)
     }
     return processes.map { node, process in
       unlink(folder.processFile(node.name))
@@ -71,11 +72,11 @@ package struct DevProcesses: Sendable {
   }
 
   /// Sends SIGKILL and waits for the end of the process. Returns false if it was not running.
-  package func kill(_ node: DevNode) throws(FileError) -> Bool {
+  package func kill(_ node: DevNode) throws(DiskError) -> Bool {
     guard let process = running(node) else { return false }
     try ProcessTable.signal(process, SIGKILL)
     if !waitForEnd([process], milliseconds: 10_000).isEmpty {
-      throw FileError("end", "process \(process.pid)", number: ETIMEDOUT)
+      throw DiskError(.end, "process \(process.pid)", code: ETIMEDOUT)
     }
     unlink(folder.processFile(node.name))
     return true

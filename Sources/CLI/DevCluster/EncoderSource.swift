@@ -28,7 +28,7 @@ package enum EncoderSource {
   /// Where the standard encoder is: in the Debian package, or else in the user's cache.
   package static var standardPath: String {
     let packaged =
-      "\(Files.parent(of: ChildProcess.programFolder))/share/sfmedir/models/encoder.safetensors"
+      "\(ChildProcess.programFolder.parentFolder)/share/sfmedir/models/encoder.safetensors"
     return Files.exists(packaged) ? packaged : cachedPath
   }
 
@@ -42,7 +42,7 @@ package enum EncoderSource {
     guard let named = option ?? variable("SFMEDIR_ENCODER") else { return nil }
     if named == none { return "" }
     guard Files.exists(named) else {
-      throw CommandFailure(FileError("open", named, number: ENOENT), during: "the encoder")
+      throw CommandFailure(DiskError(.open, named, code: ENOENT), during: "the encoder")
     }
     return Files.absolute(named)
   }
@@ -55,7 +55,9 @@ package enum EncoderSource {
     {
       output.remark(failure.message)
       output.remark(
-        "continuing without an encoder: searches are less accurate; 'sfmedir model fetch' gets it")
+        "continuing without an encoder: searches are less accurate; 'sfmedir admin model "
+          + "fetch' gets it"
+      )
     }
   }
 
@@ -69,7 +71,7 @@ package enum EncoderSource {
     -> EncoderModel
   {
     do {
-      try Files.createDirectories(Files.parent(of: path))
+      try Files.createDirectories(path.parentFolder)
       let model: EncoderModel
       if Files.isDirectory(source) {
         model = try convert(
@@ -90,7 +92,7 @@ package enum EncoderSource {
       return model
     } catch let error as EncoderError {
       throw CommandFailure(.badInput, printable("\(source) cannot be used as an encoder: \(error)"))
-    } catch let error as FileError {
+    } catch let error as DiskError {
       throw CommandFailure(error)
     }
   }
@@ -98,7 +100,8 @@ package enum EncoderSource {
   private static func convert(_ folder: String, named name: String, digest: String?) throws
     -> EncoderModel
   {
-    let bytes = try Files.contents(of: "\(folder)/\(weights)", limitBytes: maximumWeightBytes)
+    let bytes = try RegularFile.contents(
+      of: "\(folder)/\(weights)", maximumBytes: maximumWeightBytes)
     let actual = sha256(bytes).hex
     guard actual == digest?.lowercased() ?? actual else {
       throw CommandFailure(
@@ -107,7 +110,7 @@ package enum EncoderSource {
         advice: "check --sha256 and HF_ENDPOINT; otherwise the file is damaged or was replaced")
     }
     let texts = try settings.filter { $0 == settings[0] || Files.exists("\(folder)/\($0)") }.map {
-      try Files.contents(of: "\(folder)/\($0)", limitBytes: 4 << 20)
+      try RegularFile.contents(of: "\(folder)/\($0)", maximumBytes: 4 << 20)
     }
     guard actual == standardWeights else {
       return try EncoderModel(name: name, settings: texts, weights: bytes).calibrated()

@@ -31,7 +31,7 @@ struct HTTPDownload: Sendable {
   }
 
   private func lines(_ ending: String) -> [Substring] {
-    let bytes = (try? Files.contents(of: path + ending, limitBytes: 1 << 20)) ?? []
+    let bytes = (try? RegularFile.contents(of: path + ending, maximumBytes: 1 << 20)) ?? []
     return String(decoding: bytes, as: UTF8.self).split(whereSeparator: \.isNewline)
   }
 

@@ -64,8 +64,8 @@ package enum ProcessTable {
 
   package static var processorCount: Int { max(1, sysconf(Int32(_SC_NPROCESSORS_ONLN))) }
 
-  package static func text(_ path: String) throws(FileError) -> String {
-    String(decoding: try Files.contents(of: path, limitBytes: 1 << 20), as: UTF8.self)
+  package static func text(_ path: String) throws(DiskError) -> String {
+    String(decoding: try RegularFile.contents(of: path, maximumBytes: 1 << 20), as: UTF8.self)
   }
 
   static func bootID() -> String {
@@ -90,10 +90,10 @@ package enum ProcessTable {
   }
 
   /// Sends a signal only if the process is still the same.
-  package static func signal(_ process: ProcessIdentity, _ number: Int32) throws(FileError) {
+  package static func signal(_ process: ProcessIdentity, _ number: Int32) throws(DiskError) {
     guard isRunning(process) else { return }
     guard kill(process.pid, number) == 0 || errno == ESRCH else {
-      throw FileError("signal", "process \(process.pid)")
+      throw DiskError(.signal, "process \(process.pid)")
     }
   }
 }

@@ -1,3 +1,4 @@
+import Base
 import Processes
 import Terminal
 
@@ -6,7 +7,7 @@ package enum Spawn {
   /// Starts a program in a new session.
   static func daemon(
     _ executable: String, _ arguments: [String], log: String
-  ) throws(FileError) -> ProcessIdentity {
+  ) throws(DiskError) -> ProcessIdentity {
     let pid = try start(executable, arguments, log: log, ownSession: true).pid
     // If it has already exited, its log contains the reason, and the caller reads it.
     return ProcessTable.identity(of: pid)
@@ -16,7 +17,7 @@ package enum Spawn {
   /// Runs a program and returns its exit code.
   package static func run(
     _ executable: String, _ arguments: [String], log: String
-  ) throws(FileError) -> Int32 {
+  ) throws(DiskError) -> Int32 {
     switch try start(executable, arguments, log: log, ownSession: false).wait() {
     case .exited(let status): status
     case .signalled(let number): 128 + number
@@ -25,9 +26,9 @@ package enum Spawn {
 
   private static func start(
     _ executable: String, _ arguments: [String], log: String, ownSession: Bool
-  ) throws(FileError) -> ChildProcess {
+  ) throws(DiskError) -> ChildProcess {
     do { return try ChildProcess(executable, arguments, log: log, ownSession: ownSession) } catch {
-      throw FileError("start", executable, number: error.code)
+      throw DiskError(.start, executable, code: error.code)
     }
   }
 }

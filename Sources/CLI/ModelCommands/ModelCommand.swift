@@ -6,7 +6,7 @@ import HashTraining
 import ImageEncoder
 import Terminal
 
-/// The subcommands of `sfmedir model` that need no cluster.
+/// The subcommands of `sfmedir admin model` that need no cluster.
 package enum LocalModelCommands {
   package static var all: [any ParsableCommand.Type] {
     [ModelTrainCommand.self, ModelInfoCommand.self, ModelCompactCommand.self]
@@ -33,7 +33,7 @@ extension ToolCommand {
 extension ModelFile {
   /// Reads a model and the bytes of its file. Errors contain its path.
   package static func read(_ path: String) throws -> (model: ModelFile, bytes: [UInt8]) {
-    let bytes = try Files.contents(of: path, limitBytes: maximumBytes)
+    let bytes = try RegularFile.contents(of: path, maximumBytes: maximumBytes)
     do { return (try ModelFile(safetensors: bytes), bytes) } catch {
       throw CommandFailure(.badInput, "\(path): \(error)")
     }

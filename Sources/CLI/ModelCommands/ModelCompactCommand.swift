@@ -17,9 +17,9 @@ struct ModelCompactCommand: ToolCommand {
       daemons need it.
 
       EXAMPLE
-        sfmedir model compact run/adversarial-16.safetensors --data tmri/ --out small.safetensors
-        sfmedir model compact run/adversarial-*.safetensors --data tmri/ --out all.safetensors
-        sfmedir model compact all.safetensors --bits 32 --data tmri/ --out small-32.safetensors
+        sfmedir admin model compact run/clean-16.safetensors --data tmri/ --out small.safetensors
+        sfmedir admin model compact run/adversarial-*.safetensors --data tmri/ --out all.safetensors
+        sfmedir admin model compact all.safetensors --bits 32 --data tmri/ --out 32.safetensors
 
       JSON: one line {"type":"compact"} with models, heads, path, size_bytes, compact_size_bytes, \
       pictures, changed (number of pictures whose code changes), largest_output_change, written, \
@@ -77,13 +77,13 @@ struct ModelCompactCommand: ToolCommand {
     let isWritten = compact.changed.count <= allow
     if isWritten { try Files.write(compact.bytes, to: out, mode: Files.sharedMode) }
     output.emit([
-      "type": "compact", "models": .array(models.map { .string($0) }),
+      "type": "compact", "models": JSONValue(models),
       "heads": .array(file.heads.map { JSONValue($0) }), "path": .string(out),
       "size_bytes": JSONValue(sizeBytes),
       "compact_size_bytes": JSONValue(compact.bytes.count),
       "pictures": JSONValue(compact.pictures), "changed": JSONValue(compact.changed.count),
       "largest_output_change": .number(Double(compact.largestChange)),
-      "written": .bool(isWritten), "remarks": .array(remarks.map { .string($0) }),
+      "written": .bool(isWritten), "remarks": JSONValue(remarks),
     ])
     output.print(
       "\(Units.bytes(UInt64(sizeBytes))) -> \(Units.bytes(UInt64(compact.bytes.count))); "

@@ -28,7 +28,8 @@ package struct CandidateModel: Sendable {
   fileprivate let file: ModelFile
 
   package init(path: String) throws {
-    try self.init(Files.contents(of: path, limitBytes: ModelRecord.maximumModelBytes), name: path)
+    try self.init(
+      RegularFile.contents(of: path, maximumBytes: ModelRecord.maximumModelBytes), name: path)
   }
 
   package init(_ bytes: [UInt8], name: String) throws {

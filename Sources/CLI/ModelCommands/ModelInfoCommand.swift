@@ -11,7 +11,7 @@ struct ModelInfoCommand: ToolCommand {
     abstract: "Show a model's network, training and size.",
     discussion: """
       EXAMPLE
-        sfmedir model info Models/default.safetensors
+        sfmedir admin model info Models/default.safetensors
 
       JSON: one line {"type":"model_info"} with path, sha256 (the model's version), size_bytes, \
       channels, side, depths, dims, bits (outputs), heads (lengths of codes), parameters, \
@@ -56,7 +56,7 @@ struct ModelInfoCommand: ToolCommand {
       "dataset": .string(file.metadata[field.dataset] ?? ""),
       "protocol": .string(file.metadata[field.split] ?? ""),
       "stage": .string(file.metadata[field.stage] ?? ""),
-      "classes": .array(file.classes.map { .string($0) }),
+      "classes": JSONValue(file.classes),
       "training": .string(file.metadata[field.training] ?? ""),
       "metadata": .object(metadata),
     ])
@@ -83,7 +83,7 @@ struct ModelInfoCommand: ToolCommand {
     output.print(table)
     if let training = file.metadata[field.training] {
       output.print()
-      output.print("sfmedir model train \(printable(training))")
+      output.print("sfmedir admin model train \(printable(training))")
     }
     return .success
   }

@@ -31,9 +31,9 @@ struct ModelTrainCommand: ToolCommand {
       --resume. With --clients, clients.jsonl has the seed and the pictures of each client.
 
       EXAMPLE
-        sfmedir model train --data tmri/ --split group --bits 16 --epochs 30 --adversarial-epochs \
-      20 --out run/
-        sfmedir model train --data tmri/ --split random --clients 3 --label-skew 0.5 --out \
+        sfmedir admin model train --data tmri/ --split group --bits 16 --epochs 30 \
+      --adversarial-epochs 20 --out run/
+        sfmedir admin model train --data tmri/ --split random --clients 3 --label-skew 0.5 --out \
       federated/
 
       JSON: a line {"type":"epoch"} for each epoch with stage, epoch, epochs, client, loss, l_ori, \
@@ -313,7 +313,7 @@ struct ModelTrainCommand: ToolCommand {
     _ initial: InitialModel?, _ folder: PictureFolder, _ set: TrainingSet, _ runFolder: RunFolder,
     _ output: Output
   ) throws {
-    let classes = JSONValue.array(folder.classes.map { .string($0) }).text
+    let classes = JSONValue(folder.classes).text
     var metadata = [
       ModelFile.Field.side: "\(size)", ModelFile.Field.classes: classes,
       ModelFile.Field.dataset: dataset,

@@ -23,8 +23,8 @@ package struct BenchSearchCommand: ToolCommand {
       about a minute for 500 pictures on one core, and an attack 10 seconds.
 
       EXAMPLE
-        sfmedir bench search --data pictures/
-        sfmedir bench search --data tumours/ --attacks 100 --cache embeddings/
+        sfmedir admin bench search --data pictures/
+        sfmedir admin bench search --data tumours/ --attacks 100 --cache embeddings/
 
       JSON: a line {"type":"set"} for each set with name, pictures, queries, head (verdict, \
       precision, precision_without), and the figures that apply: chance, by_code, robust, \

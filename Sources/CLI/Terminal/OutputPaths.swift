@@ -1,3 +1,4 @@
+import Base
 import Glibc
 
 /// Checks the files and folders that a command will write.
@@ -19,8 +20,8 @@ package enum OutputPaths {
   }
 
   /// Creates a folder for patients' images that no other user can open.
-  package static func makeImageFolder(_ path: String) throws(FileError) {
+  package static func makeImageFolder(_ path: String) throws(DiskError) {
     try Files.createDirectories(path, mode: 0o700)
-    guard access(path, W_OK | X_OK) == 0 else { throw FileError("write to", path) }
+    guard access(path, W_OK | X_OK) == 0 else { throw DiskError(.write, path) }
   }
 }

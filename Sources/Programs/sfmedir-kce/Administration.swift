@@ -21,7 +21,8 @@ struct Token: ParsableCommand {
   static let configuration = CommandConfiguration(
     abstract: "Make a one-time join file with the seal key. The daemon may run.",
     discussion: """
-      Use it for the first nodes and officers. Officers add later ones with 'sfmedir member add'.
+      Use it for the first nodes and officers. Officers add later ones with 'sfmedir admin member \
+      add'.
 
       Roles; a person may have several:
       \(Role.joining.map { "  \($0): \($0.profile.title)" }.joined(separator: "\n"))

@@ -17,7 +17,8 @@ struct MasterCommand: AsyncParsableCommand {
     discussion: """
       Two masters need a witness, which stores their log but serves no clients. Initialize each
       node once, before its first start, with --initialize. If a node's disk is lost, never
-      initialize that node again. Replace it ('sfmedir node replace') with a node that has another
+      initialize that node again. Replace it ('sfmedir admin node replace') with a node that has \
+      another
       name, and initialize the new one with --initialize --join. If most voters are lost, --recover
       continues with what one master has.
 
@@ -43,7 +44,7 @@ struct MasterCommand: AsyncParsableCommand {
   var initialize = false
 
   @Flag(
-    name: .long, help: "With --initialize: join an existing cluster ('sfmedir node add').")
+    name: .long, help: "With --initialize: join an existing cluster ('sfmedir admin node add').")
   var join = false
 
   @Option(
@@ -61,7 +62,8 @@ struct MasterCommand: AsyncParsableCommand {
   @Option(
     name: .long,
     help: ArgumentHelp(
-      "With --recover: a copy of a master's state.sqlite, such as one from 'sfmedir restore'.",
+      "With --recover: a copy of a master's state.sqlite, such as one from 'sfmedir admin "
+        + "restore'.",
       valueName: "file"))
   var from: String?
 

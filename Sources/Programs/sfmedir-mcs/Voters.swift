@@ -1,8 +1,8 @@
 import Base
+import Consensus
 import DaemonSupport
 import MasterCloud
 import RPC
-import Replication
 import SQLite
 
 extension MasterService: NodeService {}
@@ -18,7 +18,6 @@ extension MasterSettings {
     }
     let master = try await makeMaster(node)
     master.register(on: &router)
-    master.recordErasures(in: node.audit)
     return master
   }
 
@@ -28,7 +27,7 @@ extension MasterSettings {
     return try await MasterService(
       node: common.node, cluster: common.cluster, directory: common.stateDirectory,
       configuration: master, keys: keys, dialer: node.dialer(),
-      peers: node.dialer(limits: peerLimits), logger: node.logger,
+      peers: node.dialer(limits: peerLimits), audit: node.audit, workers: node.workers,
       onHalt: { node.fail(Self.halted($0)) })
   }
 

@@ -76,10 +76,12 @@ struct ImageOwnerCommand: AsyncParsableCommand {
         owner.register(in: &router)
         let training = try SiteTraining(
           trainingSettings, owner: owner, identity: node.certificates.identity,
-          coordinator: node.keyControlChannel())
+          coordinator: node.keyControlChannel(), workers: node.workers)
         training.register(in: &router)
         follower.register(in: &router) { try await training.evaluate(modelPath: $0) }
-        return OwnerServices(owner: owner, training: training, follower: follower, readers: readers)
+        return OwnerServices(
+          owner: owner, training: training, follower: follower, readers: readers,
+          workers: node.workers)
       }
     }
     throw ExitCode(status.rawValue)
@@ -91,21 +93,18 @@ private struct OwnerServices: NodeService {
   let training: SiteTraining
   let follower: ModelFollower
   let readers: ReaderPool
+  let workers: Workers
 
   var interceptors: [any ServerInterceptor] { owner.interceptors }
   var facts: Logger.Metadata { owner.facts }
 
   func start() async {
-    owner.start()
-    follower.start()
+    owner.start(on: workers)
+    follower.start(on: workers)
     await training.start()
   }
 
-  func stop() async {
-    await training.stop()
-    await follower.stop()
-    owner.stop()
-  }
+  func stop() async { await training.stop() }
 
   func collect(into page: inout MetricsPage) async {
     readers.collect(into: &page)

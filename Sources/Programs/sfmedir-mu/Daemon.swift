@@ -77,7 +77,8 @@ struct ImageUserCommand: AsyncParsableCommand {
         }
         user.register(in: &router, page: page)
         follower.register(in: &router)
-        return UserService(user: user, page: page, follower: follower, readers: readers)
+        return UserService(
+          user: user, page: page, follower: follower, readers: readers, workers: node.workers)
       }
     }
     throw ExitCode(status.rawValue)

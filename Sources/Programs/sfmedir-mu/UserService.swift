@@ -14,6 +14,7 @@ struct UserService: NodeService {
   let page: WebPage?
   let follower: ModelFollower
   let readers: ReaderPool
+  let workers: Workers
 
   var interceptors: [any ServerInterceptor] { user.interceptors }
 
@@ -24,17 +25,13 @@ struct UserService: NodeService {
   }
 
   func start() {
-    user.start()
-    follower.start()
+    user.start(on: workers)
+    follower.start(on: workers)
     page?.start()
   }
 
   func reload() async { try? await offload { if let page { page.reload() } } }
   func handOver() { page?.stop() }
-  func stop() async {
-    await follower.stop()
-    user.stop()
-  }
   func collect(into metrics: inout MetricsPage) { readers.collect(into: &metrics) }
   func follow(_ bulletin: Bulletin) { page?.follow(bulletin) }
 

@@ -21,7 +21,7 @@ struct GatewayCommand: AsyncParsableCommand {
         sfmedir-pacs --config /etc/sfmedir/pacs.toml
 
       The first start needs a join file, which an officer makes with:
-        sfmedir member add gateway-1 --role gateway --out gateway-1.join
+        sfmedir admin member add gateway-1 --role gateway --out gateway-1.join
 
       \(ExitStatus.help)
       """,

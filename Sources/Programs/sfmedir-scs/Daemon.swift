@@ -40,8 +40,7 @@ struct SlaveCommand: AsyncParsableCommand {
           try SlaveService(
             node: settings.common.node, directory: settings.dataDirectory,
             configuration: settings.segments, maintenance: settings.maintenance,
-            deletionsPerSecond: settings.deletionsPerSecond, logger: node.logger
-          )
+            deletionsPerSecond: settings.deletionsPerSecond, workers: node.workers)
         }
         service.register(on: &router)
         return service

@@ -3,6 +3,7 @@ import DeepHash
 import HashTraining
 import Messages
 import RPC
+import TestScheduling
 import Testing
 
 @testable import ClusterClient
@@ -10,24 +11,41 @@ import Testing
 @testable import DevCluster
 @testable import ModelCommands
 
-@Suite struct ArgumentTests {
+@Suite(.computes) struct ArgumentTests {
   @Test(arguments: [
     ("--config c.toml status", "status --config c.toml"), ("--json ls -a", "ls -a --json"),
     ("--timeout=5 --config c get x -- -y", "get x --timeout=5 --config c -- -y"),
     ("status --json", "status --json"), ("--help", "--help"), ("--config", "--config"), ("", ""),
+    ("--json node list", "admin node list --json"), ("help keys", "help admin keys"),
   ]) func commonOptionsMayPrecedeTheCommand(_ given: String, _ expected: String) {
     func words(_ text: String) -> [String] { text.split(separator: " ").map(String.init) }
-    #expect(SFMedIR.reordered(words(given)) == words(expected))
+    #expect(CommandWords(words(given)).arguments == words(expected))
+  }
+
+  @Test(arguments: [
+    ("uplaod x", "sfmedir upload"), ("stauts", "sfmedir status"), ("nod", "sfmedir admin node"),
+    ("keys rotat image", "sfmedir admin keys rotate"), ("phantom", "sfmedir dev phantom"),
+    ("admin drain x", "sfmedir admin node drain"), ("xylophone", nil), ("upload ls", nil),
+  ]) func aMistypedCommandGetsASuggestion(_ line: String, _ meant: String?) {
+    #expect(words(line).suggestion?.meant == meant)
+  }
+
+  @Test func theHelpFitsOnOneScreen() {
+    #expect(SFMedIR.helpMessage(columns: 100).split(separator: "\n").count <= 24)
+  }
+
+  private func words(_ line: String) -> CommandWords {
+    CommandWords(line.split(separator: " ").map(String.init))
   }
 
   private func parse<Command>(_ line: String, _: Command.Type) throws -> Command {
-    let command = try SFMedIR.parseAsRoot(line.split(separator: " ").map(String.init))
+    let command = try SFMedIR.parseAsRoot(words(line).arguments)
     return try #require(command as? Command, "\(line) gave \(type(of: command))")
   }
 
   private func exitCode(_ line: String) -> Int32? {
     do {
-      _ = try SFMedIR.parseAsRoot(line.split(separator: " ").map(String.init))
+      _ = try SFMedIR.parseAsRoot(words(line).arguments)
       return nil
     } catch {
       return SFMedIR.exitCode(for: error).rawValue
@@ -36,7 +54,7 @@ import Testing
 
   @Test func uploadOptions() throws {
     let command = try parse(
-      "upload a b/ -r --label x=1 --label y=a=b -j 8 --json --config c.toml --timeout 5",
+      "upload a b/ --label x=1 --label y=a=b -j 8 --json --config c.toml --timeout 5",
       UploadCommand.self)
     #expect(command.paths == ["a", "b/"])
     #expect(command.recursive && command.outputOptions.json)
@@ -62,18 +80,16 @@ import Testing
     let text = "name=\u{301}x"
     let label = try #require(try LabelCommand.labels([text]).first)
     #expect(label.key == "name" && label.value == "\u{301}x")
-    let metadata = try #require(try RPCCallCommand.metadata([text]).first)
-    #expect(metadata.key == "name" && metadata.value == Array("\u{301}x".utf8))
   }
 
   @Test func helpListsAllDaemonRoles() throws {
-    let help = RPCListCommand.helpMessage(columns: 400)
+    let help = RPCCallCommand.helpMessage(columns: 400)
     let lines = help.split(separator: "\n").filter { $0.contains("--role <role>") }
     // The usage line may contain it too. The options come last.
     let line = try #require(lines.last)
     for role in Role.allCases where !role.isPerson {
       #expect(line.contains(role.rawValue), "\(role)")
-      let list = try parse("rpc list --address h:1 --role \(role)", RPCListCommand.self)
+      let list = try parse("rpc call M --address h:1 --role \(role)", RPCCallCommand.self)
       #expect(list.daemon.role == role.rawValue)
     }
   }
@@ -120,34 +136,17 @@ import Testing
     #expect(train.federation.proximity.mu == 0.1)
   }
 
-  @Test func rpcOptions() throws {
-    let list = try parse("rpc list --address 127.0.0.1:7 --role scs", RPCListCommand.self)
-    #expect(list.daemon.address == "127.0.0.1:7")
-    #expect(list.daemon.role == "scs")
-    #expect(try parse("rpc describe A/B --node mcs-1", RPCDescribeCommand.self).name == "A/B")
-    let call = try parse(
-      "rpc call A/B --json-in {} --bulk-in i --bulk-out o --metadata a=b=c --zeros --timeout 9",
-      RPCCallCommand.self)
-    #expect(call.method == "A/B" && call.jsonIn == "{}")
-    #expect(call.bulkIn == "i" && call.bulkOut == "o" && call.zeros)
-    let metadata = try RPCCallCommand.metadata(call.metadataTexts)
-    #expect(metadata.map(\.key) == ["a"] && metadata.map(\.value) == [Array("b=c".utf8)])
-    #expect(try parse("rpc metrics --all", RPCMetricsCommand.self).all)
-    let health = try parse("rpc health a.B --watch", RPCHealthCommand.self)
-    #expect(health.service == "a.B" && health.watch)
-    #expect(try parse("rpc health", RPCHealthCommand.self).service == "")
-  }
-
   @Test func otherCommands() throws {
     let id = "00112233445566778899aabbccddeeff"
-    #expect(try parse("get \(id) -o f", GetCommand.self).id.bytes.first == 0)
+    #expect(try parse("get \(id) -o f", GetCommand.self).id.whole != nil)
     #expect(try parse("rm \(id) \(id)", RemoveCommand.self).ids.count == 2)
     #expect(try parse("ls --all", ListCommand.self).all)
     #expect(try parse("keys rotate index", KeysRotateCommand.self).kind == .index)
     #expect(try parse("keys", KeysListCommand.self).outputOptions.json == false)
-    #expect(try parse("phantom --out p --seed 9", PhantomCommand.self).seed == 9)
+    #expect(try parse("dev phantom --out p --seed 9", PhantomCommand.self).seed == 9)
     _ = try parse("status --json", StatusCommand.self)
-    _ = try parse("version", VersionCommand.self)
+    #expect(try parse("get 00112233445A -o f", GetCommand.self).id.digits == "00112233445a")
+    #expect(try !parse("upload a --no-recursive", UploadCommand.self).recursive)
   }
 
   @Test(arguments: [
@@ -168,12 +167,10 @@ import Testing
     "emergency", "study withhold", "study rm", "study rm 1.2 --patient 4", "study get 1.2",
     "label", "label a", "label a=b", "label a b=", "ls --plane up", "ls --age 9-3",
     "ls --since 2026-02-30", "query a --by-code --modality CT", "grant add research",
-    "rpc list --address h:1 --role reader",
-    "rpc call", "rpc call A/B --metadata x", "rpc call A/B --metadata =x", "rpc describe",
-    "rpc list --node a --address h:1 --role mcs", "rpc list --address h:1", "rpc list --role mcs",
-    "rpc list --address h --role mcs", "rpc list --address h:1 --role operator",
-    "rpc list --address h:1 --role boss", "rpc list --node A", "phantom --out p --count 0",
-    "phantom", "model train --data d --out o --bits 12",
+    "rpc call M --address h:1 --role reader", "rpc call", "rpc call M", "rm --erase 001122334455",
+    "rpc call M --node a --address h:1 --role mcs", "rpc call M --address h:1",
+    "rpc call M --address h --role mcs", "rpc call M --node A", "dev phantom --out p --count 0",
+    "dev phantom", "model train --data d --out o --bits 12",
     "model train --data d --out o --epochs 0 --adversarial-epochs 0", "model train --data d",
     "model train --data d --out o --clients 0", "model train --data d --out o --fraction 0.5",
     "model train --data d --out o --local-epochs 2", "model train --data d --out o --unweighted",
@@ -204,7 +201,7 @@ import Testing
 
   @Test func allCommandsHaveJSONAndAnExample() {
     let all = commands(below: SFMedIR.self)
-    #expect(all.count == 95)
+    #expect(all.count == 90)
     for command in all {
       let help = command.helpMessage(columns: 100)
       #expect(help.contains("--json"), "\(command)")

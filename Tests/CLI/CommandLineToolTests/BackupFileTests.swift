@@ -1,10 +1,11 @@
 import Base
 import ClusterClient
 import Terminal
+import TestScheduling
 import TestSupport
 import Testing
 
-@Suite struct BackupFileTests {
+@Suite(.computes) struct BackupFileTests {
   private struct Keys {
     let directory: TemporaryDirectory
     var backup: String { directory.path("backup") }
@@ -65,7 +66,7 @@ import Testing
 
   @Test func keysAreNeverReplaced() throws {
     let keys = try Keys()
-    #expect(throws: PrivateFile.Failure.self) {
+    #expect(throws: DiskError.self) {
       try BackupKey.make(at: keys.directory.path("one"))
     }
   }

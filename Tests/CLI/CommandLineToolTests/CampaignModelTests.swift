@@ -4,9 +4,10 @@ import DeepHash
 import HashTraining
 import ModelCommands
 import Terminal
+import TestScheduling
 import Testing
 
-@Suite struct CampaignModelTests {
+@Suite(.computes) struct CampaignModelTests {
   private func model(_ options: String = #""batch": 4"#, beginsWith: String = "3") throws
     -> CampaignModel
   {

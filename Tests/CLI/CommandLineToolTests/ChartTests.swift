@@ -1,11 +1,12 @@
 import Foundation
 import FoundationXML
+import TestScheduling
 import Testing
 
 @testable import HashTraining
 @testable import ModelCommands
 
-@Suite struct ChartTests {
+@Suite(.computes) struct ChartTests {
   /// Counts elements by name and collects text; nil if the document is not XML.
   private final class Reader: NSObject, XMLParserDelegate {
     var counts: [String: Int] = [:]

@@ -2,13 +2,14 @@ import Base
 import Foundation
 import Glibc
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import ClusterClient
 @testable import Terminal
 
-@Suite struct ConfigurationTests {
+@Suite(.computes) struct ConfigurationTests {
   private let folder: TemporaryDirectory
 
   init() throws { folder = try TemporaryDirectory() }

@@ -1,5 +1,7 @@
+import Base
 import DaemonSupport
 import Foundation
+import TestScheduling
 import TestSupport
 import Testing
 
@@ -7,7 +9,7 @@ import Testing
 @testable import DevCluster
 @testable import Terminal
 
-@Suite struct DevelopmentTests {
+@Suite(.computes) struct DevelopmentTests {
   private let scratch: TemporaryDirectory
   private let folder: DevFolder
 
@@ -169,7 +171,7 @@ import Testing
   }
 }
 
-@Suite struct ProcessTests {
+@Suite(.computes) struct ProcessTests {
   private let scratch: TemporaryDirectory
   private var log: String { scratch.path("log") }
 
@@ -225,7 +227,7 @@ import Testing
     #expect(try Spawn.run("/bin/sh", ["-c", "echo out; echo err >&2; exit 7"], log: log) == 7)
     #expect(try scratch.text("log") == "out\nerr\n")
     #expect(try Spawn.run("/bin/sh", ["-c", "kill -9 $$"], log: log) == 128 + 9)
-    #expect(throws: FileError.self) { try Spawn.run("/nowhere/x", [], log: log) }
+    #expect(throws: DiskError.self) { try Spawn.run("/nowhere/x", [], log: log) }
     let process = try Spawn.daemon("/bin/sleep", ["1000"], log: log)
     #expect(ProcessTable.isRunning(process))
     #expect(getsid(process.pid) == process.pid)

@@ -1,4 +1,6 @@
+import Base
 import Foundation
+import TestScheduling
 import TestSupport
 import Testing
 
@@ -6,7 +8,7 @@ import Testing
 @testable import Terminal
 
 /// Checks that commands make before they call a daemon.
-@Suite struct EarlyChecksTests {
+@Suite(.computes) struct EarlyChecksTests {
   private let folder: TemporaryDirectory
   private let image: String
 
@@ -31,11 +33,12 @@ import Testing
   @Test func outputsThatCannotBeWrittenAreReported() async throws {
     let id = String(repeating: "0", count: 32)
     for command in [
-      ["query", image, "--montage"], ["get", id, "-o"], ["rpc", "call", "A/B", "--bulk-out"],
+      ["query", image, "--montage"], ["get", id, "-o"],
+      ["admin", "rpc", "call", "A/B", "--node", "mo", "--bulk-out"],
     ] {
       let path = "\(folder.path)/none/x.png"
       let error = try await failure(command + [path])
-      #expect(error == CommandFailure(FileError("create", path, number: ENOENT)))
+      #expect(error == CommandFailure(DiskError(.create, path, code: ENOENT)))
     }
     // With a writable output, the command fails because of the missing configuration.
     let error = try await failure(["get", id, "-o", "\(folder.path)/x.png"])

@@ -2,12 +2,13 @@ import Base
 import Foundation
 import Messages
 import RPC
+import TestScheduling
 import Testing
 
 @testable import ClusterClient
 @testable import Terminal
 
-@Suite struct FailureTests {
+@Suite(.computes) struct FailureTests {
   /// Scripts depend on these numbers. docs/command-line.md lists them.
   @Test func statusCodesHaveStableExitCodes() {
     let expected: [StatusCode: Int32] = [
@@ -35,12 +36,12 @@ import Testing
 
   @Test func fileErrorsHaveExitCodes() {
     func status(_ number: Int32) -> Base.ExitStatus {
-      CommandFailure(FileError("open", "/x", number: number)).status
+      CommandFailure(DiskError(.open, "/x", code: number)).status
     }
     #expect(status(ENOENT) == .notFound)
     #expect(status(EACCES) == .notPermitted)
     #expect(status(ENOSPC) == .inputOutput)
-    let failure = CommandFailure(FileError("open", "/x", number: ENOENT), during: "reading /x")
+    let failure = CommandFailure(DiskError(.open, "/x", code: ENOENT), during: "reading /x")
     #expect(failure.message == "reading /x: cannot open /x: No such file or directory")
   }
 

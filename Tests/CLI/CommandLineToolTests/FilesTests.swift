@@ -1,12 +1,13 @@
 import Base
 import Foundation
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import ClusterClient
 @testable import Terminal
 
-@Suite struct SafeNameTests {
+@Suite(.computes) struct SafeNameTests {
   @Test(arguments: [
     ("scan.png", "scan.png"), ("../../etc/passwd", "passwd"), ("..", "image"), ("", "image"),
     ("/", "image"), (".hidden", "hidden"), ("-rf", "rf"), ("a b\u{1B}é.dcm", "a_b__.dcm"),
@@ -45,11 +46,11 @@ import Testing
     #expect(
       SafeName.result(
         rank: 3, measure: "d", 12, imageID: "0123456789abcdef", fileName: "../a.png")
-        == "03-d012-01234567-a.png")
+        == "03-d012-0123456789ab-a.png")
   }
 }
 
-@Suite struct FilesTests {
+@Suite(.computes) struct FilesTests {
   private let folder: TemporaryDirectory
 
   init() throws { folder = try TemporaryDirectory() }
@@ -64,7 +65,7 @@ import Testing
 
   @Test func filesAreReplacedOnlyOnRequest() throws {
     try folder.write("a", text: "old")
-    #expect(throws: FileError("create", "\(folder.path)/a", number: EEXIST)) {
+    #expect(throws: DiskError.exists(path: "\(folder.path)/a")) {
       try Files.write([1], to: "\(folder.path)/a", replacing: false)
     }
     #expect(try folder.text("a") == "old")
@@ -78,13 +79,13 @@ import Testing
     let (digest, size) = try Files.digest(of: "\(folder.path)/a")
     #expect(size == 3)
     #expect(digest.hex == "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad")
-    #expect(throws: FileError("read", "\(folder.path)/a", number: EFBIG)) {
-      try Files.contents(of: "\(folder.path)/a", limitBytes: 2)
+    #expect(throws: DiskError.tooLarge(path: "\(folder.path)/a", maximumBytes: 2)) {
+      try RegularFile.contents(of: "\(folder.path)/a", maximumBytes: 2)
     }
-    #expect(throws: FileError("read", folder.path, number: EISDIR)) {
+    #expect(throws: DiskError.notAFile(path: folder.path)) {
       try Files.digest(of: folder.path)
     }
-    #expect(throws: FileError("open", "\(folder.path)/b", number: ENOENT)) {
+    #expect(throws: DiskError.missing(path: "\(folder.path)/b")) {
       try Files.digest(of: "\(folder.path)/b")
     }
   }
@@ -109,7 +110,7 @@ import Testing
 
   @Test func pipesDoNotBlock() throws {
     #expect(mkfifo("\(folder.path)/pipe", 0o600) == 0)
-    #expect(throws: FileError.self) { try Files.digest(of: "\(folder.path)/pipe") }
+    #expect(throws: DiskError.self) { try Files.digest(of: "\(folder.path)/pipe") }
   }
 
   @Test func linksAreRemovedAndNotFollowed() throws {
@@ -126,7 +127,7 @@ import Testing
   @Test(arguments: [
     ("/a/b/c", "/a/b"), ("/a", "/"), ("/", "/"), ("c", "."), ("a/b/", "a"), ("./a", "."),
   ]) func parentFolders(_ path: String, _ parent: String) {
-    #expect(Files.parent(of: path) == parent)
+    #expect(path.parentFolder == parent)
   }
 
   @Test func pathsOfMissingFilesBecomeAbsolute() throws {
@@ -155,7 +156,7 @@ import Testing
     deep.add("\(folder.path)/a.png")
     deep.add("\(folder.path)/missing.png")
     #expect(deep.items.map { Files.lastComponent(of: $0.path) } == ["a.png", "b.png", "c.png"])
-    #expect(deep.failures.map(\.number) == [ENOENT])
+    #expect(deep.failures.map(\.code) == [ENOENT])
   }
 
   /// Study folders on a network share are often links.
@@ -215,14 +216,14 @@ import Testing
     let other = open("/dev/null", O_RDONLY)
     #expect(dup2(other, dirfd(stream)) >= 0)
     close(other)
-    #expect(throws: FileError("read", folder.path, number: ENOTDIR)) {
+    #expect(throws: DiskError(.read, folder.path, code: ENOTDIR)) {
       try Files.names(in: folder.path, from: stream)
     }
   }
 
   @Test func slashesWithACombiningMarkAreSeparators() {
     #expect(Files.lastComponent(of: "./\u{FE0F}photo.png") == "\u{FE0F}photo.png")
-    #expect(Files.parent(of: "/a/\u{301}b") == "/a")
+    #expect("/a/\u{301}b".parentFolder == "/a")
     #expect(".\u{301}hidden".isHiddenName)
   }
 
@@ -230,10 +231,10 @@ import Testing
   @Test func fileNamesMayHaveTheMaximumLength() throws {
     let path = "\(folder.path)/" + String(repeating: "n", count: 255)
     try Files.write([1], to: path, replacing: false)
-    #expect(throws: FileError("create", path, number: EEXIST)) {
+    #expect(throws: DiskError.exists(path: path)) {
       try Files.write([2], to: path, replacing: false)
     }
-    #expect(try Files.contents(of: path, limitBytes: 9) == [1])
+    #expect(try RegularFile.contents(of: path, maximumBytes: 9) == [1])
     #expect(try Files.names(in: folder.path).count == 1)
   }
 }

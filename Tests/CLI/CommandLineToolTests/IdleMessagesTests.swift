@@ -1,10 +1,11 @@
 import Base
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import Terminal
 
-@Suite struct IdleMessagesTests {
+@Suite(.computes) struct IdleMessagesTests {
   private let clock: ManualClock
   private let remarks: IdleMessages
 

@@ -2,12 +2,13 @@ import Base
 import ClusterClient
 import Messages
 import Terminal
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import CommandLineTool
 
-@Suite struct LabelFileTests {
+@Suite(.computes) struct LabelFileTests {
   private func rows(_ text: String, path: String = "a.csv") throws -> [LabelRow] {
     try LabelFile.rows(of: Array(text.utf8), path: path)
   }

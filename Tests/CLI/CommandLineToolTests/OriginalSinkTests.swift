@@ -1,5 +1,7 @@
+import Base
 import Foundation
 import Messages
+import TestScheduling
 import TestSupport
 import Testing
 
@@ -7,7 +9,7 @@ import Testing
 @testable import Terminal
 
 /// Originals that `get` and `query` write.
-@Suite struct OriginalSinkTests {
+@Suite(.computes) struct OriginalSinkTests {
   @Test func otherUsersCannotReadImages() throws {
     let folder = try TemporaryDirectory()
     let out = "\(folder.path)/similar/case"

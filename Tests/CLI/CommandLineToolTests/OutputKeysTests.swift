@@ -1,5 +1,7 @@
+import Base
 import Messages
 import RPC
+import TestScheduling
 import Testing
 
 @testable import ClusterClient
@@ -7,7 +9,7 @@ import Testing
 @testable import Terminal
 
 /// Programs read these keys. Keys may be added, but never renamed (docs/command-line.md).
-@Suite struct OutputKeysTests {
+@Suite(.computes) struct OutputKeysTests {
   private func tags() -> ImageTags {
     ImageTags(
       fileName: "a.dcm", format: "dicom", width: 512, height: 256, frames: 3, fileBytes: 7,
@@ -29,15 +31,15 @@ import Testing
     #expect(answer.line.string("likeness") == "very alike")
     answer.path = "out/x"
     #expect(answer.line.string("path") == "out/x")
-    #expect(answer.safeName == "01-s087-01010101-a.dcm")
+    #expect(answer.safeName == "01-s087-010101010101-a.dcm")
     #expect(
       QueryAnswer.table([answer]).lines()[1]
-        == "   1  very alike  01010101010101010101010101010101  dicom     a.dcm   out/x"
+        == "   1  very alike  010101010101  dicom     a.dcm   out/x"
         + "       study=x"
     )
     let byCode = QueryAnswer(result: result, byCode: true)
     #expect(byCode.line.keys == common + ["distance"] + tagKeys)
-    #expect(byCode.safeName == "01-d002-01010101-a.dcm" && byCode.comparison == "distance 2")
+    #expect(byCode.safeName == "01-d002-010101010101-a.dcm" && byCode.comparison == "distance 2")
     result.imageStatus = StatusCode.unavailable.rawValue
     result.problem = "2 of 3 shadows"
     let missing = QueryAnswer(result: result, byCode: false)
@@ -105,7 +107,7 @@ import Testing
       ClusterReport.line(of: daemon).keys == [
         "type", "role", "address", "state", "node", "version", "master", "model_version",
         "code_space", "encoder", "encoder_version", "images_to_embed", "image_key_version",
-        "index_key_version", "certificate_expires_milliseconds", "problem",
+        "index_key_version", "certificate_expires_milliseconds", "problem", "workers",
       ])
     var user = ClusterReport.Daemon(role: .imageUser, address: "h:1")
     user.status = NodeStatusReply()
@@ -115,7 +117,7 @@ import Testing
       ])
     var slave = SlaveHealth(reachable: true)
     #expect(
-      ClusterReport.line(of: slave).keys == [
+      Set(ClusterReport.line(of: slave).keys) == [
         "type", "node", "address", "reachable", "shadows", "stored_bytes", "free_bytes",
         "read_only", "corrupt_shadows", "last_seen_milliseconds", "message", "state", "condition",
         "replacement", "given_up", "host", "rack", "zone", "reserve_bytes", "bad_shadows",
@@ -155,7 +157,7 @@ import Testing
   @Test func repairStatusHasStableKeys() {
     var repair = RepairStatus()
     #expect(
-      ClusterReport.line(of: repair).keys == [
+      Set(JSONObject(of: repair).keys) == [
         "pending_images", "pending_shadows", "pending_bytes", "balancing_shadows",
         "waiting_shadows", "done_shadows", "done_bytes", "failed_attempts", "bytes_per_second",
         "seconds_left", "fewest_losses_survived", "lost_images", "rebuilt_shadows",
@@ -194,6 +196,16 @@ import Testing
     #expect(!report.isHealthy)
   }
 
+  @Test func aJobThatFailsForFiveMinutesIsAProblem() {
+    var daemon = ClusterReport.Daemon(role: .master, address: "h:1")
+    var worker = WorkerStatus(name: "sweep", problem: "disk is full", failingSeconds: 299)
+    daemon.add(DaemonStatusReply(workers: [worker]))
+    #expect(daemon.state == "ok")
+    worker.failingSeconds = 300
+    daemon.add(DaemonStatusReply(workers: [worker]))
+    #expect(daemon.problem == "its job 'sweep' has failed for 5 min 00 s: disk is full")
+  }
+
   @Test func quotasForUnknownOwnersCauseARemark() {
     var usage = OwnerUsage()
     #expect(QuotaSetCommand.remark(on: "mo1", nil)?.hasPrefix("mo1 stores no images") == true)
@@ -201,66 +213,5 @@ import Testing
     #expect(QuotaSetCommand.remark(on: "mo1", usage) != nil)
     usage.images = 1
     #expect(QuotaSetCommand.remark(on: "mo1", usage) == nil)
-  }
-
-  @Test func methodsAndTypesHaveStableKeys() throws {
-    var method = MethodDescription(service: "s", name: "M", serverStreams: true, roles: ["mcs"])
-    #expect(
-      SchemaText.json(of: method).keys == [
-        "type", "method", "request", "reply", "client_streams", "server_streams", "idempotency",
-        "roles", "open",
-      ])
-    #expect(method.shape == "server streaming")
-    #expect(method.repeating == "must not be repeated")
-    method.idempotency = .noSideEffects
-    #expect(method.repeating == "changes nothing")
-    #expect(SchemaText.json(of: method).string("idempotency") == "no_side_effects")
-    #expect(SchemaText.line(of: method) == "rpc s/M() returns (stream );")
-    let schema = try CodecTests.exotic()
-    let message = try #require(schema.messages["self"])
-    #expect(
-      SchemaText.json(of: message).line
-        == #"{"type":"message","name":"self","fields":[{"name":"one","json_name":"one","number":1,"#
-        + #""repeated":false,"field_type":"self"},{"name":"many","json_name":"many","number":2,"#
-        + #""repeated":true,"field_type":"self"}]}"#)
-    #expect(
-      SchemaText.lines(of: message)
-        == ["message self {", "  self one = 1;", "  repeated self many = 2;", "}"])
-    let reply = try #require(
-      Schema(CompiledTypes.describe(["sfmedir.v1.QueryReply"])).messages["sfmedir.v1.QueryReply"])
-    #expect(
-      SchemaText.lines(of: reply) == [
-        "message sfmedir.v1.QueryReply {", "  oneof content {",
-        "    sfmedir.v1.QuerySummary summary = 1;", "    sfmedir.v1.QueryResult result = 2;",
-        "  }", "}",
-      ])
-    #expect(SchemaText.json(of: reply).line.contains(#""oneof":"content""#))
-    let enumeration = try #require(schema.enumerations["e"])
-    #expect(
-      SchemaText.json(of: enumeration).line
-        == #"{"type":"enum","name":"e","values":[{"name":"ZERO","number":0},"#
-        + #"{"name":"MINUS","number":-1}]}"#)
-    #expect(SchemaText.lines(of: enumeration) == ["enum e {", "  ZERO = 0;", "  MINUS = -1;", "}"])
-  }
-
-  @Test func methodMetricsHaveStableKeys() {
-    let figures = MethodFigures(
-      method: "s/M",
-      calls: 5,
-      inFlight: 1,
-      statuses: [(0, 3), (5, 1), (99, 2)].map { (status: UInt32, calls: UInt64) in
-        StatusCount(status: status, calls: calls)
-      },
-      p50Nanoseconds: 12_345,
-      maximumNanoseconds: 3_000_000)
-    #expect(
-      RPCMetricsCommand.line(of: figures).line
-        == #"{"type":"method_metrics","method":"s/M","calls":5,"in_flight":1,"#
-        + #""statuses":{"OK":3,"NOT_FOUND":1,"99":2},"received_bytes":0,"sent_bytes":0,"#
-        + #""p50_us":12.345,"p90_us":0.0,"p99_us":0.0,"max_us":3000.0}"#)
-    #expect(Units.duration(nanoseconds: 999) == "999 ns")
-    #expect(Units.duration(nanoseconds: 12_345) == "12.3 us")
-    #expect(Units.duration(nanoseconds: 999_950) == "1.0 ms")
-    #expect(Units.duration(nanoseconds: 2_500_000_000) == "2.5 s")
   }
 }

@@ -1,10 +1,11 @@
 import Messages
+import TestScheduling
 import Testing
 
 @testable import ClusterClient
 @testable import CommandLineTool
 
-@Suite struct QueryRemarksTests {
+@Suite(.computes) struct QueryRemarksTests {
   private static func summary(_ change: (inout QuerySummary) -> Void) -> QuerySummary {
     var summary = QuerySummary(rankedImages: 10, storedImages: 10)
     change(&summary)

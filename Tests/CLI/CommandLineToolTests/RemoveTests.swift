@@ -1,12 +1,14 @@
 import Base
 import Messages
 import RPC
+import TestScheduling
 import Testing
 
+@testable import ClusterClient
 @testable import CommandLineTool
 @testable import Terminal
 
-@Suite struct RemoveTests {
+@Suite(.computes) struct RemoveTests {
   /// Removes three images.
   /// - Parameter answers: The owner's status codes in order; nil for success.
   private func remove(
@@ -15,7 +17,9 @@ import Testing
     let ids = (1...3).map { String(repeating: "\($0)", count: 32) }
     let command = try #require(try SFMedIR.parseAsRoot(["rm"] + ids) as? RemoveCommand)
     var tried = 0
-    let status = try await ImageBatch.remove.run(command.ids, Output(json: true)) { _ in
+    // Complete ids need no daemon.
+    let complete = IDCompletion { _ in throw RPCError(.internalError, "asked") }
+    let status = try await ImageBatch.remove.run(command.ids, complete, Output(json: true)) { _ in
       defer { tried += 1 }
       let answer = tried < answers.count ? answers[tried] : nil
       if let answer { throw RPCError(answer, "why") }

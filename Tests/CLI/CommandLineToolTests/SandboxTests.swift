@@ -1,8 +1,9 @@
 import Base
+import TestScheduling
 import TestSupport
 import Testing
 
-@Suite struct SandboxTests {
+@Suite(.computes) struct SandboxTests {
   /// Tries what a trainer would try after a hostile picture has taken it over. Prints what went
   /// wrong.
   private static let probe = """

@@ -1,8 +1,9 @@
+import TestScheduling
 import Testing
 
 @testable import Terminal
 
-@Suite struct UnitsTests {
+@Suite(.computes) struct UnitsTests {
   @Test(arguments: [
     (0, "0 B"), (1023, "1023 B"), (1024, "1.0 KiB"), (1536, "1.5 KiB"), (1_048_524, "1023.9 KiB"),
     (1_048_575, "1.0 MiB"), (1 << 30, "1.0 GiB"), (UInt64.max, "16.0 EiB"),
@@ -51,7 +52,7 @@ import Testing
   }
 }
 
-@Suite struct TableTests {
+@Suite(.computes) struct TableTests {
   @Test func columnsAreAligned() {
     var table = Table([.init("node"), .init("size", .right), .init("remark")])
     table.add(["scs-1", "12 B", ""])
@@ -87,7 +88,7 @@ import Testing
   }
 }
 
-@Suite struct ProgressTests {
+@Suite(.computes) struct ProgressTests {
   private func state(done: UInt64, files: Int, seconds: Double) -> ProgressState {
     var state = ProgressState()
     state.filesTotal = 40

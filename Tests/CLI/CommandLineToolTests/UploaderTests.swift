@@ -1,6 +1,7 @@
 import Base
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
@@ -56,7 +57,7 @@ private final class FakeOwner: UploadTarget {
   }
 }
 
-@Suite struct UploaderTests {
+@Suite(.computes) struct UploaderTests {
   private let scratch: TemporaryDirectory
 
   init() throws { scratch = try TemporaryDirectory() }

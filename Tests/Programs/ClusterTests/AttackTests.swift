@@ -6,14 +6,17 @@ import ImageTestSupport
 import Messages
 import RPC
 import Similarity
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import Enrollment
 @testable import KeyControl
+@testable import Keys
 
-/// The attacks of docs/security.md against real daemons. `make check-trust` shows their figures.
-@Suite(.serialized, .timeLimit(.minutes(10))) struct AttackTests {
+/// The attacks of docs/security.md against real daemons. `make check WHAT=trust` shows their
+/// figures.
+@Suite(.calls, .serialized) struct AttackTests {
   @Test func aClinicianGetsNoTokenNoKeyAndNoForeignImage() async throws {
     try await TestCluster.withSecondSite { cluster, north in
       let foreign = try await north.ids("upload", cluster.phantoms(1))[0]

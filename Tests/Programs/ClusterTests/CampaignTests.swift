@@ -12,7 +12,8 @@ private let terms = """
    "weight_cap": 100, "model_goes_to": "consortium", "hours": 1}
   """
 
-/// A whole campaign with real daemons and trainers. `make check-federation` has the real network.
+/// A whole campaign with real daemons and trainers. `make check WHAT=federation` has the real
+/// network.
 extension EndToEndTests {
   @Test func aCampaignSurvivesCrashesAndALeaveAndItsModelIsPublished() async throws {
     try await TestCluster.run(slaves: 3, options: ["--owners", "4", "--masters", "1"]) { cluster in

@@ -2,14 +2,16 @@ import Base
 import Enrollment
 import Foundation
 import Imaging
+import Keys
 import Messages
+import TestScheduling
 import TestSupport
 import Testing
 
 @testable import KeyControl
 
 /// Masters and slaves are curious: the data on their disks must not reveal anything.
-@Suite(.timeLimit(.minutes(5))) struct DiskHygieneTests {
+@Suite(.calls) struct DiskHygieneTests {
   @Test func mastersAndSlavesStoreNoPlaintext() async throws {
     try await TestCluster.run(slaves: 5) { cluster in
       let ids = try await cluster.upload(cluster.phantoms(10, seed: 21))

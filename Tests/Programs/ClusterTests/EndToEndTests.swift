@@ -1,10 +1,11 @@
 import Base
 import Foundation
+import TestScheduling
 import TestSupport
 import Testing
 
 /// Serialized, because several clusters would starve each other on a small machine.
-@Suite(.serialized, .timeLimit(.minutes(5))) struct EndToEndTests {
+@Suite(.calls, .serialized) struct EndToEndTests {
   @Test func imagesAreStoredFoundFetchedAndDeleted() async throws {
     try await TestCluster.run(slaves: 5) { cluster in
       let folder = try await cluster.phantoms(8)
@@ -16,7 +17,7 @@ import Testing
       }
 
       // Repeat the upload: nothing is sent, and the ids are the same.
-      let again = try await cluster.run(["upload", folder, "--recursive"])
+      let again = try await cluster.run(["upload", folder])
       #expect(again.lines.last?["already_stored"]?.number == 8)
 
       // The picture itself is the first result, and all originals are complete.
@@ -76,7 +77,7 @@ import Testing
         let name = "odd/truncated-" + URL(fileURLWithPath: path).lastPathComponent
         try cluster.directory.write(name, Array(bytes.prefix(bytes.count / 2)))
       }
-      let outcome = try await cluster.run(["upload", folder, "--recursive"])
+      let outcome = try await cluster.run(["upload", folder])
       #expect(outcome.status == 1)
       let failures = outcome.lines.filter { $0["status"]?.text == "failed" }
       #expect(failures.count == 3)

@@ -1,6 +1,7 @@
 import Base
 import Enrollment
 import Foundation
+import Keys
 import Logging
 import Messages
 import RPC

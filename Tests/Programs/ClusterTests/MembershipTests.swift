@@ -34,11 +34,11 @@ extension InspectionTests {
       try await expectNoRecoveryFromTheOldBackup(cluster)
       let refused = try await cluster.run(["node", "remove", "witness-1"])
       #expect(refused.errors.contains("too few of the remaining voters"), "\(refused.errors)")
-      #expect(try await cluster.run(["cluster", "upgrade"]).status == 69)
+      #expect(try await cluster.run(["upgrade"]).status == 69)
       for node in ["mcs-1", "witness-1"] { try await cluster.lines(of: ["node", "remove", node]) }
       witness.kill()
       try await cluster.lines(of: ["status", "--wait", "60"])
-      #expect(try await cluster.lines(of: ["cluster", "upgrade"]).last?["level"]?.number == 1)
+      #expect(try await cluster.lines(of: ["upgrade"]).last?["level"]?.number == 1)
       #expect(ids.count == 3)
       for (path, id) in ids { #expect(try await cluster.get(id, like: path).isIdentical) }
     }

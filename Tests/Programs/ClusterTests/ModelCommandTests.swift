@@ -1,11 +1,12 @@
 import Foundation
 import Glibc
 import Imaging
+import TestScheduling
 import TestSupport
 import Testing
 
 /// The model commands on a folder of pictures, as a user runs them.
-@Suite(.serialized, .timeLimit(.minutes(5))) struct ModelCommandTests {
+@Suite(.calls, .serialized) struct ModelCommandTests {
   private let directory: TemporaryDirectory
   private let sfmedir: String
   private var pictures: String { directory.path("pictures") }

@@ -2,11 +2,12 @@ import Base
 import Enrollment
 import Foundation
 import Messages
+import TestScheduling
 import TestSupport
 import Testing
 
 /// The work of officers and auditors, with real daemons.
-@Suite(.serialized, .timeLimit(.minutes(10))) struct OfficerTests {
+@Suite(.calls, .serialized) struct OfficerTests {
   @Test func anotherSiteOpensOnlyWhatIsGrantedAndTheAuditNamesEveryReader() async throws {
     try await TestCluster.withSecondSite { cluster, north in
       let (admin, paths) = (

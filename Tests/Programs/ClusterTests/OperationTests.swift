@@ -9,7 +9,7 @@ extension InspectionTests {
     try await TestCluster.run(slaves: 3) { cluster in
       let folder = try await cluster.phantoms(1)
       try await cluster.lines(
-        of: ["upload", folder, "--recursive", "--purpose", "tumour board"],
+        of: ["upload", folder, "--purpose", "tumour board"],
         environment: ["SFMEDIR_TRACE": "1"])
       let lines = try await cluster.lines(of: ["audit", "--since", "2020-01-01"])
       #expect(lines.last?["daemons"]?.number == 9)

@@ -3,11 +3,12 @@ import Foundation
 import KeyControl
 import Messages
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
 /// Runs single programs, as a service manager or a user does.
-@Suite(.timeLimit(.minutes(2))) struct ProgramTests {
+@Suite(.calls) struct ProgramTests {
   private let folder: TemporaryDirectory
   private let products: String
 

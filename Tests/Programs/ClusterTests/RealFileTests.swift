@@ -2,11 +2,12 @@ import Dicom
 import Foundation
 import ImageTestSupport
 import Imaging
+import TestScheduling
 import TestSupport
 import Testing
 
 /// Files of real archives and hostile files, with real daemons and the default model.
-@Suite(.serialized, .timeLimit(.minutes(10))) struct RealFileTests {
+@Suite(.calls, .serialized) struct RealFileTests {
   private typealias Line = [String: JSONScalar]
 
   private func picture(_ index: Int) -> GrayImage {

@@ -1,9 +1,10 @@
 import Foundation
+import TestScheduling
 import TestSupport
 import Testing
 
 /// Backups and recovery with real daemons. The commands are those of the runbooks.
-@Suite(.serialized, .timeLimit(.minutes(5))) struct RecoveryTests {
+@Suite(.calls, .serialized) struct RecoveryTests {
   /// What is left after the loss of a quorum. The text is the heading in the runbook.
   enum Remains: String, CaseIterable {
     case master = "A master is left"

@@ -38,7 +38,7 @@ extension EndToEndTests {
           try FileManager.default.removeItem(atPath: path)
         }
         let stored = try await cluster.lines(of: [
-          "upload", folder, "--recursive", "--label", "study=\(study)",
+          "upload", folder, "--label", "study=\(study)",
         ])
         for id in stored.compactMap({ $0["image_id"]?.text }) { studies[id] = study }
       }

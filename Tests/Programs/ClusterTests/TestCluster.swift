@@ -182,7 +182,9 @@ final class TestCluster: Sendable {
 
   func phantoms(_ count: Int, seed: UInt64 = 1) async throws -> String {
     let folder = directory.path("images-\(seed)")
-    try await lines(of: ["phantom", "--out", folder, "--count", "\(count)", "--seed", "\(seed)"])
+    try await lines(of: [
+      "dev", "phantom", "--out", folder, "--count", "\(count)", "--seed", "\(seed)",
+    ])
     return folder
   }
 
@@ -193,7 +195,7 @@ final class TestCluster: Sendable {
   /// Uploads the files and returns the id of each.
   func upload(_ folder: String) async throws -> [String: String] {
     var ids: [String: String] = [:]
-    for line in try await lines(of: ["upload", folder, "--recursive"]) {
+    for line in try await lines(of: ["upload", folder]) {
       if let path = line["path"]?.text, let id = line["image_id"]?.text { ids[path] = id }
     }
     return ids

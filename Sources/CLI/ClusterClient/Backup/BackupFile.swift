@@ -1,6 +1,5 @@
 import Base
-import Crypto
-import FoundationEssentials
+import Secrets
 import Terminal
 
 /// The format of backup files (docs/formats/backup.md).
@@ -10,9 +9,7 @@ enum BackupFormat {
   /// A block of text; in the file its tag follows it.
   static let blockBytes = 1 << 20
   static let keyBytes = 32
-  static let encapsulatedBytes = 1120
-  static let suite = HPKE.Ciphersuite.XWingMLKEM768X25519_SHA256_AES_GCM_256
-  static let info = Data("sfmedir-backup-1".utf8)
+  static let info = Array("sfmedir-backup-1".utf8)
 
   /// Each block has its own number, and the last one is marked, so that no block can be moved,
   /// removed or added.
@@ -37,10 +34,11 @@ package final class BackupWriter {
     let key = SecretBytes(randomCount: BackupFormat.keyBytes, entropy: SystemEntropy())
     var header = BackupFormat.magic + [BackupFormat.version, UInt8(recipients.count)]
     for recipient in recipients {
-      var sender = try HPKE.Sender(
-        recipientKey: recipient.publicKey, ciphersuite: BackupFormat.suite, info: BackupFormat.info)
-      header += sender.encapsulatedKey
-      header += try key.withBytes { try sender.seal($0) }
+      let sealed = key.withBytes {
+        SealingKey.seal($0, to: recipient.publicKey, info: BackupFormat.info)
+      }
+      guard let sealed else { throw CommandFailure(.badInput, "a public key is not valid") }
+      header += sealed
     }
     let file = try FileWriter(path)
     try file.write(header)
@@ -80,7 +78,7 @@ package final class BackupWriter {
 
 /// Reads a backup and verifies each block before it returns its text.
 package final class BackupReader {
-  private let file: FileReader
+  private let file: RegularFile
   private let header: [UInt8]
   private let key: SecretBytes
   private var remainingBytes: UInt64
@@ -89,22 +87,20 @@ package final class BackupReader {
 
   package init(_ path: String, with recipient: BackupKey) throws {
     guard let privateKey = recipient.privateKey else { preconditionFailure("a public key") }
-    let file = try FileReader(path)
+    let file = try RegularFile(path)
     var header = try file.next(6)
     guard header.count == 6, Array(header[..<5]) == BackupFormat.magic + [BackupFormat.version]
     else { throw CommandFailure(.badInput, "\(printable(path)) is not a backup, version 1") }
     var found: SecretBytes?
     for _ in 0..<header[5] {
-      let encapsulated = try file.next(BackupFormat.encapsulatedBytes)
-      let sealed = try file.next(BackupFormat.keyBytes + AES256GCM.tagBytes)
-      header += encapsulated + sealed
-      guard found == nil,
-        var opener = try? HPKE.Recipient(
-          privateKey: privateKey, ciphersuite: BackupFormat.suite, info: BackupFormat.info,
-          encapsulatedKey: Data(encapsulated)),
-        let opened = try? opener.open(Data(sealed))
-      else { continue }
-      found = SecretBytes([UInt8](opened))
+      let sealed = try file.next(
+        SealingKey.encapsulatedBytes + BackupFormat.keyBytes + AES256GCM.tagBytes)
+      header += sealed
+      guard found == nil, var opened = privateKey.open(sealed, info: BackupFormat.info) else {
+        continue
+      }
+      found = SecretBytes(opened)
+      zero(&opened)
     }
     guard let found else {
       throw CommandFailure(
@@ -112,7 +108,7 @@ package final class BackupReader {
         advice: "use the secret key of one of the public keys that '--to' named")
     }
     (self.file, self.header, key) = (file, sha256(header), found)
-    remainingBytes = file.sizeBytes - min(file.sizeBytes, UInt64(header.count))
+    remainingBytes = UInt64(max(0, file.sizeBytes - header.count))
     // Even an empty backup has a last block.
     guard remainingBytes > 0 else { throw damaged }
   }

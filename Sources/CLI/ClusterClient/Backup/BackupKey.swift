@@ -1,6 +1,5 @@
 import Base
-import Crypto
-import FoundationEssentials
+import Secrets
 import Terminal
 
 /// The key pair of a person or place that can open backups: X-Wing, a hybrid of ML-KEM and X25519,
@@ -8,40 +7,37 @@ import Terminal
 ///
 /// Each half is a text file with one line for its format and one with hexadecimal digits.
 package struct BackupKey: Sendable {
-  static let publicBytes = 1216
-  private static let seedBytes = 32
   private static let publicFormat = "sfmedir-backup-public-key-1"
   private static let secretFormat = "sfmedir-backup-secret-key-1"
 
-  let publicKey: XWingMLKEM768X25519.PublicKey
-  let privateKey: XWingMLKEM768X25519.PrivateKey?
+  let publicKey: [UInt8]
+  let privateKey: SealingKey?
 
   /// Makes a key pair: the secret key at `path`, the public one at `path` with ".pub". Never
   /// replaces a key.
   package static func make(at path: String) throws {
-    var seed = SystemEntropy().bytes(seedBytes)
+    var seed = SystemEntropy().bytes(SealingKey.seedBytes)
     defer { zero(&seed) }
-    let key = try XWingMLKEM768X25519.PrivateKey(seedRepresentation: Data(seed), publicKey: nil)
     try PrivateFile.write(
       Array("\(secretFormat)\n\(seed.hex)\n".utf8), to: path, replacing: false)
-    let bytes = [UInt8](key.publicKey.rawRepresentation)
+    let bytes = SealingKey(seed: seed)?.publicKey ?? []
     try PrivateFile.write(
       Array("\(publicFormat)\n\(bytes.hex)\n".utf8), to: path + ".pub", replacing: false)
   }
 
   /// Reads a public key.
   package init(publicKeyAt path: String) throws {
-    let bytes = try Self.read(path, Self.publicFormat, count: Self.publicBytes, secret: false)
-    publicKey = try XWingMLKEM768X25519.PublicKey(rawRepresentation: Data(bytes))
+    publicKey = try Self.read(
+      path, Self.publicFormat, count: SealingKey.publicKeyBytes, secret: false)
     privateKey = nil
   }
 
   /// Reads a secret key.
   package init(secretKeyAt path: String) throws {
-    var seed = try Self.read(path, Self.secretFormat, count: Self.seedBytes, secret: true)
+    var seed = try Self.read(path, Self.secretFormat, count: SealingKey.seedBytes, secret: true)
     defer { zero(&seed) }
-    let key = try XWingMLKEM768X25519.PrivateKey(seedRepresentation: Data(seed), publicKey: nil)
-    (publicKey, privateKey) = (key.publicKey, key)
+    privateKey = SealingKey(seed: seed)
+    publicKey = privateKey?.publicKey ?? []
   }
 
   private static func read(
@@ -55,7 +51,7 @@ package struct BackupKey: Sendable {
     else {
       throw CommandFailure(
         .badInput, "\(printable(path)) is not a \(secret ? "secret" : "public") key for backups",
-        advice: "'sfmedir backup --make-key FILE' makes FILE (secret) and FILE.pub (public)")
+        advice: "'sfmedir admin backup --make-key FILE' makes FILE (secret) and FILE.pub (public)")
     }
     return bytes
   }

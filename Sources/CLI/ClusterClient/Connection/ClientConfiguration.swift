@@ -15,7 +15,7 @@ package struct ClientConfiguration: Sendable {
   package var keyControl: Address
   package var imageOwner: Address?
   package var imageUser: Address?
-  var gateway: Address?
+  package var gateway: Address?
   /// The names that these daemons' certificates must have; nil accepts any node with the role.
   var imageOwnerNode: String?
   var imageUserNode: String?

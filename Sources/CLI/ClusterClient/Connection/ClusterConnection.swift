@@ -1,4 +1,5 @@
 import Base
+import DaemonSupport
 import Enrollment
 import Logging
 import Messages
@@ -12,7 +13,8 @@ package final class ClusterConnection: Sendable {
   private let certificates: CertificateKeeper
   private let group: EventLoopGroup
   private let tls: TLSContext
-  private let logger: Logger
+  private let workers: Workers
+  private var logger: Logger { workers.logger }
   private let interceptors: [any ClientInterceptor]
   private struct Key: Hashable {
     let address: Address
@@ -23,15 +25,14 @@ package final class ClusterConnection: Sendable {
 
   private init(
     configuration: ClientConfiguration, enrollment: Enrollment, certificates: CertificateKeeper,
-    tls: TLSContext,
-    group: EventLoopGroup, logger: Logger, interceptors: [any ClientInterceptor]
+    tls: TLSContext, group: EventLoopGroup, workers: Workers, interceptors: [any ClientInterceptor]
   ) {
     self.configuration = configuration
     self.enrollment = enrollment
     self.certificates = certificates
     self.tls = tls
     self.group = group
-    self.logger = logger
+    self.workers = workers
     self.interceptors = interceptors
   }
 
@@ -53,13 +54,14 @@ package final class ClusterConnection: Sendable {
       _ = try await enrollment.loadOrJoin(joinFile: configuration.joinFile)
       await enrollment.refreshBulletin()
       let emergency = enrollment.emergencyIdentity
+      let workers = Workers(logger: logger)
       let certificates = CertificateKeeper(
-        try emergency ?? enrollment.load(), from: enrollment, logger: logger)
+        try emergency ?? enrollment.load(), from: enrollment, workers: workers)
       // An upload may take longer than a certificate is valid.
       if emergency == nil { certificates.start(after: .seconds(60)) }
       return ClusterConnection(
         configuration: configuration, enrollment: enrollment, certificates: certificates,
-        tls: try certificates.clientContext(), group: group, logger: logger,
+        tls: try certificates.clientContext(), group: group, workers: workers,
         interceptors: interceptors)
     } catch let error as TLSError {
       throw CommandFailure(.notPermitted, "\(error)", advice: joiningAdvice)
@@ -80,7 +82,7 @@ package final class ClusterConnection: Sendable {
   }
 
   private static let joiningAdvice =
-    "an officer makes a join file with 'sfmedir member add'; use it with 'sfmedir login FILE'"
+    "an officer makes a join file with 'sfmedir admin member add'; use it with 'sfmedir login FILE'"
 
   /// For commands that would otherwise report a refusal of each daemon.
   package func require(_ role: Role) throws {
@@ -167,7 +169,7 @@ package final class ClusterConnection: Sendable {
   }
 
   package func close() {
-    certificates.stop()
+    Task { [workers] in await workers.stop() }
     let open = channels.withLock { channels in
       defer { channels = [:] }
       return channels.values

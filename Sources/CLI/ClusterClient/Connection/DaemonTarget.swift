@@ -12,18 +12,6 @@ package struct DaemonTarget: Sendable {
   /// Empty if only the role is known.
   package var node = ""
   package let channel: Channel
-  /// The owner of the channel, which closes it when it is released.
-  package var connection: ClusterConnection?
-
-  /// For tables and messages.
-  package var title: String { "\(node.isEmpty ? role.rawValue : node) \(address)" }
-
-  /// Adds the members that identify the daemon to a JSON line.
-  package func add(to line: inout JSONObject) {
-    line["role"] = .string(role.rawValue)
-    line["node"] = .string(node)
-    line["address"] = .string("\(address)")
-  }
 }
 
 package struct DaemonOptions: ParsableArguments, Sendable {
@@ -45,8 +33,8 @@ package struct DaemonOptions: ParsableArguments, Sendable {
   package init() {}
 
   package mutating func validate() throws {
-    guard node == nil || address == nil else {
-      throw ValidationError("--node and --address exclude each other")
+    guard (node == nil) != (address == nil) else {
+      throw ValidationError("give either --node or --address")
     }
     guard (address == nil) == (role == nil) else {
       throw ValidationError("--address and --role must be given together")
@@ -78,11 +66,9 @@ package struct DaemonDirectory: Sendable {
   /// the result for long.
   package let timeout: Duration
 
-  package static let longestSearch = Duration.seconds(10)
-
   package init(cluster: ClusterConnection, timeout: Duration) {
     self.cluster = cluster
-    self.timeout = min(timeout, Self.longestSearch)
+    self.timeout = min(timeout, .seconds(10))
   }
 
   var configured: [DaemonTarget] {
@@ -113,22 +99,20 @@ package struct DaemonDirectory: Sendable {
     }
   }
 
-  /// The daemon that the options name; nil if they name none.
-  func chosen(_ options: DaemonOptions) async throws -> DaemonTarget? {
-    if let text = options.address, let address = Address(text),
+  /// A channel to the daemon that the options name.
+  package func channel(to options: DaemonOptions) async throws -> Channel {
+    if let address = options.address.flatMap(Address.init),
       let role = options.role.flatMap(Role.init(rawValue:))
     {
-      return DaemonTarget(
-        role: role, address: address, channel: cluster.channel(to: address, role: role))
+      return cluster.channel(to: address, role: role)
     }
-    guard let name = options.node else { return nil }
-    if let target = configured.first(where: { $0.role.rawValue == name }) { return target }
-    return try await node(name)
+    let name = options.node ?? ""
+    if let target = configured.first(where: { $0.role.rawValue == name }) { return target.channel }
+    return try await node(name).channel
   }
 
   /// Finds a node by its certificate: calls each known address and expects that name.
   private func node(_ name: String) async throws -> DaemonTarget {
-    async let slaves = Self.outcome { () async throws(RPCError) in try await self.slaves() }
     let tried = await configured.concurrentMap { target -> DaemonTarget? in
       let channel = cluster.channel(to: target.address, role: target.role, node: name)
       do throws(RPCError) {
@@ -143,30 +127,11 @@ package struct DaemonDirectory: Sendable {
         role: target.role, address: target.address, node: name, channel: channel)
     }
     if let found = tried.compactMap({ $0 }).first { return found }
-    let known = await slaves
-    if case .success(let slaves) = known, let slave = slaves.first(where: { $0.node == name }) {
-      return slave
-    }
-    var advice = "kce, mo, mcs and mu name the daemons in \(cluster.configuration.path)"
-    switch known {
-    case .success(let slaves) where !slaves.isEmpty:
-      advice += "; the slaves are \(slaves.map(\.node).joined(separator: ", "))"
-    case .failure(let error):
-      advice += "; the slaves are unknown, because the master did not list them: \(error.message)"
-    default: break
-    }
+    let slaves = (try? await slaves()) ?? []
+    if let slave = slaves.first(where: { $0.node == name }) { return slave }
     throw CommandFailure(
-      .notFound, "no daemon named '\(name)' replies", advice: advice,
+      .notFound, "no daemon named '\(name)' replies",
+      advice: "'sfmedir status' lists the nodes; --address and --role reach any daemon",
       code: "NO_SUCH_NODE")
-  }
-
-  package static func outcome<Value>(
-    _ body: () async throws(RPCError) -> Value
-  ) async -> Result<Value, RPCError> {
-    do {
-      return .success(try await body())
-    } catch {
-      return .failure(error)
-    }
   }
 }

@@ -27,11 +27,11 @@ package struct CallTimeouts: Sendable, Equatable {
 extension ClientCall {
   /// Sends exactly `sizeBytes` bytes of a file as raw bytes, and ends the request.
   ///
-  /// - Throws: `FileError`, `RPCError`, or a `CommandFailure` if the size of the file changed.
-  func sendFile(
+  /// - Throws: `DiskError`, `RPCError`, or a `CommandFailure` if the size of the file changed.
+  package func sendFile(
     _ path: String, sizeBytes: UInt64, progress: @Sendable (Int) -> Void = { _ in }
   ) async throws {
-    let reader = try FileReader(path)
+    let reader = try RegularFile(path)
     var sent: UInt64 = 0
     while true {
       try Task.checkCancellation()

@@ -41,7 +41,9 @@ package struct TrustCalls: Sendable {
       var failure = CommandFailure(
         .temporary, "\(action): not done yet, decision \(id.hex) has \(decision.progress)",
         advice:
-          "another officer runs 'sfmedir decision sign \(id.hex)'; then run this command again")
+          "another officer runs 'sfmedir admin decision sign \(id.hex)'; then run this "
+          + "command again"
+      )
       failure.reason = .signaturesNeeded
       throw failure
     }
@@ -75,7 +77,7 @@ package struct TrustCalls: Sendable {
     guard let decision = open.first(where: { $0.id == id }) else {
       throw CommandFailure(
         .notFound, "there is no open decision \(id.hex)",
-        advice: "'sfmedir decision list' lists them", code: "NOT_FOUND")
+        advice: "'sfmedir admin decision list' lists them", code: "NOT_FOUND")
     }
     return decision
   }

@@ -34,7 +34,7 @@ package struct SkippedFile: Sendable, Equatable {
     case hidden
     /// A pipe, socket or device.
     case notAFile = "not_a_file"
-    /// A folder, without `--recursive`.
+    /// A folder, with `--no-recursive`.
     case folder
   }
 
@@ -44,7 +44,7 @@ package struct SkippedFile: Sendable, Equatable {
 
 package struct FileCollector {
   package private(set) var items: [UploadItem] = []
-  package private(set) var failures: [FileError] = []
+  package private(set) var failures: [DiskError] = []
   package private(set) var skipped: [SkippedFile] = []
   private let recursive: Bool
   /// Real paths of visited files and folders, because links may form cycles. Stored as bytes: Swift
@@ -60,7 +60,7 @@ package struct FileCollector {
     var status = stat()
     guard stat(path, &status) == 0 else {
       // Also a dangling link: the images may be on a share that is not mounted.
-      failures.append(FileError("read", path))
+      failures.append(DiskError(.read, path))
       return
     }
     switch status.st_mode & S_IFMT {
@@ -69,7 +69,7 @@ package struct FileCollector {
     case S_IFREG:
       guard isNew(path) else { return }
       items.append(UploadItem(path: path, sizeBytes: UInt64(status.st_size), isNamed: isNamed))
-    case _ where isNamed: failures.append(FileError("read", path, number: EINVAL))
+    case _ where isNamed: failures.append(DiskError(.read, path, code: EINVAL))
     default: skipped.append(SkippedFile(path: path, reason: .notAFile))
     }
   }

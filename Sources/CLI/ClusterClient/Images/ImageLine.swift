@@ -14,7 +14,7 @@ package enum ImageLine {
     line["file_bytes"] = JSONValue(tags.fileBytes)
     line["file_sha256"] = .string(tags.fileDigest.hex)
     addCase(tags, labels: tags.labels, to: &line)
-    if let dicom = tags.dicom { line["dicom"] = .object(attributes(dicom)) }
+    if let dicom = tags.dicom { line["dicom"] = .object(JSONObject(of: dicom)) }
     if tags.pseudonymised { line["pseudonymised"] = .bool(true) }
     if !tags.staysAtSite.isEmpty { line["stays_at_site"] = .string(tags.staysAtSite) }
     if !tags.noCase.isEmpty { line["no_case"] = .string(tags.noCase) }
@@ -26,7 +26,7 @@ package enum ImageLine {
     var line: JSONObject = [
       "type": "series", "central_image_id": .string(central.imageID.hex),
       "owner": .string(central.owner),
-      "collections": .array(series.collections.map(JSONValue.string)),
+      "collections": JSONValue(series.collections),
       "files": JSONValue(series.files), "slices": JSONValue(series.slices),
       "bytes": JSONValue(series.bytes),
     ]
@@ -55,20 +55,6 @@ package enum ImageLine {
       pairs[key] = .string(group.map(\.value).joined(separator: ", "))
     }
     return pairs
-  }
-
-  private static func attributes(_ dicom: DicomTags) -> JSONObject {
-    [
-      "patient_id": .string(dicom.patientID), "patient_name": .string(dicom.patientName),
-      "accession": .string(dicom.accession), "study_uid": .string(dicom.studyUid),
-      "series_uid": .string(dicom.seriesUid), "instance_uid": .string(dicom.instanceUid),
-      "class_uid": .string(dicom.classUid), "transfer_syntax": .string(dicom.transferSyntax),
-      "modality": .string(dicom.modality), "body_part": .string(dicom.bodyPart),
-      "age": .string(dicom.age), "sex": .string(dicom.sex), "study_date": .string(dicom.studyDate),
-      "study_description": .string(dicom.studyDescription),
-      "series_description": .string(dicom.seriesDescription),
-      "instance_number": JSONValue(dicom.instanceNumber),
-    ]
   }
 
   /// "CT axial", or the format of a file that states no modality.

@@ -21,7 +21,7 @@ package final class OriginalSink {
 
   package init(
     _ destination: Destination, tags: ImageTags, imageID: [UInt8]
-  ) throws(FileError) {
+  ) throws(DiskError) {
     self.destination = destination
     self.tags = tags
     self.imageID = imageID
@@ -32,7 +32,7 @@ package final class OriginalSink {
     }
   }
 
-  package func take(_ piece: [UInt8]) throws(FileError) {
+  package func take(_ piece: [UInt8]) throws(DiskError) {
     running.update(piece)
     try file?.write(piece)
     if destination == .standardOutput {
@@ -40,7 +40,7 @@ package final class OriginalSink {
         try writeAll(piece, to: STDOUT_FILENO, path: "standard output")
       } catch {
         // The reader may close the pipe early: 'sfmedir get ... -o - | head'.
-        if error.number == EPIPE { exit(128 + SIGPIPE) }
+        if error.code == EPIPE { exit(128 + SIGPIPE) }
         throw error
       }
     }
@@ -62,7 +62,7 @@ package final class OriginalSink {
     do {
       try file.commit(replacing: replacing)
     } catch {
-      guard error.number == EEXIST else { throw error }
+      guard error.code == EEXIST else { throw error }
       if let there = try? Files.digest(of: path).digest, there == digest { return }
       throw CommandFailure(
         .inputOutput, "\(printable(path)) exists with different content and was not overwritten",

@@ -15,7 +15,7 @@ package enum QueryRemarks {
         + " are those of --robust"
     case .noEncoder:
       "the user's daemon has no working encoder, so the search is less accurate;"
-        + " see 'sfmedir model fetch --help'"
+        + " see 'sfmedir admin model fetch --help'"
     case .regionIgnored:
       "the region was ignored, because the encoder was not used; the whole picture was compared"
     case .nearlyConstant:

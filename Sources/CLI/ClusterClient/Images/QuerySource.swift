@@ -14,10 +14,11 @@ package enum QuerySource {
   /// Enough for the attributes before the pixels of a slice.
   private static let headBytes = 256 << 10
 
-  /// A file or a folder wins over an id or a UID with the same text.
+  /// A file or a folder wins over an id or a UID with the same text. The caller must complete an
+  /// id whose last digits are missing.
   package init(_ text: String) throws {
-    if !Files.exists(text), let id = ImageID(hex: text) {
-      self = .stored(.imageID(id.bytes))
+    if !Files.exists(text), let prefix = ImageID.Prefix(text) {
+      self = .stored(.imageID(prefix.range.lowerBound.bytes))
     } else if !Files.exists(text), text.contains("."), DicomUID.isValid(text) {
       self = .stored(.seriesUid(text))
     } else {
@@ -25,7 +26,7 @@ package enum QuerySource {
       guard try Files.looksLikeImage(path) else {
         throw CommandFailure.notAnImage(path, Files.noImage, advice: Self.advice)
       }
-      self = .file(path, sizeBytes: try FileReader(path).sizeBytes)
+      self = .file(path, sizeBytes: try UInt64(RegularFile(path).sizeBytes))
     }
   }
 
@@ -40,7 +41,7 @@ package enum QuerySource {
 
   /// The attributes at the start of a file, or nil if it is no DICOM file.
   package static func summary(ofFile path: String) -> DicomSummary? {
-    try? DicomObject(prefix: FileReader(path).next(headBytes)).summary
+    try? DicomObject(prefix: RegularFile(path).next(headBytes)).summary
   }
 
   private static func centralSlice(in folder: String) throws -> String {

@@ -24,14 +24,14 @@ enum SafeName {
     return String(name[..<dot].prefix(maximumBytes - ending.count) + ending)
   }
 
-  /// The file name for a query result: "01-s087-1a2b3c4d-scan.png" for a similarity of 87,
+  /// The file name for a query result: "01-s087-1a2b3c4d5e6f-scan.png" for a similarity of 87,
   /// "01-d003-..." for a distance of codes.
   ///
   /// The image id keeps files apart that different owners gave the same name.
   static func result(
     rank: Int, measure: String, _ value: Int, imageID: String, fileName: String
   ) -> String {
-    "\(padded(rank, 2))-\(measure)\(padded(value, 3))-\(imageID.prefix(8))-\(component(fileName))"
+    "\(padded(rank, 2))-\(measure)\(padded(value, 3))-\(imageID.prefix(12))-\(component(fileName))"
   }
 
   private static func padded(_ number: Int, _ digits: Int) -> String {

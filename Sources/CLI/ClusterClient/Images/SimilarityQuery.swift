@@ -194,7 +194,8 @@ package struct QueryAnswer {
     for answer in answers {
       let tags = answer.tags
       table.add([
-        "\(answer.result.rank)", answer.comparison, answer.result.imageID.hex, ImageLine.kind(tags),
+        "\(answer.result.rank)", answer.comparison, answer.result.imageID.shortID,
+        ImageLine.kind(tags),
         ImageLine.patient(tags), shortened(answer.description, to: 32), answer.slice,
         answer.result.owner, answer.path ?? "", ImageLine.labels(answer.labels, searched: text),
       ])

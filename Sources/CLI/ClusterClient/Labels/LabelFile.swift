@@ -138,7 +138,8 @@ package struct LabelFile {
     guard let id = ImageID(hex: text) else {
       throw failure(
         line: line,
-        "an id has 32 hexadecimal digits; if the column '\(column)' is a label, rename it")
+        "an id has 32 hexadecimal digits, which 'sfmedir ls --full-ids' shows; if the column "
+          + "'\(column)' is a label, rename it")
     }
     return .id(id)
   }

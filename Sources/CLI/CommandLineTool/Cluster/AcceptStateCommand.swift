@@ -4,7 +4,7 @@ import ClusterClient
 import Messages
 import Terminal
 
-struct NodeAcceptStateCommand: ToolCommand {
+struct NodeAcceptStateCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "accept-state",
     abstract:
@@ -15,15 +15,13 @@ struct NodeAcceptStateCommand: ToolCommand {
       images that were stored after the backup was made; upload them again.
 
       EXAMPLE
-        sfmedir node accept-state --yes
+        sfmedir admin node accept-state --yes
 
       JSON: one line {"type":"accepted"}.
 
-      Exit codes: 0; 64 without --yes; 69 the state is not an older backup, or no master leads; \
-      see docs/command-line.md.
+      Exit codes: 0; 64 without --yes; 69 the state is not an older backup, or no master leads.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   @Flag(help: "Confirm the loss of everything stored after the backup.") var yes = false
@@ -36,7 +34,7 @@ struct NodeAcceptStateCommand: ToolCommand {
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let calls = MasterCalls(try await connection.connect(output), connection.timeouts)
+    let calls = try await connection.masterCalls(output)
     _ = try await calls.call(
       MasterCloudMethods.acceptState, Empty(), during: "accepting the restored state")
     output.emit(["type": "accepted"])

@@ -6,7 +6,7 @@ import Messages
 import RPC
 import Terminal
 
-struct BackupCommand: ToolCommand {
+struct BackupCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "backup",
     abstract: "Save the masters' state and the key store, encrypted.",
@@ -15,17 +15,15 @@ struct BackupCommand: ToolCommand {
       store also needs the seal key of the key control entity: keep a copy of it in another place.
 
       EXAMPLE
-        sfmedir backup --make-key safe.key
-        sfmedir backup --out 2026-05-01.backup --to safe.key.pub
+        sfmedir admin backup --make-key safe.key
+        sfmedir admin backup --out 2026-05-01.backup --to safe.key.pub
 
       JSON: one line {"type":"backup"} with path, images, applied_index, bytes; with --make-key \
       one line {"type":"key_pair"} with secret, public.
 
-      Exit codes: 0; 69 no master leads, or no key control entity answers; 74 the file exists; see \
-      docs/command-line.md.
+      Exit codes: 0; 69 no master leads, or no key control entity answers; 74 the file exists.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   @Option(help: ArgumentHelp("The backup to write; it must not exist.", valueName: "file"))
@@ -62,7 +60,7 @@ struct BackupCommand: ToolCommand {
     }
     guard let out else { preconditionFailure("validated") }
     let keys = try to.map { try BackupKey(publicKeyAt: $0) }
-    guard !Files.exists(out) else { throw FileError("create", out, number: EEXIST) }
+    guard !Files.exists(out) else { throw CommandFailure.taken(out) }
     let cluster = try await connection.connect(output)
     let writer = try BackupWriter(out, for: keys)
     let leader = try await LeaderCalls(cluster, connection.timeouts)
@@ -101,7 +99,7 @@ struct RestoreCommand: ToolCommand {
       for the state folder of the key control entity.
 
       EXAMPLE
-        sfmedir restore 2026-05-01.backup --key safe.key --out restored
+        sfmedir admin restore 2026-05-01.backup --key safe.key --out restored
 
       JSON: a line {"type":"restored"} for each file with path, bytes.
 

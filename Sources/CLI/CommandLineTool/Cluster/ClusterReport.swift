@@ -18,10 +18,30 @@ struct ClusterReport: Sendable {
     var isReachable = true
     /// Empty if it is unknown.
     var version = ""
+    var workers: [WorkerStatus] = []
 
     var leads: Bool { consensus.map { !$0.node.isEmpty && $0.leader == $0.node } ?? false }
 
     var state: String { !isReachable ? "unreachable" : problem.isEmpty ? "ok" : "problem" }
+    var name: String { node.isEmpty ? role.rawValue : node }
+
+    /// A job that fails for less time is usually waiting for a failover or a restart.
+    private static let toleratedFailureSeconds: UInt64 = 300
+
+    /// Asks for the version and the background jobs.
+    mutating func inspect(_ channel: Channel, _ timeout: Duration) async {
+      let reply = try? await channel.unary(
+        DaemonMethods.daemonStatus, Empty(), CallOptions(timeout: timeout))
+      add(reply ?? DaemonStatusReply())
+    }
+
+    mutating func add(_ reply: DaemonStatusReply) {
+      (version, workers) = (reply.version.shortened(toBytes: 40), reply.workers)
+      guard problem.isEmpty,
+        let stuck = workers.first(where: { $0.failingSeconds >= Self.toleratedFailureSeconds })
+      else { return }
+      problem = "its job '\(stuck.name)' \(stuck.state)"
+    }
   }
 
   var cluster: String
@@ -60,14 +80,6 @@ struct ClusterReport: Sendable {
     return report
   }
 
-  private static func version(
-    _ channel: Channel, _ timeout: Duration
-  ) async -> String {
-    let reply = try? await channel.unary(
-      ReflectionMethods.version, Empty(), CallOptions(timeout: timeout))
-    return reply?.version.shortened(toBytes: 40) ?? ""
-  }
-
   private static func keyControl(
     _ cluster: ClusterConnection, _ timeout: Duration
   ) async -> Daemon {
@@ -75,7 +87,7 @@ struct ClusterReport: Sendable {
     do {
       _ = try await cluster.keyControl().unary(
         KeyControlMethods.listKeys, Empty(), CallOptions(timeout: timeout))
-      daemon.version = await version(cluster.keyControl(), timeout)
+      await daemon.inspect(cluster.keyControl(), timeout)
     } catch {
       daemon.isReachable = false
       daemon.problem = error.message
@@ -133,7 +145,7 @@ struct ClusterReport: Sendable {
       if !status.node.isEmpty { daemon.node = status.node }
       daemon.consensus = status
       daemon.problem = status.problem ?? ""
-      daemon.version = await version(channel, timeout)
+      await daemon.inspect(channel, timeout)
     } catch {
       daemon.isReachable = false
       daemon.problem = error.message
@@ -153,7 +165,7 @@ struct ClusterReport: Sendable {
       daemon.node = status.node
       daemon.status = status
       daemon.problem = status.problem
-      daemon.version = await version(cluster.channel(to: address, role: role), timeout)
+      await daemon.inspect(cluster.channel(to: address, role: role), timeout)
     } catch {
       daemon.isReachable = false
       daemon.problem = error.message
@@ -204,6 +216,11 @@ struct ClusterReport: Sendable {
         for line in status.searchLines { output.print(printable(line)) }
       }
     }
+    let workers = daemons.flatMap { daemon in daemon.workers.map { (daemon.name, $0) } }
+    for (name, worker) in workers where !worker.problem.isEmpty {
+      output.print(
+        output.styled(printable("job '\(worker.name)' of \(name) \(worker.state)"), .yellow))
+    }
     output.print(
       "your certificate is valid until \(Units.time(milliseconds: operatorExpiresMilliseconds))")
     for daemon in daemons where !daemon.problem.isEmpty {
@@ -215,7 +232,7 @@ struct ClusterReport: Sendable {
   /// The versions, with their nodes if they differ, and the cluster's level.
   var versionLines: [String] {
     let nodes =
-      daemons.map { (name: $0.node.isEmpty ? $0.role.rawValue : $0.node, version: $0.version) }
+      daemons.map { (name: $0.name, version: $0.version) }
       + (state?.slaves ?? []).map { (name: $0.node, version: $0.version) }
     let groups = Dictionary(grouping: nodes.filter { !$0.version.isEmpty }, by: \.version)
     var lines = groups.sorted { $0.key < $1.key }.map { version, nodes in
@@ -227,7 +244,7 @@ struct ClusterReport: Sendable {
     let supported = voters.map { $0.consensus?.highestLevel ?? 0 }.min() ?? 0
     lines.append(
       "cluster level \(level)"
-        + (supported > level ? "; 'sfmedir cluster upgrade' raises it to \(supported)" : ""))
+        + (supported > level ? "; 'sfmedir admin upgrade' raises it to \(supported)" : ""))
     return groups.count == 1 ? [lines.joined(separator: ", ")] : lines
   }
 
@@ -291,7 +308,7 @@ struct ClusterReport: Sendable {
       output.print(
         "repair: \(Units.count(Int(clamping: repair.waitingShadows), "shadow")) wait for a "
           + "slave that has no shadow of"
-          + " their image; 'sfmedir endangered' lists them")
+          + " their image; 'sfmedir admin endangered' lists them")
     } else if repair.doneShadows > 0 {
       output.print(
         "repair: done, \(Units.count(Int(clamping: repair.doneShadows), "shadow"))"
@@ -304,7 +321,7 @@ struct ClusterReport: Sendable {
       output.print(
         output.styled(
           "\(Units.count(Int(clamping: repair.lostImages), "image")) cannot be restored now;"
-            + " 'sfmedir endangered --lost' lists them", .red))
+            + " 'sfmedir admin endangered --lost' lists them", .red))
     }
   }
 
@@ -325,18 +342,8 @@ struct ClusterReport: Sendable {
   private func emit(to output: Output) {
     for daemon in daemons { output.emit(Self.line(of: daemon)) }
     for slave in state?.slaves ?? [] { output.emit(Self.line(of: slave)) }
-    var line: JSONObject = ["type": "cluster", "cluster": .string(cluster)]
-    if let state {
-      line["images"] = JSONValue(state.images)
-      line["removed_images"] = JSONValue(state.removedImages)
-      line["image_bytes"] = JSONValue(state.imageBytes)
-      line["shadows"] = JSONValue(state.shadows)
-      line["pending_uploads"] = JSONValue(state.pendingUploads)
-      line["pending_deletions"] = JSONValue(state.pendingDeletions)
-      line["applied_index"] = JSONValue(state.appliedIndex)
-      line["level"] = JSONValue(state.level)
-    }
-    if let repair = state?.repair { line["repair"] = .object(Self.line(of: repair)) }
+    var line = state.map { JSONObject("cluster", of: $0) } ?? ["type": "cluster"]
+    (line["cluster"], line["node"], line["slaves"]) = (.string(cluster), nil, nil)
     line["operator_certificate_expires_milliseconds"] = JSONValue(operatorExpiresMilliseconds)
     line["healthy"] = .bool(isHealthy)
     output.emit(line)
@@ -372,49 +379,21 @@ struct ClusterReport: Sendable {
       line["log_bytes"] = JSONValue(consensus.logBytes)
     }
     line["problem"] = .string(daemon.problem)
+    line["workers"] = .array(daemon.workers.map { .object(JSONObject(of: $0)) })
     return line
   }
 
   static func line(of slave: SlaveHealth) -> JSONObject {
-    [
-      "type": "slave", "node": .string(slave.node), "address": .string(slave.address),
-      "reachable": .bool(slave.reachable), "shadows": JSONValue(slave.shadows),
-      "stored_bytes": JSONValue(slave.storedBytes), "free_bytes": JSONValue(slave.freeBytes),
-      "read_only": .bool(slave.readOnly), "corrupt_shadows": JSONValue(slave.corruptShadows),
-      "last_seen_milliseconds": JSONValue(slave.lastSeenMilliseconds),
-      "message": .string(slave.message), "state": .string(state(of: slave)),
-      "condition": .string(SlaveText.name(of: slave.condition)),
-      "replacement": .string(slave.replacement), "given_up": .bool(slave.givenUp),
-      "host": .string(slave.host), "rack": .string(slave.rack), "zone": .string(slave.zone),
-      "reserve_bytes": JSONValue(slave.reserveBytes), "bad_shadows": JSONValue(slave.badShadows),
-      "placed_shadows": JSONValue(slave.placedShadows),
-      "garbage_shadows": JSONValue(slave.garbageShadows), "distrusted": .bool(slave.distrusted),
-      "last_audit_milliseconds": JSONValue(slave.lastAuditMilliseconds),
-      "unknown_shadows": JSONValue(slave.unknownShadows),
-      "last_full_scrub_milliseconds": JSONValue(slave.lastFullScrubMilliseconds),
-      "scrubbed_bytes": JSONValue(slave.scrubbedBytes),
-      "scrub_findings": JSONValue(slave.scrubFindings), "version": .string(slave.version),
-    ]
+    var line = JSONObject("slave", of: slave)
+    line["state"] = .string(state(of: slave))
+    line["condition"] = .string(SlaveText.name(of: slave.condition))
+    return line
   }
+}
 
-  static func line(of repair: RepairStatus) -> JSONObject {
-    [
-      "pending_images": JSONValue(repair.pendingImages),
-      "pending_shadows": JSONValue(repair.pendingShadows),
-      "pending_bytes": JSONValue(repair.pendingBytes),
-      "balancing_shadows": JSONValue(repair.balancingShadows),
-      "waiting_shadows": JSONValue(repair.waitingShadows),
-      "done_shadows": JSONValue(repair.doneShadows), "done_bytes": JSONValue(repair.doneBytes),
-      "failed_attempts": JSONValue(repair.failedAttempts),
-      "bytes_per_second": JSONValue(repair.bytesPerSecond),
-      "seconds_left": JSONValue(repair.secondsLeft),
-      "fewest_losses_survived": JSONValue(repair.fewestLossesSurvived),
-      "lost_images": JSONValue(repair.lostImages),
-      "rebuilt_shadows": JSONValue(repair.rebuiltShadows),
-      "copied_shadows": JSONValue(repair.copiedShadows), "made_bytes": JSONValue(repair.madeBytes),
-      "passes": JSONValue(repair.passes),
-      "off": .bool(repair.off),
-      "last_problem": .string(repair.lastProblem),
-    ]
+extension WorkerStatus {
+  var state: String {
+    guard !problem.isEmpty else { return busy ? "is working" : "waits" }
+    return "has failed for \(Units.duration(seconds: Double(failingSeconds))): \(problem)"
   }
 }

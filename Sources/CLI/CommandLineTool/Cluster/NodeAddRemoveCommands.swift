@@ -8,7 +8,7 @@ import Terminal
 /// The roles of nodes that the masters' log lists.
 enum MemberRole: String, CaseIterable, ExpressibleByArgument { case scs, mcs, witness }
 
-struct NodeAddCommand: ToolCommand {
+struct NodeAddCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "add",
     abstract: "Add a slave, a master or the witness to the running cluster.",
@@ -21,17 +21,16 @@ struct NodeAddCommand: ToolCommand {
       For a slave that was added before, the command changes address and failure domains.
 
       EXAMPLE
-        sfmedir node add scs-6 --role scs --address scs-6.example:7431 --rack b
-        sfmedir node add witness-1 --role witness --address witness-1.example:7410
-        sfmedir node add mcs-2 --role mcs --address mcs-2.example:7410
+        sfmedir admin node add scs-6 --role scs --address scs-6.example:7431 --rack b
+        sfmedir admin node add witness-1 --role witness --address witness-1.example:7410
+        sfmedir admin node add mcs-2 --role mcs --address mcs-2.example:7410
 
       JSON: for a slave one line {"type":"slave"} with the keys of 'sfmedir status'; for a master \
-      or the witness the lines of 'sfmedir node masters'.
+      or the witness the lines of 'sfmedir admin node masters'.
 
-      Exit codes: 0; 69 the node cannot join, and nothing was changed; see docs/command-line.md.
+      Exit codes: 0; 69 the node cannot join, and nothing was changed.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   @Argument(help: "The node's name, as in its token.") var node: String
@@ -77,26 +76,25 @@ struct NodeAddCommand: ToolCommand {
   }
 }
 
-struct NodeRemoveCommand: ToolCommand {
+struct NodeRemoveCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "remove",
     abstract: "Remove a slave, a master or the witness from the running cluster.",
     discussion: """
-      A slave must be empty: run 'sfmedir node drain --wait' first, or 'sfmedir node replace \
-      --wait' if it is lost. A master must not lead. The name of a master or witness can never be \
-      used again. Stop the node's daemon afterwards.
+      A slave must be empty: run 'sfmedir admin node drain --wait' first, or 'sfmedir admin node \
+      replace --wait' if it is lost. A master must not lead. The name of a master or witness can \
+      never be used again. Stop the node's daemon afterwards.
 
       EXAMPLE
-        sfmedir node drain scs-3 --wait && sfmedir node remove scs-3
-        sfmedir node remove mcs-3
+        sfmedir admin node drain scs-3 --wait && sfmedir admin node remove scs-3
+        sfmedir admin node remove mcs-3
 
       JSON: for a slave one line {"type":"slave"} with node; for a master or the witness the lines \
-      of 'sfmedir node masters'.
+      of 'sfmedir admin node masters'.
 
-      Exit codes: 0; 66 no such node; 69 the cluster still needs it; see docs/command-line.md.
+      Exit codes: 0; 66 no such node; 69 the cluster still needs it.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   @Argument(help: "The node's name.") var node: String
@@ -109,7 +107,7 @@ struct NodeRemoveCommand: ToolCommand {
       _ = try await calls.call(
         MasterCloudMethods.removeSlave, RemoveSlaveRequest(slave: node), during: "removing \(node)")
       output.emit(["type": "slave", "node": .string(node)])
-      output.print("an officer should run 'sfmedir member revoke \(node)'")
+      output.print("an officer should run 'sfmedir admin member revoke \(node)'")
     } else {
       try await VoterReport.change(
         ChangeVotersRequest(oldNode: node), during: "removing \(node)", cluster,

@@ -15,12 +15,12 @@ struct NodeCommand: AsyncParsableCommand {
       the masters' log and survive restarts.
 
       EXAMPLE
-        sfmedir node list
-        sfmedir node add scs-11 --role scs --address 10.0.0.11:7431
-        sfmedir node drain scs-3 --wait
-        sfmedir node replace scs-4 --with scs-11
-        sfmedir node masters
-        sfmedir node transfer mcs-2
+        sfmedir admin node list
+        sfmedir admin node add scs-11 --role scs --address 10.0.0.11:7431
+        sfmedir admin node drain scs-3 --wait
+        sfmedir admin node replace scs-4 --with scs-11
+        sfmedir admin node masters
+        sfmedir admin node transfer mcs-2
       """,
     subcommands: [
       NodeListCommand.self, NodeAddCommand.self, NodeRemoveCommand.self, NodeDrainCommand.self,
@@ -31,19 +31,18 @@ struct NodeCommand: AsyncParsableCommand {
     defaultSubcommand: NodeListCommand.self)
 }
 
-struct NodeListCommand: ToolCommand {
+struct NodeListCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "list",
     abstract:
       "List the slaves with their location, condition, usage and damaged shadows.",
     discussion: """
       EXAMPLE
-        sfmedir node list
+        sfmedir admin node list
 
       JSON: a line {"type":"slave"} for each slave with the keys of 'sfmedir status'.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   func execute(_ output: Output) async throws -> ExitStatus {
@@ -69,25 +68,23 @@ struct NodeListCommand: ToolCommand {
   }
 }
 
-struct NodeDrainCommand: ToolCommand {
+struct NodeDrainCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "drain",
     abstract: "Move all shadows off a slave while it keeps serving.",
     discussion: """
       The slave gets no new shadows. When it is empty, you may remove it and stop it. \
-      'sfmedir node activate' cancels the drain.
+      'sfmedir admin node activate' cancels the drain.
 
       EXAMPLE
-        sfmedir node drain scs-3 --wait
+        sfmedir admin node drain scs-3 --wait
 
-      JSON: one line {"type":"slave"} with node, condition, replacement, placed_shadows, \
-      garbage_shadows.
+      JSON: one line {"type":"slave"} as in 'sfmedir status'.
 
       Exit codes: 0; 66 no such slave; 75 with --wait: no other slave can take the remaining \
-      shadows; see docs/command-line.md.
+      shadows.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
   @OptionGroup var options: DrainOptions
 
@@ -98,13 +95,13 @@ struct NodeDrainCommand: ToolCommand {
   }
 }
 
-struct NodeReplaceCommand: ToolCommand {
+struct NodeReplaceCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "replace",
     abstract: "Declare a slave lost, or replace a lost master or witness.",
     discussion: """
       All shadows of a lost slave are rebuilt on other slaves at once, even if it still replies. \
-      Add its replacement first, with 'sfmedir node add'.
+      Add its replacement first, with 'sfmedir admin node add'.
 
       With --address, the lost node is a master or the witness. The new node needs a different \
       name and a log that was created with 'sfmedir-mcs --initialize --join', and it must be \
@@ -112,18 +109,15 @@ struct NodeReplaceCommand: ToolCommand {
       majority have agreed.
 
       EXAMPLE
-        sfmedir node replace scs-4 --with scs-11 --wait
-        sfmedir node replace mcs-1 --with mcs-3 --address 10.0.0.7:7070
+        sfmedir admin node replace scs-4 --with scs-11 --wait
+        sfmedir admin node replace mcs-1 --with mcs-3 --address 10.0.0.7:7070
 
-      JSON: for a slave one line {"type":"slave"} with node, condition, replacement, \
-      placed_shadows, garbage_shadows; for a master or the witness the lines of 'sfmedir node \
-      masters'.
+      JSON: for a slave one line {"type":"slave"} as in 'sfmedir status'; for a master or the \
+      witness the lines of 'sfmedir admin node masters'.
 
-      Exit codes: 0; 66 no such node; 75 with --wait: the remaining shadows cannot be rebuilt; see \
-      docs/command-line.md.
+      Exit codes: 0; 66 no such node; 75 with --wait: the remaining shadows cannot be rebuilt.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
   @OptionGroup var options: DrainOptions
 
@@ -157,7 +151,7 @@ struct NodeReplaceCommand: ToolCommand {
   }
 }
 
-struct NodeActivateCommand: ToolCommand {
+struct NodeActivateCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "activate",
     abstract: "Reactivate a slave that was drained or declared lost.",
@@ -165,28 +159,26 @@ struct NodeActivateCommand: ToolCommand {
       Shadows that were rebuilt elsewhere in the meantime are deleted from it.
 
       EXAMPLE
-        sfmedir node activate scs-3
+        sfmedir admin node activate scs-3
 
-      JSON: one line {"type":"slave"} with node, condition, replacement, placed_shadows, \
-      garbage_shadows.
+      JSON: one line {"type":"slave"} as in 'sfmedir status'.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   @Argument(help: "The slave's node name.") var slave: String
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let calls = MasterCalls(try await connection.connect(output), connection.timeouts)
+    let calls = try await connection.masterCalls(output)
     try await calls.set(slave, .active, replacement: "")
     let state = try await calls.slave(slave)
-    output.emit(DrainOptions.line(of: state))
+    output.emit(ClusterReport.line(of: state))
     output.print("\(slave) is active")
     return .success
   }
 }
 
-struct NodeScrubCommand: ToolCommand {
+struct NodeScrubCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "scrub",
     abstract: "Start a full scrub: a slave reads and checks all its shadows.",
@@ -195,12 +187,11 @@ struct NodeScrubCommand: ToolCommand {
       shows both.
 
       EXAMPLE
-        sfmedir node scrub scs-3
+        sfmedir admin node scrub scs-3
 
       JSON: one line {"type":"slave"} with node.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   @Argument(help: "The slave's node name.") var slave: String
@@ -212,7 +203,7 @@ struct NodeScrubCommand: ToolCommand {
     guard let target = try await directory.slaves().first(where: { $0.node == slave }) else {
       throw CommandFailure(
         .notFound, "the master knows no slave '\(slave)'",
-        advice: "'sfmedir node list' lists the slaves")
+        advice: "'sfmedir admin node list' lists the slaves")
     }
     do {
       _ = try await target.channel.unary(
@@ -221,7 +212,7 @@ struct NodeScrubCommand: ToolCommand {
       throw CommandFailure(error, during: "starting the scrub of \(slave)")
     }
     output.emit(["type": "slave", "node": .string(slave)])
-    output.print("\(slave): scrub started; see 'sfmedir node list'")
+    output.print("\(slave): scrub started; see 'sfmedir admin node list'")
     return .success
   }
 }
@@ -235,29 +226,20 @@ struct DrainOptions: ParsableArguments, Sendable {
 
   @Flag(help: "Wait until the slave is empty, and show progress.") var wait = false
 
-  static func line(of slave: SlaveHealth) -> JSONObject {
-    [
-      "type": "slave", "node": .string(slave.node),
-      "condition": .string(SlaveText.name(of: slave.condition)),
-      "replacement": .string(slave.replacement), "placed_shadows": JSONValue(slave.placedShadows),
-      "garbage_shadows": JSONValue(slave.garbageShadows),
-    ]
-  }
-
   func apply(
     _ slave: String, _ condition: SlaveCondition, _ connection: ConnectionOptions,
     _ output: Output
   ) async throws -> ExitStatus {
-    let calls = MasterCalls(try await connection.connect(output), connection.timeouts)
+    let calls = try await connection.masterCalls(output)
     try await calls.set(slave, condition, replacement: replacement ?? "")
     var state = try await calls.slave(slave)
     if wait {
       state = try await waitUntilEmpty(slave, condition, calls, output)
-      output.emit(Self.line(of: state))
+      output.emit(ClusterReport.line(of: state))
       output.print("\(slave) is empty")
       return .success
     }
-    output.emit(Self.line(of: state))
+    output.emit(ClusterReport.line(of: state))
     let left = Units.count(Int(clamping: state.placedShadows), "shadow")
     output.print(
       "\(slave) is \(SlaveText.name(of: condition)), \(left) left; see 'sfmedir status'")
@@ -283,7 +265,7 @@ struct DrainOptions: ParsableArguments, Sendable {
       else {
         throw CommandFailure(
           .temporary, "the condition of \(slave) was changed by someone else",
-          advice: "'sfmedir node list' shows the current condition")
+          advice: "'sfmedir admin node list' shows the current condition")
       }
       let garbage = state.reachable && condition == .draining ? state.garbageShadows : 0
       if state.placedShadows == 0, garbage == 0 { return state }
@@ -303,7 +285,9 @@ struct DrainOptions: ParsableArguments, Sendable {
           .temporary,
           "\(Units.count(Int(clamping: state.placedShadows), "shadow")) of \(slave) cannot be moved"
             + (repair.lastProblem.isEmpty ? "" : ": \(repair.lastProblem)"),
-          advice: "'sfmedir endangered' lists the images; 'sfmedir why ID' shows what one waits for"
+          advice:
+            "'sfmedir admin endangered' lists the images; 'sfmedir admin why ID' shows what "
+            + "one waits for"
         )
       }
       try await Task.sleep(for: .milliseconds(500))

@@ -29,31 +29,25 @@ struct QuotaCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "quota",
     abstract: "Show and set the owners' storage quotas.",
-    discussion: """
-      EXAMPLE
-        sfmedir quota set mo-1 500GiB --images 2000000
-      """,
     subcommands: [QuotaListCommand.self, QuotaSetCommand.self],
     defaultSubcommand: QuotaListCommand.self)
 }
 
-struct QuotaListCommand: ToolCommand {
+struct QuotaListCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "list",
     abstract: "List the usage and quota of each owner.",
     discussion: """
       EXAMPLE
-        sfmedir quota list
+        sfmedir admin quota list
 
-      JSON: a line {"type":"owner"} for each owner with owner, images, bytes, pending_images, \
-      pending_bytes, maximum_images, maximum_bytes (0: unlimited).
+      JSON: a line {"type":"owner"} for each owner with \(OwnerUsage.keys) (0: unlimited).
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let calls = MasterCalls(try await connection.connect(output), connection.timeouts)
+    let calls = try await connection.masterCalls(output)
     let reply = try await calls.call(
       MasterCloudMethods.listOwners, Empty(), during: "listing the owners")
     var table = Table([
@@ -61,13 +55,7 @@ struct QuotaListCommand: ToolCommand {
       .init("of", .right), .init("used", .right),
     ])
     for owner in reply.owners {
-      output.emit([
-        "type": "owner", "owner": .string(owner.owner), "images": JSONValue(owner.images),
-        "bytes": JSONValue(owner.bytes), "pending_bytes": JSONValue(owner.pendingBytes),
-        "maximum_bytes": JSONValue(owner.maximumBytes),
-        "pending_images": JSONValue(owner.pendingImages),
-        "maximum_images": JSONValue(owner.maximumImages),
-      ])
+      output.emit("owner", owner)
       table.add([
         owner.owner, "\(owner.images)",
         owner.maximumImages > 0 ? "\(owner.maximumImages)" : "unlimited",
@@ -87,7 +75,7 @@ struct QuotaListCommand: ToolCommand {
   }
 }
 
-struct QuotaSetCommand: ToolCommand {
+struct QuotaSetCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "set",
     abstract: "Set how many encrypted bytes and images an owner may store; 0 means unlimited.",
@@ -95,14 +83,13 @@ struct QuotaSetCommand: ToolCommand {
       Images that are already stored are kept, even if they exceed the new quota.
 
       EXAMPLE
-        sfmedir quota set mo-1 500GiB
-        sfmedir quota set mo-1 500GiB --images 2000000
+        sfmedir admin quota set mo-1 500GiB
+        sfmedir admin quota set mo-1 500GiB --images 2000000
 
       JSON: one line {"type":"owner"} with owner, maximum_bytes, maximum_images, and remark if the \
       owner stores nothing.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   @Argument(help: "The owner's node name.") var owner: String
@@ -123,7 +110,7 @@ struct QuotaSetCommand: ToolCommand {
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let calls = MasterCalls(try await connection.connect(output), connection.timeouts)
+    let calls = try await connection.masterCalls(output)
     let reply = try await calls.call(
       MasterCloudMethods.listOwners, Empty(), during: "reading the quota of \(owner)")
     let usage = reply.owners.first { $0.owner == owner }
@@ -150,6 +137,6 @@ struct QuotaSetCommand: ToolCommand {
   /// Setting a quota before the first upload is allowed, so a misspelled name is not an error.
   static func remark(on owner: String, _ usage: OwnerUsage?) -> String? {
     if let usage, max(usage.images, usage.pendingImages) > 0 { return nil }
-    return "\(owner) stores no images; 'sfmedir quota list' lists the owners that do"
+    return "\(owner) stores no images; 'sfmedir admin quota list' lists the owners that do"
   }
 }

@@ -13,7 +13,8 @@ extension NodeStatusReply {
   var searchLines: [String] {
     guard !encoderName.isEmpty else {
       return [
-        "encoder of \(node): none, so searches are less accurate; see 'sfmedir model fetch --help'"
+        "encoder of \(node): none, so searches are less accurate; see 'sfmedir admin model "
+          + "fetch --help'"
       ]
     }
     let backlog =

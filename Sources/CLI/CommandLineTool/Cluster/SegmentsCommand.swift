@@ -12,7 +12,7 @@ struct SegmentsCommand: AsyncParsableCommand {
       daemon locks its folder: stop it first.
 
       EXAMPLE
-        sfmedir segments verify /var/lib/sfmedir/scs-1/segments
+        sfmedir admin segments verify /var/lib/sfmedir/scs-1/segments
       """,
     subcommands: [
       SegmentsVerifyCommand.self, SegmentsDumpCommand.self, SegmentsRebuildHintsCommand.self,
@@ -51,7 +51,7 @@ struct SegmentsVerifyCommand: ToolCommand {
       power failure interrupted; the daemon removes it at its next start.
 
       EXAMPLE
-        sfmedir segments verify /var/lib/sfmedir/scs-1/segments --json
+        sfmedir admin segments verify /var/lib/sfmedir/scs-1/segments --json
 
       JSON: a line {"type":"segment"} for each segment with segment, covers_through, generation, \
       bytes, values, tombstones, hints (good, missing, stale, damaged, not due), damages; a line \
@@ -136,12 +136,12 @@ struct SegmentsDumpCommand: ToolCommand {
       Does not show payloads: they are shadows or parts of a master's log.
 
       EXAMPLE
-        sfmedir segments dump /var/lib/sfmedir/scs-1/segments --segment 3
+        sfmedir admin segments dump /var/lib/sfmedir/scs-1/segments --segment 3
 
       JSON: a line for each record with segment, offset, kind (value, tombstone, commit, void, \
       damage) and, if the record has them, sequence, key, payload_bytes, bytes, text.
 
-      Exit codes: those of 'sfmedir segments verify'.
+      Exit codes: those of 'sfmedir admin segments verify'.
       """)
 
   @OptionGroup var outputOptions: OutputOptions
@@ -221,7 +221,7 @@ struct SegmentsRebuildHintsCommand: ToolCommand {
       this command does so in advance. Damaged segments get no hint file.
 
       EXAMPLE
-        sfmedir segments rebuild-hints /var/lib/sfmedir/scs-1/segments
+        sfmedir admin segments rebuild-hints /var/lib/sfmedir/scs-1/segments
 
       JSON: one line with segments, rebuilt (a list of segments).
 

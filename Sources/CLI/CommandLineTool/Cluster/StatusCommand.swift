@@ -5,7 +5,7 @@ import Messages
 import RPC
 import Terminal
 
-struct StatusCommand: ToolCommand {
+struct StatusCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "status",
     abstract: "Show the state of the cluster: daemons, slaves, images, keys, certificates.",
@@ -15,27 +15,20 @@ struct StatusCommand: ToolCommand {
 
       JSON: a line {"type":"daemon"} for each daemon with role, address, state (ok, unreachable, \
       problem), node, version, master, model_version, image_key_version, index_key_version, \
-      certificate_expires_milliseconds, problem, for owners and users encoder, \
+      certificate_expires_milliseconds, problem, workers, for owners and users encoder, \
       encoder_version, images_to_embed and heads (key, classes, pictures, precision, \
       precision_without, obstacle, campaign, by_descriptors), and for masters and the \
       witness leads, leader, term, commit_index, applied_index, log_bytes; \
-      a line {"type":"slave"} for each slave with \
-      node, address, state (ok, full, bad shadows, distrusted, read-only, draining, drained, \
-      unreachable, given up, lost), reachable, shadows, stored_bytes, free_bytes, reserve_bytes, \
-      read_only, corrupt_shadows, bad_shadows, placed_shadows, unknown_shadows, garbage_shadows, \
-      distrusted, condition, replacement, given_up, host, rack, zone, last_seen_milliseconds, \
-      last_audit_milliseconds, last_full_scrub_milliseconds, scrubbed_bytes, scrub_findings, \
-      message, version; one {"type":"cluster"} with cluster, images, image_bytes, shadows, \
-      pending_uploads, pending_deletions, applied_index, level, repair (pending_images, \
-      pending_shadows, pending_bytes, balancing_shadows, waiting_shadows, done_shadows, \
-      done_bytes, failed_attempts, bytes_per_second, seconds_left, fewest_losses_survived, \
-      lost_images, rebuilt_shadows, copied_shadows, made_bytes, passes, off, last_problem), \
-      operator_certificate_expires_milliseconds, healthy.
+      a line {"type":"slave"} for each slave with state (ok, full, bad shadows, \
+      distrusted, read-only, draining, drained, unreachable, given up, lost), \
+      \(SlaveHealth.keys); one {"type":"cluster"} with cluster, images, removed_images, \
+      image_bytes, shadows, pending_uploads, pending_deletions, applied_index, level, repair \
+      {\(RepairStatus.keys)}, operator_certificate_expires_milliseconds, healthy. With --workers \
+      only a line {"type":"worker"} for each job with node, \(WorkerStatus.keys).
 
-      Exit codes: 0 the cluster is healthy; 1 it is not; see docs/command-line.md.
+      Exit codes: 0 the cluster is healthy; 1 it is not.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   @Option(
@@ -43,6 +36,8 @@ struct StatusCommand: ToolCommand {
       "Wait up to this time until the cluster is healthy and all voters have the log.",
       valueName: "seconds"))
   var wait = 0
+
+  @Flag(help: "Show the background jobs of all daemons instead.") var workers = false
 
   func validate() throws {
     guard (0...86_400).contains(wait) else {
@@ -64,7 +59,11 @@ struct StatusCommand: ToolCommand {
         if report.isHealthy, commitIndex == nil { commitIndex = report.newestCommitIndex }
         let isSettled = report.isHealthy && report.allVotersHave(commitIndex ?? 0)
         if isSettled || ContinuousClock.now >= deadline {
-          report.print(to: output)
+          if workers {
+            await printWorkers(report, cluster, output)
+          } else {
+            report.print(to: output)
+          }
           return report.isHealthy ? .success : .someFailed
         }
       } catch let failure as CommandFailure
@@ -74,5 +73,36 @@ struct StatusCommand: ToolCommand {
       }
       try await Task.sleep(for: .seconds(1))
     }
+  }
+
+  private func printWorkers(_ report: ClusterReport, _ cluster: ClusterConnection, _ output: Output)
+    async
+  {
+    var others = (report.state?.slaves ?? []).map {
+      ClusterReport.Daemon(role: .slave, address: $0.address, node: $0.node)
+    }
+    if let gateway = cluster.configuration.gateway {
+      others.append(ClusterReport.Daemon(role: .gateway, address: "\(gateway)"))
+    }
+    others = await others.concurrentMap { [timeout = connection.timeouts.small] in
+      var daemon = $0
+      guard let address = Address(daemon.address) else { return daemon }
+      await daemon.inspect(cluster.channel(to: address, role: daemon.role), timeout)
+      return daemon
+    }
+    var table = Table([
+      .init("node"), .init("job"), .init("steps", .right), .init("failed", .right),
+      .init("state", isCut: true),
+    ])
+    for daemon in report.daemons + others {
+      if daemon.workers.isEmpty { table.add([daemon.name, "-", "-", "-", "does not answer"]) }
+      for worker in daemon.workers {
+        var line = JSONObject("worker", of: worker)
+        line["node"] = .string(daemon.name)
+        output.emit(line)
+        table.add([daemon.name, worker.name, "\(worker.steps)", "\(worker.failures)", worker.state])
+      }
+    }
+    output.print(table)
   }
 }

@@ -4,18 +4,7 @@ import ClusterClient
 import Messages
 import Terminal
 
-struct ClusterCommand: AsyncParsableCommand {
-  static let configuration = CommandConfiguration(
-    commandName: "cluster",
-    abstract: "Manage the cluster as a whole.",
-    discussion: """
-      EXAMPLE
-        sfmedir cluster upgrade
-      """,
-    subcommands: [ClusterUpgradeCommand.self])
-}
-
-struct ClusterUpgradeCommand: ToolCommand {
+struct UpgradeCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "upgrade",
     abstract: "Finish an upgrade: let the masters use the new version's commands and formats.",
@@ -25,25 +14,21 @@ struct ClusterUpgradeCommand: ToolCommand {
       refuses to start. Make a backup first. 'sfmedir status' shows the versions and the level.
 
       EXAMPLE
-        sfmedir cluster upgrade
+        sfmedir admin upgrade
 
-      JSON: one line {"type":"upgrade"} with previous_level, level.
+      JSON: one line {"type":"upgrade"} with \(UpgradeClusterReply.keys).
 
       Exit codes: 0, also if there is nothing to raise; 69 a voter is silent or runs an older \
-      version; see docs/command-line.md.
+      version.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let calls = MasterCalls(try await connection.connect(output), connection.timeouts)
+    let calls = try await connection.masterCalls(output)
     let reply = try await calls.call(
       MasterCloudMethods.upgradeCluster, Empty(), during: "raising the cluster's level")
-    output.emit([
-      "type": "upgrade", "previous_level": JSONValue(reply.previousLevel),
-      "level": JSONValue(reply.level),
-    ])
+    output.emit("upgrade", reply)
     output.print(
       reply.level == reply.previousLevel
         ? "the cluster is at level \(reply.level), the highest that its version supports"

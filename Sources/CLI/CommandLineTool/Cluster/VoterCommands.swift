@@ -5,22 +5,21 @@ import Messages
 import RPC
 import Terminal
 
-struct NodeMastersCommand: ToolCommand {
+struct NodeMastersCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "masters",
     abstract: "List the masters and the witness with their replication state.",
     discussion: """
       EXAMPLE
-        sfmedir node masters
+        sfmedir admin node masters
 
       JSON: a line {"type":"voter"} for each node with node, role, address, leads, leaving, \
       durable_index, behind, silent_milliseconds; then one {"type":"consensus"} with leader, term, \
       commit_index, applied_index, log_bytes, alarm.
 
-      Exit codes: 0; 69 no master leads; see docs/command-line.md.
+      Exit codes: 0; 69 no master leads.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   func execute(_ output: Output) async throws -> ExitStatus {
@@ -30,7 +29,7 @@ struct NodeMastersCommand: ToolCommand {
   }
 }
 
-struct NodeTransferCommand: ToolCommand {
+struct NodeTransferCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "transfer",
     abstract: "Transfer the leadership to another master, for example before maintenance.",
@@ -38,16 +37,14 @@ struct NodeTransferCommand: ToolCommand {
       Writes are delayed for some milliseconds; none are lost.
 
       EXAMPLE
-        sfmedir node transfer
-        sfmedir node transfer mcs-2
+        sfmedir admin node transfer
+        sfmedir admin node transfer mcs-2
 
-      JSON: one line {"type":"consensus"} with the keys of 'sfmedir node masters'.
+      JSON: one line {"type":"consensus"} with the keys of 'sfmedir admin node masters'.
 
-      Exit codes: 0; 66 no such master; 69 no master leads; 75 no other master took over; see \
-      docs/command-line.md.
+      Exit codes: 0; 66 no such master; 69 no master leads; 75 no other master took over.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   @Argument(help: "The new leader (default: any other master).") var master: String?

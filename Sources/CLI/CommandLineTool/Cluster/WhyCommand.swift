@@ -5,39 +5,37 @@ import Messages
 import RPC
 import Terminal
 
-struct WhyCommand: ToolCommand {
+struct WhyCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "why",
     abstract:
       "Show where an image's shadows are, their state, and the next repair step.",
     discussion: """
       EXAMPLE
-        sfmedir why 0f3a5c...e1 --verify
+        sfmedir admin why 0f3a5c81d2e1 --verify
 
-      JSON: a line {"type":"shadow"} for each shadow with index, slave, zone, rack, host, state \
-      (good, away, leaving, lost, bad, unread), moving_to, remark; then one {"type":"image"} with \
-      image_id, owner, scheme, epoch, sealed_bytes, stored_at_milliseconds, shadows, good, \
-      losses_survived, missing, most_on_a_host, most_in_a_rack, most_in_a_zone, plan, \
-      last_problem, verified.
+      JSON: a line {"type":"shadow"} for each shadow with \(ExplainedShadow.keys); then one \
+      {"type":"image"} with image_id, owner, scheme, epoch, sealed_bytes, stored_at_milliseconds, \
+      shadows, good, losses_survived, missing, most_on_a_host, most_in_a_rack, most_in_a_zone, \
+      plan, last_problem, verified.
 
-      Exit codes: 0 all shadows are good; 1 some are not; 66 no such image; see \
-      docs/command-line.md.
+      Exit codes: 0 all shadows are good; 1 some are not; 66 no such image.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   @Flag(help: "Read and verify all shadows now.") var verify = false
 
-  @Argument(help: "The image's id, 32 hexadecimal digits.") var id: ImageIDArgument
+  @Argument(help: ImageID.Prefix.help) var id: ImageID.Prefix
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let calls = MasterCalls(try await connection.connect(output), connection.timeouts)
+    let calls = try await connection.masterCalls(output)
+    let id = try await IDCompletion(calls)(id)
     let request = ExplainImageRequest(imageID: id.bytes, verify: verify)
     let reply = try await calls.call(
       MasterCloudMethods.explainImage, request, during: "explaining \(id.bytes.hex)",
       timeout: verify ? connection.timeouts.transfer(sizeBytes: 0) : nil)
-    for shadow in reply.shadows { output.emit(Self.line(of: shadow)) }
+    for shadow in reply.shadows { output.emit("shadow", shadow) }
     output.emit(Self.line(of: reply))
     print(reply, output)
     return reply.shadows.allSatisfy { $0.state == .good } ? .success : .someFailed
@@ -90,53 +88,37 @@ struct WhyCommand: ToolCommand {
     }
   }
 
-  static func line(of shadow: ExplainedShadow) -> JSONObject {
-    [
-      "type": "shadow", "index": JSONValue(shadow.index), "slave": .string(shadow.slave),
-      "zone": .string(shadow.zone), "rack": .string(shadow.rack), "host": .string(shadow.host),
-      "state": .string(SlaveText.name(of: shadow.state)), "moving_to": .string(shadow.movingTo),
-      "remark": .string(shadow.remark),
-    ]
-  }
-
   static func line(of reply: ExplainImageReply) -> JSONObject {
     let record = reply.record ?? ImageRecord()
-    return [
-      "type": "image", "image_id": .string(record.imageID.hex), "owner": .string(record.owner),
-      "scheme": .string(reply.scheme), "epoch": JSONValue(reply.epoch),
-      "sealed_bytes": JSONValue(record.sealedBytes),
-      "stored_at_milliseconds": JSONValue(record.storedAtMilliseconds),
-      "shadows": JSONValue(reply.shadows.count), "good": JSONValue(reply.good),
-      "losses_survived": JSONValue(reply.lossesSurvived), "missing": JSONValue(reply.missing),
-      "most_on_a_host": JSONValue(reply.mostOnAHost),
-      "most_in_a_rack": JSONValue(reply.mostInARack),
-      "most_in_a_zone": JSONValue(reply.mostInAZone), "plan": .string(reply.plan),
-      "last_problem": .string(reply.lastProblem), "verified": .bool(reply.verified),
-    ]
+    var line = JSONObject("image", of: reply)
+    (line["record"], line["shadows"]) = (nil, JSONValue(reply.shadows.count))
+    (line["image_id"], line["owner"]) = (.string(record.imageID.hex), .string(record.owner))
+    line["sealed_bytes"] = JSONValue(record.sealedBytes)
+    line["stored_at_milliseconds"] = JSONValue(record.storedAtMilliseconds)
+    return line
   }
 }
 
-struct EndangeredCommand: ToolCommand {
+struct EndangeredCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "endangered",
     abstract: "List all images that miss shadows.",
     discussion: """
       EXAMPLE
-        sfmedir endangered --lost
+        sfmedir admin endangered --lost
 
-      JSON: a line {"type":"image"} for each image with image_id, owner, shadows, good, \
-      losses_survived, missing, problem; then one {"type":"summary"} with images, lost.
+      JSON: a line {"type":"image"} for each image with \(EndangeredImage.keys); then one \
+      {"type":"summary"} with images, lost.
 
-      Exit codes: 0 there are none; 1 there are some; see docs/command-line.md.
+      Exit codes: 0 there are none; 1 there are some.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   @Flag(help: "List only images that cannot be restored now.") var lost = false
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let calls = MasterCalls(try await connection.connect(output), connection.timeouts)
+    let calls = try await connection.masterCalls(output)
     var request = ListEndangeredRequest(lostOnly: lost)
     var images: [EndangeredImage] = []
     while true {
@@ -154,12 +136,7 @@ struct EndangeredCommand: ToolCommand {
       .init("survives"),
     ])
     for image in images {
-      output.emit([
-        "type": "image", "image_id": .string(image.imageID.hex), "owner": .string(image.owner),
-        "shadows": JSONValue(image.shadows), "good": JSONValue(image.good),
-        "losses_survived": JSONValue(image.lossesSurvived), "missing": JSONValue(image.missing),
-        "problem": .string(image.problem),
-      ])
+      output.emit("image", image)
       table.add([
         image.imageID.hex, image.owner, "\(image.shadows)", "\(image.good)",
         !image.problem.isEmpty

@@ -22,7 +22,7 @@ struct DevCommand: AsyncParsableCommand {
       """,
     subcommands: [
       DevUpCommand.self, DevDownCommand.self, DevStatusCommand.self, DevKillCommand.self,
-      DevRestartCommand.self, DevLogsCommand.self,
+      DevRestartCommand.self, DevLogsCommand.self, PhantomCommand.self,
     ])
 }
 
@@ -60,7 +60,7 @@ struct DevUpCommand: ToolCommand {
       one {"type":"cluster"} with dir, config, nodes, started.
 
       Exit codes: 0 all daemons are healthy; 1 all reply, but some report a problem; 66 a program \
-      or the model is missing; 69 a daemon does not reply; see docs/command-line.md.
+      or the model is missing; 69 a daemon does not reply.
       """)
 
   @OptionGroup var outputOptions: OutputOptions
@@ -116,7 +116,7 @@ struct DevUpCommand: ToolCommand {
 
   @Option(
     help: ArgumentHelp(
-      "The encoder, or 'none' (default: $SFMEDIR_ENCODER, else as by 'sfmedir model fetch').",
+      "The encoder, or 'none' (default: $SFMEDIR_ENCODER, else as by 'sfmedir admin model fetch').",
       valueName: "file"))
   var encoder: String?
 

@@ -12,7 +12,7 @@ struct PhantomCommand: ToolCommand {
       Alternates between 8-bit PNG and 16-bit DICOM. The same seed gives identical files.
 
       EXAMPLE
-        sfmedir phantom --out phantoms/ --count 24 --seed 1
+        sfmedir dev phantom --out phantoms/ --count 24 --seed 1
 
       JSON: a line {"type":"file"} for each file with path, class, format, bytes.
       """)

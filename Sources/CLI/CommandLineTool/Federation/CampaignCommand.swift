@@ -13,12 +13,12 @@ struct CampaignCommand: AsyncParsableCommand {
     commandName: "campaign",
     abstract: "Train one model with several hospitals (for officers).",
     discussion: """
-      No site trains before it has consented with 'sfmedir federation accept'.
+      No site trains before it has consented with 'sfmedir admin federation accept'.
 
       EXAMPLE
-        sfmedir campaign start terms.json
-        sfmedir campaign status tumours-1
-        sfmedir campaign export tumours-1 --out trained
+        sfmedir admin campaign start terms.json
+        sfmedir admin campaign status tumours-1
+        sfmedir admin campaign export tumours-1 --out trained
       """,
     subcommands: [
       CampaignStartCommand.self, CampaignStatusCommand.self, CampaignPauseCommand.self,
@@ -43,29 +43,29 @@ extension Terms {
   }
 }
 
-struct CampaignStartCommand: ToolCommand {
+struct CampaignStartCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "start",
     abstract: "Check the terms of a campaign, and offer it to the sites.",
     discussion: """
       The first round begins when all 'members' of the terms have accepted one another. If the \
-      terms name none, it begins with 'sfmedir campaign resume'. The terms cannot change later. \
-      docs/design/federation.md lists their keys. Terms with the key 'head' take one round: \
+      terms name none, it begins with 'sfmedir admin campaign resume'. The terms cannot change \
+      later. docs/design/federation.md lists their keys. Terms with the key 'head' take one round: \
       the sites pool what their labels teach the search (docs/design/heads.md).
 
       EXAMPLE
-        sfmedir campaign start cluster/lab/train/terms.json
-        sfmedir campaign start cluster/lab/train/head-terms.json
+        sfmedir admin campaign start cluster/lab/train/terms.json
+        sfmedir admin campaign start cluster/lab/train/head-terms.json
 
-      JSON: one line {"type":"campaign"}, as in 'sfmedir campaign status'.
+      JSON: one line {"type":"campaign"}, as in 'sfmedir admin campaign status'.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
   @Argument(help: "The terms, a JSON file.") var file: String
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let terms = try Terms(Files.contents(of: file, limitBytes: Terms.maximumBytes), of: file)
+    let terms = try Terms(
+      RegularFile.contents(of: file, maximumBytes: Terms.maximumBytes), of: file)
     let head = try HeadCampaign(terms)
     let model = head == nil ? try CampaignModel(terms) : nil
     let cluster = try await connection.connect(output)
@@ -91,7 +91,7 @@ struct CampaignStartCommand: ToolCommand {
         "warning: a round needs \(minimum) members, but the terms name \(terms.members.count);"
           + " each site must list enough owners with 'federation accept --member'")
     }
-    output.print("each site now runs 'sfmedir federation show \(terms.name)'")
+    output.print("each site now runs 'sfmedir admin federation show \(terms.name)'")
     return .success
   }
 }
@@ -110,26 +110,26 @@ struct CampaignControl: ParsableArguments, Sendable {
   }
 }
 
-struct CampaignPauseCommand: ToolCommand {
+struct CampaignPauseCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "pause",
     abstract: "Let the present round end, and begin no other.",
     discussion: """
       EXAMPLE
-        sfmedir campaign pause tumours-1
+        sfmedir admin campaign pause tumours-1
 
-      JSON: one line {"type":"campaign"}, as in 'sfmedir campaign status'.
+      JSON: one line {"type":"campaign"}, as in 'sfmedir admin campaign status'.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var control: CampaignControl
+  var connection: ConnectionOptions { control.connection }
 
   func execute(_ output: Output) async throws -> ExitStatus {
     try await control.call(FederationMethods.pauseCampaign, "pausing", output)
   }
 }
 
-struct CampaignResumeCommand: ToolCommand {
+struct CampaignResumeCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "resume",
     abstract: "Continue a paused or halted campaign, or begin a new one.",
@@ -138,35 +138,35 @@ struct CampaignResumeCommand: ToolCommand {
       waits for all that its terms name; they can join later.
 
       EXAMPLE
-        sfmedir campaign resume tumours-1
+        sfmedir admin campaign resume tumours-1
 
-      JSON: one line {"type":"campaign"}, as in 'sfmedir campaign status'.
+      JSON: one line {"type":"campaign"}, as in 'sfmedir admin campaign status'.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var control: CampaignControl
+  var connection: ConnectionOptions { control.connection }
 
   func execute(_ output: Output) async throws -> ExitStatus {
     try await control.call(FederationMethods.resumeCampaign, "resuming", output)
   }
 }
 
-struct CampaignStopCommand: ToolCommand {
+struct CampaignStopCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "stop",
     abstract: "End a campaign for good.",
     discussion: """
       The present round is cancelled. You can still export the last model that the members have \
-      judged. To continue later, use 'sfmedir campaign pause' instead.
+      judged. To continue later, use 'sfmedir admin campaign pause' instead.
 
       EXAMPLE
-        sfmedir campaign stop tumours-1
+        sfmedir admin campaign stop tumours-1
 
-      JSON: one line {"type":"campaign"}, as in 'sfmedir campaign status'.
+      JSON: one line {"type":"campaign"}, as in 'sfmedir admin campaign status'.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var control: CampaignControl
+  var connection: ConnectionOptions { control.connection }
 
   func execute(_ output: Output) async throws -> ExitStatus {
     try await control.call(FederationMethods.stopCampaign, "stopping", output)

@@ -8,24 +8,23 @@ import ModelRollout
 import RPC
 import Terminal
 
-struct CampaignExportCommand: ToolCommand {
+struct CampaignExportCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "export",
     abstract: "Write the trained model and the draft of its record.",
     discussion: """
-      Writes model.safetensors and record.json for 'sfmedir model publish'. For a stage that is \
-      not finished, the model lacks the newest round, which the members have not judged. A \
+      Writes model.safetensors and record.json for 'sfmedir admin model publish'. For a stage that \
+      is not finished, the model lacks the newest round, which the members have not judged. A \
       campaign for a head writes head.safetensors, if the head has won their cross-validation.
 
       EXAMPLE
-        sfmedir campaign export tumours-1 --out trained
-        sfmedir campaign export tumours-1 --out so-far --stage clean
+        sfmedir admin campaign export tumours-1 --out trained
+        sfmedir admin campaign export tumours-1 --out so-far --stage clean
 
       JSON: one line {"type":"export"} with path, record, version, stage, finished, digest (of the \
       parameters).
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
   @Argument(help: "The campaign.") var name: String
   @Option(help: ArgumentHelp("The folder to write.", valueName: "folder")) var out: String
@@ -84,7 +83,7 @@ struct CampaignExportCommand: ToolCommand {
     try Files.write(file, to: path, replacing: force)
     output.emit(["type": "export", "path": .string(path), "version": .string(version)])
     output.print(printable(checked?.summary ?? ""))
-    output.print("next: sfmedir model publish \(path)")
+    output.print("next: sfmedir admin model publish \(path)")
     return .success
   }
 

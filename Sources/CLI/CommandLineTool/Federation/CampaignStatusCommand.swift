@@ -5,7 +5,7 @@ import ClusterClient
 import Messages
 import Terminal
 
-struct CampaignStatusCommand: ToolCommand {
+struct CampaignStatusCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "status",
     abstract: "List the campaigns, or show the members and rounds of one.",
@@ -14,20 +14,18 @@ struct CampaignStatusCommand: ToolCommand {
       pictures. The round 'checked' has those of a stage's result.
 
       EXAMPLE
-        sfmedir campaign status
-        sfmedir campaign status tumours-1
+        sfmedir admin campaign status
+        sfmedir admin campaign status tumours-1
 
-      JSON: lines {"type":"campaign"} with name, state, reason, round, step, stage (from 0), \
-      position, parameters, started_by. With a name also lines {"type":"member"} with name, \
-      consented, invited, awaited, waits_for, declined; and for all kept rounds {"type":"round"} \
-      with round, stage, position, outcome, reason, counted, objectors, digest, session_seconds, \
-      ended_at_milliseconds, weight, steps, clipped, norm, loss, queries, map_at_100, \
-      adversarial_map_at_100.
+      JSON: lines {"type":"campaign"} with \(CampaignSummary.keys). With a name also lines \
+      {"type":"member"} with name, consented, invited, awaited, waits_for, declined; and for all \
+      kept rounds {"type":"round"} with round, stage, position, outcome, reason, counted, \
+      objectors, digest, session_seconds, ended_at_milliseconds, weight, steps, clipped, norm, \
+      loss, queries, map_at_100, adversarial_map_at_100.
       """)
 
   private static let shownRounds = 20
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
   @Argument(help: "The campaign (default: list all).") var name: String?
 
@@ -74,7 +72,7 @@ struct CampaignStatusCommand: ToolCommand {
       FederationMethods.listCampaigns, Empty(), during: "listing the campaigns")
     var table = Table([.init("campaign"), .init("state"), .init("round", .right), .init("remark")])
     for summary in reply.campaigns {
-      output.emit(summary.line)
+      output.emit("campaign", summary)
       let remark = summary.reason.isEmpty ? summary.step : summary.reason
       table.add([summary.name, summary.state.word, "\(summary.round)", remark].map(printable))
     }
@@ -106,7 +104,7 @@ extension CampaignOwner {
     [
       "type": "member", "name": .string(name), "consented": .bool(hasConsented),
       "invited": .bool(isInvited), "awaited": .bool(isAwaited),
-      "waits_for": .array(waitsFor.map(JSONValue.string)), "declined": .string(declined),
+      "waits_for": JSONValue(waitsFor), "declined": .string(declined),
     ]
   }
 
@@ -124,17 +122,8 @@ extension CampaignOwner {
 }
 
 extension CampaignSummary {
-  fileprivate var line: JSONObject {
-    [
-      "type": "campaign", "name": .string(name), "state": .string(state.word),
-      "reason": .string(reason), "round": JSONValue(round), "step": .string(step),
-      "stage": JSONValue(stage), "position": JSONValue(position),
-      "parameters": JSONValue(parameterCount), "started_by": .string(startedBy),
-    ]
-  }
-
   func show(_ output: Output) {
-    output.emit(line)
+    output.emit("campaign", self)
     let remark = state == .paused && !step.isEmpty ? "round \(round) continues to its end" : reason
     output.print(printable("\(name) is \(state.word)\(remark.isEmpty ? "" : ": ")\(remark)"))
   }
@@ -145,8 +134,8 @@ extension RoundRecord {
     [
       "type": "round", "round": JSONValue(round), "stage": JSONValue(stage),
       "position": JSONValue(position), "outcome": .string(result.word), "reason": .string(reason),
-      "counted": .array(counted.map(JSONValue.string)),
-      "objectors": .array(objectors.map(JSONValue.string)), "digest": .string(modelDigest.hex),
+      "counted": JSONValue(counted),
+      "objectors": JSONValue(objectors), "digest": .string(modelDigest.hex),
       "session_seconds": JSONValue(Double(sessionMilliseconds) / 1000),
       "ended_at_milliseconds": JSONValue(endedAtMilliseconds), "weight": JSONValue(weight),
       "steps": JSONValue(steps), "clipped": JSONValue(clipped),

@@ -16,8 +16,8 @@ struct FederationCommand: AsyncParsableCommand {
       the stored pictures.
 
       EXAMPLE
-        sfmedir federation check
-        sfmedir federation show
+        sfmedir admin federation check
+        sfmedir admin federation show
       """,
     subcommands: [
       FederationCheckCommand.self, FederationShowCommand.self, FederationAcceptCommand.self,
@@ -47,7 +47,7 @@ extension ConnectionOptions {
   }
 }
 
-struct FederationShowCommand: ToolCommand {
+struct FederationShowCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "show",
     abstract: "Show the terms of campaigns, and the fingerprints of the owners.",
@@ -57,13 +57,12 @@ struct FederationShowCommand: ToolCommand {
       the owner has accepted the terms.
 
       EXAMPLE
-        sfmedir federation show brain-1
+        sfmedir admin federation show brain-1
 
       JSON: a line {"type":"offer"} for each campaign, with name, state, terms (the text), \
       terms_digest, code, and owners (name, fingerprint, accepted, consented).
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
   @Argument(help: "The campaign (default: up to 8 that are not over).") var campaign: String?
 
@@ -117,7 +116,7 @@ struct FederationShowCommand: ToolCommand {
 
       Compare each fingerprint with its site by telephone. Without that, the
       coordinator could make up members and learn this site's updates. Then run:
-        sfmedir federation accept \(terms.name) --code \(printable(shown.code))
+        sfmedir admin federation accept \(terms.name) --code \(printable(shown.code))
 
       """)
   }
@@ -131,7 +130,7 @@ extension Terms {
   }
 }
 
-struct FederationAcceptCommand: ToolCommand {
+struct FederationAcceptCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "accept",
     abstract: "Consent to the terms of a campaign and to its members.",
@@ -140,13 +139,12 @@ struct FederationAcceptCommand: ToolCommand {
       Run it again to change the accepted members. An owner takes part in one campaign at a time.
 
       EXAMPLE
-        sfmedir federation accept brain-1 --code 9f3a5c...e1
+        sfmedir admin federation accept brain-1 --code 9f3a5c...e1
 
       JSON: the line of 'federation check', then {"type":"consent"} with name, terms_digest, \
       members.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
   @Argument(help: "The campaign.") var campaign: String
   @Option(help: "The code that 'federation show' has printed.") var code: String
@@ -164,7 +162,7 @@ struct FederationAcceptCommand: ToolCommand {
     reply.pictures?.report(to: output)
     output.emit([
       "type": "consent", "name": .string(campaign), "terms_digest": .string(reply.termsDigest.hex),
-      "members": .array(reply.members.map(JSONValue.string)),
+      "members": JSONValue(reply.members),
     ])
     output.print(
       printable("\(campaign) is accepted, with \(reply.members.joined(separator: ", "))"))
@@ -172,7 +170,7 @@ struct FederationAcceptCommand: ToolCommand {
   }
 }
 
-struct FederationLeaveCommand: ToolCommand {
+struct FederationLeaveCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "leave",
     abstract: "End this site's part in a campaign at once.",
@@ -181,12 +179,11 @@ struct FederationLeaveCommand: ToolCommand {
       be reached. What the common model has already learned stays in it.
 
       EXAMPLE
-        sfmedir federation leave
+        sfmedir admin federation leave
 
       JSON: the first line of 'federation status'.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
   @Argument(help: "The campaign (default: the one accepted last).") var campaign: String?
 
@@ -202,20 +199,19 @@ struct FederationLeaveCommand: ToolCommand {
   }
 }
 
-struct FederationCheckCommand: ToolCommand {
+struct FederationCheckCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "check",
     abstract: "Count this site's pictures for training, without taking part.",
     discussion: """
       EXAMPLE
-        sfmedir federation check brain-1
+        sfmedir admin federation check brain-1
 
       JSON: one line {"type":"pictures"} with classes (name, training, held_out), duplicates, \
       unlabelled, excluded, unreadable, first_unreadable, epochs_per_hour (for each stage), \
       one_class, obstacle.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
   @Argument(help: "Use the classes and recipes of this campaign.") var campaign: String?
 
@@ -242,7 +238,7 @@ extension SitePictures {
       "type": "pictures", "classes": .array(rows), "duplicates": JSONValue(duplicates),
       "unlabelled": JSONValue(unlabelled), "excluded": JSONValue(excluded),
       "unreadable": JSONValue(unreadable),
-      "first_unreadable": .array(firstUnreadable.map(JSONValue.string)),
+      "first_unreadable": JSONValue(firstUnreadable),
       "epochs_per_hour": .array(epochsPerHour.map { JSONValue($0) }),
       "one_class": .bool(hasOneClass), "obstacle": .string(obstacle),
     ]

@@ -3,7 +3,7 @@ import Base
 import Messages
 import Terminal
 
-struct FederationStatusCommand: ToolCommand {
+struct FederationStatusCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "status",
     abstract: "Show this site's part in a campaign, and who was counted in each round.",
@@ -13,7 +13,7 @@ struct FederationStatusCommand: ToolCommand {
       marked with *, which the coordinator only reports.
 
       EXAMPLE
-        sfmedir federation status
+        sfmedir admin federation status
 
       JSON: one line {"type":"membership"} with name, participation, state, round, step, activity, \
       problem, accepted_by, accepted_at_milliseconds, members, pictures. Then a line \
@@ -21,7 +21,6 @@ struct FederationStatusCommand: ToolCommand {
       objected, declined, and the keys of 'campaign status' once the round has ended.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
   @Argument(help: "The campaign (default: the one accepted last).") var campaign: String?
 
@@ -63,7 +62,7 @@ extension MembershipStatus {
       "step": .string(step), "activity": .string(activity), "problem": .string(problem),
       "accepted_by": .string(acceptedBy),
       "accepted_at_milliseconds": JSONValue(acceptedAtMilliseconds),
-      "members": .array(members.map(JSONValue.string)), "pictures": .object(pictures?.line ?? [:]),
+      "members": JSONValue(members), "pictures": .object(pictures?.line ?? [:]),
     ]
   }
 
@@ -83,7 +82,7 @@ extension MembershipStatus {
 extension MemberRound {
   fileprivate var line: JSONObject {
     var line = record?.line ?? ["type": "round", "round": JSONValue(round)]
-    line["signed_set"] = .array(signedSet.map(JSONValue.string))
+    line["signed_set"] = JSONValue(signedSet)
     line["sent_bytes"] = JSONValue(sentBytes)
     line["received_bytes"] = JSONValue(receivedBytes)
     line["objected"] = .bool(objected)

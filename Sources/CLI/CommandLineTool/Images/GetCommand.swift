@@ -1,24 +1,11 @@
 import ArgumentParser
 import Base
 import ClusterClient
-import Glibc
 import Messages
 import RPC
 import Terminal
 
-/// An image id: 32 hexadecimal digits.
-struct ImageIDArgument: ExpressibleByArgument, Sendable {
-  let bytes: [UInt8]
-
-  init?(argument: String) {
-    guard let id = ImageID(hex: argument) else { return nil }
-    bytes = id.bytes
-  }
-
-  static var defaultCompletionKind: CompletionKind { .default }
-}
-
-struct GetCommand: ToolCommand {
+struct GetCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "get",
     abstract: "Download an original, byte for byte as it was stored.",
@@ -27,20 +14,19 @@ struct GetCommand: ToolCommand {
       Other sites than the owner's get DICOM files pseudonymised.
 
       EXAMPLE
-        sfmedir get 0f3a5c...e1 -o scan.dcm
+        sfmedir get 0f3a5c81d2e1 -o scan.dcm
 
       JSON: one line {"type":"image"} with image_id, owner, path, file_name, format, width, \
       height, frames, file_bytes, file_sha256, modality, plane, patient, labels.
 
       Exit codes: 0; 66 no such image; 69 too few slaves; 74 the file could not be written or \
-      exists; see docs/command-line.md.
+      exists.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
   @OptionGroup var age: AgeOptions
 
-  @Argument(help: "The image's id, 32 hexadecimal digits.") var id: ImageIDArgument
+  @Argument(help: ImageID.Prefix.help) var id: ImageID.Prefix
 
   @Option(
     name: [.customShort("o"), .long],
@@ -59,13 +45,16 @@ struct GetCommand: ToolCommand {
     let path = self.output
     if path != "-" {
       if !force, Files.exists(path) {
-        throw CommandFailure(FileError("create", path, number: EEXIST))
+        throw CommandFailure(DiskError.exists(path: path))
       }
       try OutputPaths.check([path])
     }
     let cluster = try await connection.connect(output)
-    let request = GetImageRequest(imageID: id.bytes, maximumAgeMilliseconds: age.milliseconds)
     do {
+      let id = try await IDCompletion(
+        user: cluster.imageUser(), connection.timeouts, maximumAgeMilliseconds: age.milliseconds)(
+          id)
+      let request = GetImageRequest(imageID: id.bytes, maximumAgeMilliseconds: age.milliseconds)
       let header = try await cluster.download(
         request, to: path == "-" ? .standardOutput : .file(path, replacing: force),
         timeouts: connection.timeouts)
@@ -80,7 +69,7 @@ struct GetCommand: ToolCommand {
       }
       return .success
     } catch let error as RPCError {
-      throw CommandFailure(error, during: "downloading \(id.bytes.hex)")
+      throw CommandFailure(error, during: "downloading \(id.digits)")
     }
   }
 }

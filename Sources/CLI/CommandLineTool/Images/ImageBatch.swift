@@ -1,4 +1,5 @@
 import Base
+import ClusterClient
 import Terminal
 
 /// Does the same to several images, and reports each.
@@ -13,13 +14,14 @@ struct ImageBatch {
   static let move = ImageBatch(verb: "move", doing: "moving", done: "moved")
 
   /// Stops when no daemon replies, because each further call would also time out.
-  func run(_ ids: [ImageIDArgument], _ output: Output, _ body: ([UInt8]) async throws -> Void)
-    async throws -> ExitStatus
-  {
+  func run(
+    _ ids: [ImageID.Prefix], _ complete: IDCompletion, _ output: Output,
+    _ body: ([UInt8]) async throws -> Void
+  ) async throws -> ExitStatus {
     var failures: [CommandFailure] = []
     var tried = 0
     for id in ids {
-      var line: JSONObject = ["type": "image", "image_id": .string(id.bytes.hex)]
+      var line: JSONObject = ["type": "image", "image_id": .string(id.digits)]
       if failures.last?.isUnanswered == true {
         line["status"] = "not_tried"
         output.emit(line)
@@ -27,10 +29,12 @@ struct ImageBatch {
       }
       tried += 1
       do {
-        try await body(id.bytes)
+        let whole = try await complete(id)
+        line["image_id"] = .string(whole.bytes.hex)
+        try await body(whole.bytes)
         line["status"] = .string(done)
       } catch {
-        let failure = CommandFailure(error, during: "\(doing) \(id.bytes.hex)")
+        let failure = CommandFailure(error, during: "\(doing) \(id.digits)")
         failures.append(failure)
         line["status"] = failure.status == .notFound ? "not_found" : "failed"
         failure.add(to: &line)

@@ -5,9 +5,10 @@ import Dicom
 import ImagePipeline
 import Imaging
 import Messages
+import RPC
 import Terminal
 
-struct LabelCommand: ToolCommand {
+struct LabelCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "label",
     abstract: "Set, change and remove labels, such as diagnoses and reports.",
@@ -61,7 +62,6 @@ struct LabelCommand: ToolCommand {
         + "and labels with the patient's name or id are left out.", valueName: "file"))
   var export: String?
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   private enum Status: String, CaseIterable {
@@ -102,7 +102,8 @@ struct LabelCommand: ToolCommand {
   private func rows() throws -> [LabelRow] {
     let given = try givenLabels()
     var rows = try imported.flatMap {
-      try LabelFile.rows(of: Files.contents(of: $0, limitBytes: LabelFile.maximumBytes), path: $0)
+      try LabelFile.rows(
+        of: RegularFile.contents(of: $0, maximumBytes: LabelFile.maximumBytes), path: $0)
     }
     for word in words where !isLabel(word) {
       let target: LabelTarget =
@@ -125,6 +126,18 @@ struct LabelCommand: ToolCommand {
     return rows.filter { !$0.labels.isEmpty }
   }
 
+  /// A word of as many digits as `ls` shows is an image's id if there is such an image. Otherwise
+  /// it is an accession number.
+  private func completed(_ row: LabelRow, _ complete: IDCompletion) async throws -> LabelRow {
+    guard imported.isEmpty, case .accession(let word) = row.target,
+      let prefix = ImageID.Prefix(word)
+    else { return row }
+    do {
+      let id = try await complete(prefix)
+      return LabelRow(target: file ? .id(id) : .series(of: id), labels: row.labels)
+    } catch let error as RPCError where error.reason == .noSuchImage { return row }
+  }
+
   func execute(_ output: Output) async throws -> ExitStatus {
     if let export { return try await write(export, output) }
     let rows = try rows()
@@ -136,6 +149,7 @@ struct LabelCommand: ToolCommand {
     let cluster = try await connection.connect(output)
     defer { cluster.close() }
     let labeller = Labeller(owner: try cluster.imageOwner(), timeouts: connection.timeouts)
+    let complete = try IDCompletion(owner: cluster.imageOwner(), connection.timeouts)
     var (counts, failures) = ([Status: Int](), [CommandFailure]())
     var sum = LabelImagesReply()
     for row in rows {
@@ -144,7 +158,7 @@ struct LabelCommand: ToolCommand {
       ]
       let status: Status
       do {
-        let reply = try await labeller.apply(row)
+        let reply = try await labeller.apply(completed(row, complete))
         status = reply.changed == 0 ? .unchanged : .changed
         (line["images"], line["changed_images"]) = (
           JSONValue(reply.images), JSONValue(reply.changed)

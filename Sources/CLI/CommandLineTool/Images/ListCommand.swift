@@ -6,7 +6,7 @@ import Messages
 import RPC
 import Terminal
 
-struct ListCommand: ToolCommand {
+struct ListCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "ls",
     abstract: "List the stored series, or find them by what is known about them.",
@@ -29,16 +29,15 @@ struct ListCommand: ToolCommand {
       cannot be decrypted; dicom, pseudonymised, stays_at_site and no_case if they apply; at last \
       one {"type":"summary"} with series, images, bytes.
 
-      Exit codes: 0, also if nothing matches; 1 some records cannot be decrypted; see \
-      docs/command-line.md.
+      Exit codes: 0, also if nothing matches; 1 some records cannot be decrypted.
       """)
 
   @Flag(help: "Show all series, not only the latest \(shownSeries).") var all = false
   @Flag(help: "Show a row for each file.") var files = false
   @Flag(help: "Show the accession numbers and the UIDs of studies and series.") var uids = false
+  @Flag(help: "Show all 32 digits of the ids.") var fullIds = false
   @Flag(help: "List this owner's removed files, which can still be restored.") var removed = false
   @OptionGroup(title: FilterOptions.title) var filters: FilterOptions
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
   @OptionGroup var age: AgeOptions
 
@@ -71,9 +70,9 @@ struct ListCommand: ToolCommand {
     ])
     let text = try filters.filter().text
     if !listed.files.isEmpty {
-      output.print(Self.table(listed.files))
+      output.print(Self.table(listed.files, fullIDs: fullIds))
     } else if !listed.series.isEmpty {
-      output.print(Self.table(listed.series, searched: text, withUIDs: uids))
+      output.print(Self.table(listed.series, searched: text, withUIDs: uids, fullIDs: fullIds))
     }
     if listed.fileCount == 0, !filters.isEmpty {
       output.print("no series matches all filters; leave one out, or see 'sfmedir ls --all'")
@@ -167,7 +166,9 @@ struct ListCommand: ToolCommand {
     return line
   }
 
-  static func table(_ series: [SeriesEntry], searched text: String, withUIDs: Bool) -> Table {
+  static func table(
+    _ series: [SeriesEntry], searched text: String, withUIDs: Bool, fullIDs: Bool = false
+  ) -> Table {
     // Within a day the catalogue has no useful order.
     func order(_ entry: SeriesEntry) -> (Int, String, String, String) {
       let tags = entry.central?.tags ?? ImageTags()
@@ -186,7 +187,8 @@ struct ListCommand: ToolCommand {
       let (image, tags) = (entry.central ?? OwnImage(), entry.central?.tags ?? ImageTags())
       let names = (withUIDs ? tags.dicom : nil) ?? DicomTags()
       table.add([
-        image.imageID.hex, ImageLine.date(tags), ImageLine.kind(tags), ImageLine.patient(tags),
+        fullIDs ? image.imageID.hex : image.imageID.shortID, ImageLine.date(tags),
+        ImageLine.kind(tags), ImageLine.patient(tags),
         shortened(ImageLine.description(tags, files: entry.files), to: 32),
         entry.slices > 0 ? "\(entry.slices)" : "-",
         place(of: image, in: entry.collections), names.accession, names.studyUid, names.seriesUid,
@@ -196,7 +198,7 @@ struct ListCommand: ToolCommand {
     return table.withoutEmptyColumns
   }
 
-  static func table(_ images: [OwnImage]) -> Table {
+  static func table(_ images: [OwnImage], fullIDs: Bool = false) -> Table {
     let areRemoved = images.contains { $0.removedAtMilliseconds > 0 }
     var table = Table([
       .init("id"), .init("file"), .init("modality"), .init("patient"), .init("size", .right),
@@ -205,7 +207,8 @@ struct ListCommand: ToolCommand {
     for image in images {
       let tags = image.tags ?? ImageTags()
       table.add([
-        image.imageID.hex, shortened(tags.fileName, to: 32), ImageLine.kind(tags),
+        fullIDs ? image.imageID.hex : image.imageID.shortID, shortened(tags.fileName, to: 32),
+        ImageLine.kind(tags),
         ImageLine.patient(tags), Units.bytes(tags.fileBytes),
         place(of: image, in: [image.collection]),
         Units.time(

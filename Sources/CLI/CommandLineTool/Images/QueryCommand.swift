@@ -7,7 +7,7 @@ import Messages
 import RPC
 import Terminal
 
-struct QueryCommand: ToolCommand {
+struct QueryCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "query",
     abstract: "Find the stored cases that are most similar to a picture.",
@@ -51,8 +51,7 @@ struct QueryCommand: ToolCommand {
       stored_images, images_to_embed, unreadable_pictures, index_problem, montage, seconds. With \
       --open only one line {"type":"page"} with link, valid_seconds, cases.
 
-      Exit codes: 0; 1 some originals are missing; 65 the query is not an image; see \
-      docs/command-line.md.
+      Exit codes: 0; 1 some originals are missing; 65 the query is not an image.
       """)
 
   @Argument(help: "A \(ImageFormat.list) file, a folder, an image id or a series UID.")
@@ -95,7 +94,6 @@ struct QueryCommand: ToolCommand {
   @Flag(help: "Print a one-time link to the cases on the web page.") var open = false
 
   @OptionGroup(title: FilterOptions.title) var filters: FilterOptions
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
   @OptionGroup var age: AgeOptions
 
@@ -141,10 +139,15 @@ struct QueryCommand: ToolCommand {
   func execute(_ output: Output) async throws -> ExitStatus {
     let start = SystemClock().monotonicNanoseconds()
     // Check all files before the query is sent.
-    let source = try QuerySource(query)
+    var source = try QuerySource(query)
     if let out { try OutputPaths.makeImageFolder(out) }
     try OutputPaths.check([montage], inputs: [source.name])
     let cluster = try await connection.connect(output)
+    if case .stored(.imageID) = source, let prefix = ImageID.Prefix(query) {
+      let complete = try IDCompletion(
+        user: cluster.imageUser(), connection.timeouts, maximumAgeMilliseconds: age.milliseconds)
+      source = .stored(.imageID(try await complete(prefix).bytes))
+    }
     let header = QueryImagesHeader(
       count: UInt32(count), withImages: out != nil, maximumAgeMilliseconds: age.milliseconds,
       byCode: byCode, region: try chosenRegion(), everySeries: everySeries,

@@ -5,7 +5,7 @@ import Messages
 import RPC
 import Terminal
 
-struct RemoveCommand: ToolCommand {
+struct RemoveCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "rm",
     abstract: "Remove images of this owner, undo that, or erase them.",
@@ -15,24 +15,23 @@ struct RemoveCommand: ToolCommand {
       takes several officers and ends with a signed receipt.
 
       EXAMPLE
-        sfmedir rm 0f3a5c...e1
-        sfmedir rm --undo 0f3a5c...e1
-        sfmedir rm --erase --wait 0f3a5c...e1
+        sfmedir rm 0f3a5c81d2e1
+        sfmedir rm --undo 0f3a5c81d2e1
+        sfmedir rm --erase --wait 0f3a5c81d2e14b7790aa3c5e6f1d2b48
 
       JSON: a line {"type":"image"} for each id with image_id, status (removed, not_found, \
       failed, not_tried), error, advice, code, reason; then one {"type":"summary"} with removed, \
       failed, not_tried. With --undo: restored instead of removed. With --erase: one line as in \
-      'sfmedir erasure list'.
+      'sfmedir admin erasure list'.
 
       Exit codes: 0 all done; 1 some were not found or failed; 66 the only image was not found; \
-      69 or 75 no owner or no leader replied to the first call; 75 signatures are missing; see \
-      docs/command-line.md.
+      69 or 75 no owner or no leader replied to the first call; 75 signatures are missing.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
-  @Argument(help: "The images' ids, 32 hexadecimal digits each.") var ids: [ImageIDArgument] = []
+  @Argument(help: "The images' ids, or at least their first 12 digits.") var ids: [ImageID.Prefix] =
+    []
   @Flag(help: "Restore removed images, and records that a thief has overwritten.") var undo = false
   @Flag(help: "As officers: erase images of your site for good, removed or not.") var erase = false
   @Option(
@@ -51,12 +50,16 @@ struct RemoveCommand: ToolCommand {
     guard ids.isEmpty != (owner == nil) else {
       throw ValidationError(erase ? "give either ids or --owner" : "give at least one id")
     }
+    guard !erase || ids.allSatisfy({ $0.whole != nil }) else {
+      throw ValidationError("--erase needs whole ids, which 'sfmedir ls --full-ids' shows")
+    }
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
     if erase {
       let calls = try await connection.trustCalls(output)
-      let request = ErasureOrder(imageIDs: ids.map(\.bytes), owner: owner?.resolved(calls) ?? "")
+      let request = ErasureOrder(
+        imageIDs: ids.compactMap(\.whole?.bytes), owner: owner?.resolved(calls) ?? "")
       let order = try await calls.call(
         TrustMethods.orderErasure, request, during: "ordering the erasure")
       if receipt.waits {
@@ -68,7 +71,8 @@ struct RemoveCommand: ToolCommand {
     defer { cluster.close() }
     let channel = try cluster.imageOwner()
     var days: UInt32 = 0
-    let status = try await (undo ? ImageBatch.restore : .remove).run(ids, output) { id in
+    let complete = IDCompletion(owner: channel, connection.timeouts)
+    let status = try await (undo ? ImageBatch.restore : .remove).run(ids, complete, output) { id in
       let reply = try await connection.callOwner(
         channel, undo ? ImageOwnerMethods.restoreImage : ImageOwnerMethods.removeImage,
         RemoveImageRequest(imageID: id))

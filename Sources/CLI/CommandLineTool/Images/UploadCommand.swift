@@ -5,20 +5,19 @@ import Imaging
 import Messages
 import Terminal
 
-struct UploadCommand: ToolCommand {
+struct UploadCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "upload",
     abstract: "Store \(ImageFormat.list) files in the cluster.",
     discussion: """
-      For a folder, uploads the files in it, and with --recursive also those in its subfolders. \
-      Follows links. Images that are already stored are not sent again, so you can simply repeat \
-      an interrupted upload.
+      For a folder, uploads all files in it and below it. Follows links. Images that are \
+      already stored are not sent again, so you can simply repeat an interrupted upload.
 
       Searches find a picture at once. They rank it better after the owner's daemon has embedded \
       it in the background; --wait waits for that.
 
       EXAMPLE
-        sfmedir upload scans/ --recursive --label cohort=2026-11
+        sfmedir upload scans/ --label cohort=2026-11
 
       JSON: a line {"type":"file"} for each file with path, status (stored, already_stored, \
       duplicate, not_an_image, skipped, failed, not_tried), bytes, image_id, sealed_bytes, \
@@ -27,16 +26,15 @@ struct UploadCommand: ToolCommand {
       not_images, skipped, failed, not_tried, bytes, sealed_bytes, shadow_bytes, seconds.
 
       Exit codes: 0 all images are stored; 1 some files failed or were not tried; 65 no file \
-      is an image; see docs/command-line.md.
+      is an image.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   @Argument(help: "Files and folders to upload.") var paths: [String]
 
-  @Flag(name: [.customShort("r"), .long], help: "Include subfolders.")
-  var recursive = false
+  @Flag(name: .shortAndLong, inversion: .prefixedNo, help: "Include subfolders.")
+  var recursive = true
 
   @Option(
     help: ArgumentHelp("Give all files this label; repeatable.", valueName: "key=value"))
@@ -65,8 +63,7 @@ struct UploadCommand: ToolCommand {
     guard !collector.items.isEmpty || !collector.failures.isEmpty else {
       throw CommandFailure(
         .notFound, "no files in \(paths.joined(separator: ", "))",
-        advice: recursive
-          ? "check the paths" : "check the paths, or include subfolders with --recursive")
+        advice: "check the paths")
     }
     let cluster = try await connection.connect(output)
     let progress = ProgressReporter(output: output)
@@ -94,7 +91,7 @@ struct UploadCommand: ToolCommand {
     }
     if collection != nil, report.alreadyStored > 0 {
       output.remark(
-        "images that were already stored stay where they are; see 'sfmedir collection move'")
+        "images that were already stored stay where they are; see 'sfmedir admin collection move'")
     }
     if report.allStored, report.storedNothing {
       throw CommandFailure(

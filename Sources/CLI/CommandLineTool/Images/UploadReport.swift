@@ -18,13 +18,13 @@ struct UploadReport {
   private(set) var bytes: UInt64 = 0
   private(set) var sealedBytes: UInt64 = 0
   private(set) var shadowBytes: UInt64 = 0
-  private let unreadable: [FileError]
+  private let unreadable: [DiskError]
   private let skipped: [SkippedFile]
   private let fileCount: Int
   private let seconds: Double
 
   init(
-    outcomes: [UploadOutcome], unreadable: [FileError], skipped: [SkippedFile] = [],
+    outcomes: [UploadOutcome], unreadable: [DiskError], skipped: [SkippedFile] = [],
     seconds: Double
   ) {
     self.unreadable = unreadable
@@ -139,9 +139,7 @@ struct UploadReport {
       output.remark("\(remarks.count - Self.shownRemarks) more remarks; see --json")
     }
     let folders = skipped.count { $0.reason == .folder }
-    if folders > 0 {
-      output.remark("\(Units.count(folders, "subfolder")) skipped; include them with --recursive")
-    }
+    if folders > 0 { output.remark("\(Units.count(folders, "subfolder")) skipped") }
     output.print(summary)
     if notTried > 0 {
       output.print("run the command again to upload the rest; stored images are not sent again")

@@ -10,7 +10,7 @@ import ModelRollout
 import RPC
 import Terminal
 
-struct ModelAcceptCommand: ToolCommand {
+struct ModelAcceptCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "accept",
     abstract: "Compare a model with the current one on your pictures, and let your site use it.",
@@ -18,17 +18,16 @@ struct ModelAcceptCommand: ToolCommand {
       For an operator or officer of the site. The figures come from the held-out pictures of the \
       owner's [training], or from --data. The owner's and the user's daemon of your configuration \
       store the acceptance, and switch when the model is activated. An encoder or a head is \
-      only described; 'sfmedir bench search --encoder' measures an encoder on your pictures.
+      only described; 'sfmedir admin bench search --encoder' measures an encoder on your pictures.
 
       EXAMPLE
-        sfmedir model accept 3f9c0a7be1d24c55
-        sfmedir model accept 3f9c0a7be1d24c55 --data labelled/ --yes
+        sfmedir admin model accept 3f9c0a7be1d24c55
+        sfmedir admin model accept 3f9c0a7be1d24c55 --data labelled/ --yes
 
       JSON: \(FiguresTable.help); perhaps a line {"type":"lost_classes"} with classes; for each \
       daemon a line {"type":"accepted"} with role, version, in_use.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
   @OptionGroup var measuring: ExaminationOptions
 

@@ -16,9 +16,9 @@ struct ModelCommand: AsyncParsableCommand {
       site has accepted it.
 
       EXAMPLE
-        sfmedir model fetch
-        sfmedir model train --data tmri/ --split group --bits 16 --out run/
-        sfmedir model publish run/adversarial-16.safetensors --data tmri/
+        sfmedir admin model fetch
+        sfmedir admin model train --data tmri/ --split group --bits 16 --out run/
+        sfmedir admin model publish run/adversarial-16.safetensors --data tmri/
       """,
     subcommands: [ModelFetchCommand.self] + LocalModelCommands.all + [
       ModelPublishCommand.self, ModelAcceptCommand.self, ModelActivateCommand.self,
@@ -112,7 +112,7 @@ struct FiguresTable {
 extension Output {
   func warn(ofLostClasses lost: [String]) {
     guard !lost.isEmpty else { return }
-    emit(["type": "lost_classes", "classes": .array(lost.map { .string($0) })])
+    emit(["type": "lost_classes", "classes": JSONValue(lost)])
     remark(
       "the new model lacks \(lost.count) classes that the current one knows: "
         + printable(lost.joined(separator: "; ")))

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Base
+import Campaigns
 import DevCluster
 import Enrollment
 import ModelRollout
@@ -15,11 +16,11 @@ struct ModelFetchCommand: ToolCommand {
       model.safetensors. The model must have the layout of DINOv2 or of a plain ViT.
 
       'sfmedir dev up' finds the default file by itself. In a real cluster, set 'encoder' in the \
-      configuration of owners and users, or roll the file out with 'sfmedir model publish'.
+      configuration of owners and users, or roll the file out with 'sfmedir admin model publish'.
 
       EXAMPLE
-        sfmedir model fetch
-        sfmedir model fetch google/vit-base-patch16-224 --out vit.safetensors
+        sfmedir admin model fetch
+        sfmedir admin model fetch google/vit-base-patch16-224 --out vit.safetensors
 
       JSON: one line {"type":"encoder"} with path, name, version, size_bytes.
 

@@ -11,7 +11,7 @@ import Processes
 import RPC
 import Terminal
 
-struct ModelPublishCommand: ToolCommand {
+struct ModelPublishCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "publish",
     abstract: "Measure a model, and register it as a candidate.",
@@ -25,14 +25,13 @@ struct ModelPublishCommand: ToolCommand {
       An encoder of 'model fetch' and a head of 'campaign export' need no --data.
 
       EXAMPLE
-        sfmedir model publish export/model.safetensors --data public-test-set/
+        sfmedir admin model publish export/model.safetensors --data public-test-set/
 
       JSON: \(FiguresTable.help); lines {"type":"exchange"} with version, forward_loss, \
       backward_loss, admitted; perhaps a line {"type":"lost_classes"} with classes; a last line \
       {"type":"published"} with version, and code_space and generation, or kind and name.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
   @OptionGroup var measuring: ExaminationOptions
 
@@ -51,7 +50,7 @@ struct ModelPublishCommand: ToolCommand {
   var current: String?
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let bytes = try Files.contents(of: file, limitBytes: ModelCatalog.maximumFileBytes)
+    let bytes = try RegularFile.contents(of: file, maximumBytes: ModelCatalog.maximumFileBytes)
     let checked: CheckedSearchModel?
     do { checked = try CheckedSearchModel(file: bytes) } catch {
       throw CommandFailure(.badInput, printable("\(file): \(error)"))
@@ -67,7 +66,7 @@ struct ModelPublishCommand: ToolCommand {
     output.print(printable(checked.summary))
     output.print("published \(checked.entry.title)")
     output.print(
-      "next: each site runs 'sfmedir model accept \(checked.entry.version.shortVersion)'")
+      "next: each site runs 'sfmedir admin model accept \(checked.entry.version.shortVersion)'")
     return .success
   }
 
@@ -110,7 +109,7 @@ struct ModelPublishCommand: ToolCommand {
     output.emit(entry.line("published"))
     output.print("published \(entry.title)")
     if old != nil {
-      output.print("next: each site runs 'sfmedir model accept \(new.model.shortVersion)'")
+      output.print("next: each site runs 'sfmedir admin model accept \(new.model.shortVersion)'")
     }
     return .success
   }
@@ -124,9 +123,9 @@ struct ModelPublishCommand: ToolCommand {
 
   private func candidate(_ output: Output) throws -> CandidateModel {
     var model = try CandidateModel(path: file)
-    let draft = "\(Files.parent(of: file))/\(ModelOrigin.fileName)"
+    let draft = "\(file.parentFolder)/\(ModelOrigin.fileName)"
     guard Files.exists(draft) else { return model }
-    let json = try Files.contents(of: draft, limitBytes: ModelRecord.maximumBytes)
+    let json = try RegularFile.contents(of: draft, maximumBytes: ModelRecord.maximumBytes)
     if let origin = try? ModelOrigin(json: json), origin.model == model.record.model {
       model.record.origin = origin
     } else {

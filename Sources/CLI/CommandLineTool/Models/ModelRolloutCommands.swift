@@ -1,5 +1,6 @@
 import ArgumentParser
 import Base
+import Campaigns
 import ClusterClient
 import Enrollment
 import Messages
@@ -12,7 +13,7 @@ private let rolloutHelp = """
   (lists of daemons).
   """
 
-struct ModelActivateCommand: ToolCommand {
+struct ModelActivateCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "activate",
     abstract: "Make a published model the current one.",
@@ -21,12 +22,11 @@ struct ModelActivateCommand: ToolCommand {
       model, and switch when their site accepts.
 
       EXAMPLE
-        sfmedir model activate 3f9c0a7be1d24c55
+        sfmedir admin model activate 3f9c0a7be1d24c55
 
       \(rolloutHelp)
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   @Argument(help: "The model's version, at least 8 digits.") var model: String
@@ -47,7 +47,7 @@ struct ModelActivateCommand: ToolCommand {
   }
 }
 
-struct ModelRollbackCommand: ToolCommand {
+struct ModelRollbackCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "rollback",
     abstract: "Make the previous model current again.",
@@ -56,12 +56,11 @@ struct ModelRollbackCommand: ToolCommand {
       leave. Without an earlier one, daemons return to their own encoder and heads.
 
       EXAMPLE
-        sfmedir model rollback
+        sfmedir admin model rollback
 
       \(rolloutHelp)
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   @Argument(help: "The version to leave (default: the current hash network).") var model: String?
@@ -91,7 +90,7 @@ struct ModelRollbackCommand: ToolCommand {
   }
 }
 
-struct ModelRetireCommand: ToolCommand {
+struct ModelRetireCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "retire",
     abstract: "End a code space: owners delete its codes.",
@@ -100,12 +99,11 @@ struct ModelRetireCommand: ToolCommand {
       while images have no other code.
 
       EXAMPLE
-        sfmedir model retire radiology-1
+        sfmedir admin model retire radiology-1
 
       JSON: one line {"type":"retired"} with code_space.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   @Argument(help: "The code space.") var space: String
@@ -122,13 +120,13 @@ struct ModelRetireCommand: ToolCommand {
   }
 }
 
-struct ModelStatusCommand: ToolCommand {
+struct ModelStatusCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "status",
     abstract: "Show the published models, and which one each daemon uses.",
     discussion: """
       EXAMPLE
-        sfmedir model status
+        sfmedir admin model status
 
       JSON: lines {"type":"model"} with version, code_space, generation, state (current, previous, \
       candidate, retired), published_by, published_at_milliseconds, not_accepted; lines \
@@ -138,7 +136,6 @@ struct ModelStatusCommand: ToolCommand {
       (encoder, head), name, state, not_accepted.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   func execute(_ output: Output) async throws -> ExitStatus {
@@ -161,7 +158,7 @@ struct ModelStatusCommand: ToolCommand {
         line["version"] = .string(report.version)
         line["second_version"] = .string(report.secondVersion)
         line["problem"] = .string(report.problem)
-        line["search_models"] = .array(report.searchModels.map(JSONValue.string))
+        line["search_models"] = JSONValue(report.searchModels)
       }
       if report.isCounted {
         line["images_to_recode"] = JSONValue(report.imagesToRecode)
@@ -273,6 +270,8 @@ extension TrustCalls {
       "\(searchModel?.title ?? model.title) is current; \(following.count) of \(daemons.count)"
         + " daemons use it after \(Units.fixed(seconds, digits: 1)) s")
     if !waiting.isEmpty { output.print("not accepted by \(waiting.text)") }
-    if !late.isEmpty { output.remark("not confirmed by \(late.text); see 'sfmedir model status'") }
+    if !late.isEmpty {
+      output.remark("not confirmed by \(late.text); see 'sfmedir admin model status'")
+    }
   }
 }

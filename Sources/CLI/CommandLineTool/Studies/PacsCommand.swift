@@ -10,10 +10,6 @@ struct PacsCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "pacs",
     abstract: "Inspect the DICOM gateway, and catch up with a PACS.",
-    discussion: """
-      EXAMPLE
-        sfmedir pacs status
-      """,
     subcommands: [
       PacsStatusCommand.self, PacsSyncCommand.self, PacsRetryCommand.self, PacsDiscardCommand.self,
     ])
@@ -29,13 +25,13 @@ extension ConnectionOptions {
   }
 }
 
-struct PacsStatusCommand: ToolCommand {
+struct PacsStatusCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "status",
     abstract: "Show the gateway's waiting and refused objects.",
     discussion: """
       EXAMPLE
-        sfmedir pacs status
+        sfmedir admin pacs status
 
       JSON: a line {"type":"refused"} for each of the oldest 100 refused objects, and \
       {"type":"waiting"} for each of the oldest 100 waiting ones, with number, calling_title, \
@@ -43,10 +39,9 @@ struct PacsStatusCommand: ToolCommand {
       associations, waiting, oldest_waiting_seconds, waiting_queries, refused, spool_bytes, \
       quota_bytes, received, stored, answers, problems.
 
-      Exit codes: 0; 1 there are problems or refused objects; see docs/command-line.md.
+      Exit codes: 0; 1 there are problems or refused objects.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   func execute(_ output: Output) async throws -> ExitStatus {
@@ -68,8 +63,10 @@ struct PacsStatusCommand: ToolCommand {
       output.print(printable(line))
     }
     list(
-      status.refused, as: "refused", next: "'sfmedir pacs retry' or 'sfmedir pacs discard'", output)
-    list(status.waiting, as: "waiting", next: "wait, or 'sfmedir pacs discard NUMBER'", output)
+      status.refused, as: "refused",
+      next: "'sfmedir admin pacs retry' or 'sfmedir admin pacs discard'", output)
+    list(
+      status.waiting, as: "waiting", next: "wait, or 'sfmedir admin pacs discard NUMBER'", output)
     output.emit([
       "type": "gateway", "node": .string(status.node), "title": .string(status.title),
       "purpose": .string(status.purpose), "associations": JSONValue(status.associations),
@@ -79,7 +76,7 @@ struct PacsStatusCommand: ToolCommand {
       "refused": JSONValue(status.refusedObjects), "spool_bytes": JSONValue(status.spoolBytes),
       "quota_bytes": JSONValue(status.quotaBytes), "received": JSONValue(status.receivedObjects),
       "stored": JSONValue(status.storedObjects), "answers": JSONValue(status.answers),
-      "problems": .array(status.problems.map { .string($0) }),
+      "problems": JSONValue(status.problems),
     ])
     return status.problems.isEmpty && status.refused.isEmpty ? .success : .someFailed
   }
@@ -93,11 +90,7 @@ struct PacsStatusCommand: ToolCommand {
           "\(object.number)", object.callingTitle, Units.bytes(object.fileBytes), object.reason,
         ])
       }
-      output.emit([
-        "type": .string(state), "number": JSONValue(object.number),
-        "calling_title": .string(object.callingTitle), "file_bytes": JSONValue(object.fileBytes),
-        "reason": .string(object.reason),
-      ])
+      output.emit(state, object)
     }
     guard !objects.isEmpty else { return }
     output.print()
@@ -108,7 +101,7 @@ struct PacsStatusCommand: ToolCommand {
 
 struct RefusedOptions: ParsableArguments, Sendable {
   @OptionGroup var connection: ConnectionOptions
-  @Argument(help: "Numbers from 'sfmedir pacs status'.") var numbers: [UInt64] = []
+  @Argument(help: "Numbers from 'sfmedir admin pacs status'.") var numbers: [UInt64] = []
   @Flag(help: "All refused objects.") var all = false
 
   func validate() throws {
@@ -125,26 +118,26 @@ struct RefusedOptions: ParsableArguments, Sendable {
   }
 }
 
-struct PacsRetryCommand: ToolCommand {
+struct PacsRetryCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "retry",
     abstract: "Hand refused objects to the owner's daemon again.",
     discussion: """
       EXAMPLE
-        sfmedir pacs retry --all
+        sfmedir admin pacs retry --all
 
       JSON: one line {"type":"summary"} with queued.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var objects: RefusedOptions
+  var connection: ConnectionOptions { objects.connection }
 
   func execute(_ output: Output) async throws -> ExitStatus {
     try await objects.apply(PacsGatewayMethods.retryRefused, done: "queued", output)
   }
 }
 
-struct PacsDiscardCommand: ToolCommand {
+struct PacsDiscardCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "discard",
     abstract: "Delete refused or waiting objects from the spool.",
@@ -153,20 +146,20 @@ struct PacsDiscardCommand: ToolCommand {
       have the only copy.
 
       EXAMPLE
-        sfmedir pacs discard 1798173600123
+        sfmedir admin pacs discard 1798173600123
 
       JSON: one line {"type":"summary"} with discarded.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var objects: RefusedOptions
+  var connection: ConnectionOptions { objects.connection }
 
   func execute(_ output: Output) async throws -> ExitStatus {
     try await objects.apply(PacsGatewayMethods.discardRefused, done: "discarded", output)
   }
 }
 
-struct PacsSyncCommand: ToolCommand {
+struct PacsSyncCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "sync",
     abstract: "Fetch the instances that a PACS has and SFMedIR lacks.",
@@ -175,16 +168,15 @@ struct PacsSyncCommand: ToolCommand {
       that were removed here come back if the PACS still has them. Nothing is ever deleted.
 
       EXAMPLE
-        sfmedir pacs sync --since 2026-03-01
+        sfmedir admin pacs sync --since 2026-03-01
 
       JSON: a line {"type":"study"} for each study that differs with study_uid, study_date, \
       in_pacs, missing, fetched, problem, and with --compare not_in_pacs (image ids); then one \
       {"type":"summary"} with in_pacs, missing, fetched, and with --compare not_in_pacs.
 
-      Exit codes: 0; 1 differences remain; see docs/command-line.md.
+      Exit codes: 0; 1 differences remain.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
   @Option(help: ArgumentHelp("The first study date.", valueName: "date")) var since: String
   @Option(help: ArgumentHelp("The last study date (default: today).", valueName: "date"))

@@ -5,6 +5,16 @@ import Messages
 import RPC
 import Terminal
 
+struct StudyCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "study",
+    abstract: "List, download, send and remove studies; withhold patients.",
+    subcommands: [
+      StudyGetCommand.self, StudySendCommand.self, StudyRemoveCommand.self,
+      StudyWithholdCommand.self, StudyReleaseCommand.self,
+    ])
+}
+
 /// A study, or all images of a patient.
 struct StudySelection: ParsableArguments, Sendable {
   @Argument(help: "The Study Instance UID.") var study: String?
@@ -28,12 +38,12 @@ struct StudySelection: ParsableArguments, Sendable {
   }
 
   func ids(_ owner: Channel, _ timeouts: CallTimeouts, each visit: (OwnImage) -> Void = { _ in })
-    async throws -> [ImageIDArgument]
+    async throws -> [ImageID.Prefix]
   {
-    var ids: [ImageIDArgument] = []
+    var ids: [ImageID.Prefix] = []
     try await pages(owner, timeouts) { page in
       page.forEach(visit)
-      ids += page.compactMap { ImageIDArgument(argument: $0.imageID.hex) }
+      ids += page.compactMap { ImageID.Prefix($0.imageID.hex) }
     }
     guard !ids.isEmpty else {
       throw CommandFailure(
@@ -44,7 +54,7 @@ struct StudySelection: ParsableArguments, Sendable {
   }
 }
 
-struct StudyGetCommand: ToolCommand {
+struct StudyGetCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "get",
     abstract: "Download the originals of a study or of a patient.",
@@ -52,14 +62,13 @@ struct StudyGetCommand: ToolCommand {
       Files are named after their image ids. Requires the roles uploader and reader.
 
       EXAMPLE
-        sfmedir study get 1.2.826.0.1.17 --out study/
+        sfmedir admin study get 1.2.826.0.1.17 --out study/
 
       JSON: a line {"type":"image"} for each image with image_id, status (downloaded, not_found, \
       failed, not_tried), error, advice, code, reason; then one {"type":"summary"} with \
       downloaded, failed, not_tried.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
   @OptionGroup var selection: StudySelection
   @Option(help: ArgumentHelp("The folder for the files.", valueName: "dir")) var out: String
@@ -74,7 +83,8 @@ struct StudyGetCommand: ToolCommand {
       endings[image.imageID] = ["png", "jpeg"].first { $0 == image.tags?.format }
     }
     try Files.createDirectories(out, mode: 0o700)
-    return try await ImageBatch.download.run(ids, output) { id in
+    let complete = try IDCompletion(owner: cluster.imageOwner(), connection.timeouts)
+    return try await ImageBatch.download.run(ids, complete, output) { id in
       _ = try await cluster.download(
         GetImageRequest(imageID: id),
         to: .file("\(out)/\(id.hex).\(endings[id] ?? "dcm")", replacing: false),
@@ -83,7 +93,7 @@ struct StudyGetCommand: ToolCommand {
   }
 }
 
-struct StudyRemoveCommand: ToolCommand {
+struct StudyRemoveCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "rm",
     abstract: "Remove a study, or all images of a patient.",
@@ -91,12 +101,11 @@ struct StudyRemoveCommand: ToolCommand {
       'sfmedir ls --removed' lists the removed images, and 'sfmedir rm --undo' restores them.
 
       EXAMPLE
-        sfmedir study rm --patient 4711
+        sfmedir admin study rm --patient 4711
 
       JSON: the lines of 'sfmedir rm'.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
   @OptionGroup var selection: StudySelection
 
@@ -106,9 +115,86 @@ struct StudyRemoveCommand: ToolCommand {
     let cluster = try await connection.connect(output)
     defer { cluster.close() }
     let owner = try cluster.imageOwner()
-    return try await ImageBatch.remove.run(selection.ids(owner, connection.timeouts), output) {
+    let ids = try await selection.ids(owner, connection.timeouts)
+    let complete = IDCompletion(owner: owner, connection.timeouts)
+    return try await ImageBatch.remove.run(ids, complete, output) {
       _ = try await connection.callOwner(
         owner, ImageOwnerMethods.removeImage, RemoveImageRequest(imageID: $0))
     }
+  }
+}
+
+struct PatientOption: ParsableArguments, Sendable {
+  @Option(
+    help: ArgumentHelp(
+      "The DICOM patient id, or the value of the tag 'patient'.", valueName: "id"))
+  var patient: String
+
+  func set(withheld: Bool, _ connection: ConnectionOptions, _ output: Output) async throws
+    -> ExitStatus
+  {
+    let cluster = try await connection.connect(output)
+    defer { cluster.close() }
+    let reply: WithholdReply
+    do {
+      reply = try await connection.callOwner(
+        cluster.imageOwner(), ImageOwnerMethods.withholdPatient,
+        WithholdRequest(patient: patient, withheld: withheld),
+        timeout: .seconds(connection.timeout ?? 600))
+    } catch {
+      throw CommandFailure(
+        error, during: withheld ? "withholding the patient" : "releasing the patient")
+    }
+    output.emit(["type": "patient", "withheld": .bool(withheld), "images": JSONValue(reply.images)])
+    let count = Units.count(Int(clamping: reply.images), "image")
+    output.print(
+      withheld
+        ? "\(count) withheld, and later ones of this patient"
+        : "\(count) released; they stay in their collection")
+    if reply.images == 0 { output.remark("this owner has no image of that patient; check the id") }
+    return reply.images == 0 ? .notFound : .success
+  }
+}
+
+struct StudyWithholdCommand: ClusterCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "withhold",
+    abstract: "End sharing and training for a patient.",
+    discussion: """
+      Moves the patient's images to the collection 'default' and keeps them there, later uploads \
+      too. Your own site still finds them. If your site has several owners, run it for each.
+
+      EXAMPLE
+        sfmedir admin study withhold --patient 4711
+
+      JSON: one line {"type":"patient"} with withheld, images.
+      """)
+
+  @OptionGroup var connection: ConnectionOptions
+
+  @OptionGroup var patient: PatientOption
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    try await patient.set(withheld: true, connection, output)
+  }
+}
+
+struct StudyReleaseCommand: ClusterCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "release",
+    abstract: "Allow a withheld patient's images to be shared again.",
+    discussion: """
+      EXAMPLE
+        sfmedir admin study release --patient 4711
+
+      JSON: one line {"type":"patient"} with withheld, images.
+      """)
+
+  @OptionGroup var connection: ConnectionOptions
+
+  @OptionGroup var patient: PatientOption
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    try await patient.set(withheld: false, connection, output)
   }
 }

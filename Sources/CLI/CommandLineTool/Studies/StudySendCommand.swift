@@ -5,7 +5,7 @@ import Messages
 import RPC
 import Terminal
 
-struct StudySendCommand: ToolCommand {
+struct StudySendCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "send",
     abstract: "Send a study, or all studies, to a PACS.",
@@ -14,14 +14,13 @@ struct StudySendCommand: ToolCommand {
       an interruption, the same command continues. Requires the roles uploader and reader.
 
       EXAMPLE
-        sfmedir study send --all --to PACS
+        sfmedir admin study send --all --to PACS
 
       JSON: a line {"type":"image"} for each sent image with image_id, status (same_bytes, \
       same_values, failed), error, advice, code, reason; then one {"type":"summary"} with \
       same_bytes, same_values, proven_earlier, failed, not_tried.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
   @Argument(help: "The Study Instance UID.") var study: String?
   @Flag(help: "Send all DICOM objects of this owner.") var all = false

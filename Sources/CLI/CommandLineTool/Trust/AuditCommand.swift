@@ -11,12 +11,6 @@ struct AuditCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "audit",
     abstract: "Show who searched, opened, stored or changed what, and verify these records.",
-    discussion: """
-      EXAMPLE
-        sfmedir audit --image ID
-        sfmedir audit --person alice --since 2026-03-01
-        sfmedir audit verify
-      """,
     subcommands: [AuditShowCommand.self, AuditVerifyCommand.self],
     defaultSubcommand: AuditShowCommand.self)
 
@@ -41,23 +35,22 @@ struct AuditCommand: AsyncParsableCommand {
   }
 }
 
-struct AuditShowCommand: ToolCommand {
+struct AuditShowCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "show",
     abstract: "Show the audit entries of all daemons, oldest first.",
     discussion: """
       EXAMPLE
-        sfmedir audit --person alice --since 2026-03-01
+        sfmedir admin audit --person alice --since 2026-03-01
 
       JSON: a line {"type":"entry"} for each entry with time_milliseconds, node, sequence, caller, \
       person, site, purpose, action, method, image_ids, detail, outcome, refused, alarm, trace; a \
       line {"type":"problem"} with error, advice, code for each daemon with missing entries; then \
       one {"type":"summary"} with entries, daemons, complete.
 
-      Exit codes: 0; 1 entries may be missing; see docs/command-line.md.
+      Exit codes: 0; 1 entries may be missing.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   @Option(help: ArgumentHelp("Only entries about this image.", valueName: "id"))
@@ -79,10 +72,10 @@ struct AuditShowCommand: ToolCommand {
   private func filter() throws -> AuditFilter {
     var filter = AuditFilter(person: person ?? "", onlyAlarms: alarms)
     if let image {
-      guard let id = ImageID(hex: image) else {
-        throw ValidationError("--image must have 32 hexadecimal digits")
+      guard ImageID.Prefix(image) != nil, let bytes = [UInt8](hex: image) else {
+        throw ValidationError("--image must have an even number of 12 to 32 hexadecimal digits")
       }
-      filter.imageID = id.bytes
+      filter.imageID = bytes
     }
     if let since {
       let (text, style) = (
@@ -124,7 +117,7 @@ struct AuditShowCommand: ToolCommand {
   ) async -> (entries: [AuditEntry], failure: CommandFailure?) {
     var (entries, bytes) = ([AuditEntry](), 0)
     var failure: CommandFailure?
-    func note(_ problem: String, advice: String = "run 'sfmedir audit verify'") {
+    func note(_ problem: String, advice: String = "run 'sfmedir admin audit verify'") {
       failure = CommandFailure(.someFailed, "\(daemon.name): \(problem)", advice: advice)
     }
     do {
@@ -154,16 +147,12 @@ struct AuditShowCommand: ToolCommand {
   }
 
   static func line(of entry: AuditEntry) -> JSONObject {
-    [
-      "type": "entry", "time_milliseconds": JSONValue(entry.timeMilliseconds),
-      "node": .string(entry.node), "sequence": JSONValue(entry.sequence),
-      "caller": .string(entry.caller), "person": .string(entry.person),
-      "site": .string(entry.site), "purpose": .string(entry.purpose),
-      "action": .string(entry.refused ? "refused" : entry.verb), "method": .string(entry.action),
-      "image_ids": .array(entry.images.map { .string($0.hex) }), "detail": .string(entry.detail),
-      "outcome": .string(entry.outcome), "refused": JSONValue(entry.refused),
-      "alarm": JSONValue(entry.alarm), "trace": .string(entry.traceID.hex),
-    ]
+    var line = JSONObject("entry", of: entry)
+    line["method"] = .string(entry.action)
+    line["action"] = .string(entry.refused ? "refused" : entry.verb)
+    (line["image_ids"], line["images"]) = (line["images"], nil)
+    (line["trace"], line["trace_id"]) = (line["trace_id"], nil)
+    return line
   }
 
   static func table(_ entries: [AuditEntry]) -> Table {

@@ -6,24 +6,23 @@ import Messages
 import RPC
 import Terminal
 
-struct AuditVerifyCommand: ToolCommand {
+struct AuditVerifyCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "verify",
     abstract: "Check that no audit journal was changed, and remember the end of each.",
     discussion: """
       EXAMPLE
-        sfmedir audit verify
-        sfmedir audit verify --folder /var/lib/sfmedir/mu/audit
+        sfmedir admin audit verify
+        sfmedir admin audit verify --folder /var/lib/sfmedir/mu/audit
 
       JSON: a line {"type":"finding"} for each change with node, file, entry, offset, problem; a \
       line {"type":"journal"} for each journal with node, entries, since_milliseconds, \
       head_sequence, head_hash, intact; a line {"type":"problem"} with error, advice, code for \
       each journal that could not be checked.
 
-      Exit codes: 0 all are intact; 1 some are not, or were not checked; see docs/command-line.md.
+      Exit codes: 0 all are intact; 1 some are not, or were not checked.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   @Option(help: ArgumentHelp("Check this journal without a cluster.", valueName: "dir"))

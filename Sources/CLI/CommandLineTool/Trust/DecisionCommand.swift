@@ -16,8 +16,8 @@ struct DecisionCommand: AsyncParsableCommand {
       within a day. The first officer then runs the same command again.
 
       EXAMPLE
-        sfmedir decision list
-        sfmedir decision sign 5f0c91ab
+        sfmedir admin decision list
+        sfmedir admin decision sign 5f0c91ab
       """,
     subcommands: [DecisionListCommand.self, DecisionSignCommand.self],
     defaultSubcommand: DecisionListCommand.self)
@@ -43,19 +43,18 @@ extension Decision {
   }
 }
 
-struct DecisionListCommand: ToolCommand {
+struct DecisionListCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "list",
     abstract: "List the open decisions.",
     discussion: """
       EXAMPLE
-        sfmedir decision list
+        sfmedir admin decision list
 
       JSON: a line {"type":"decision"} for each with id, statement, requested_by, signed_by, \
       needed, complete, expires_at_milliseconds.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   func execute(_ output: Output) async throws -> ExitStatus {
@@ -68,7 +67,7 @@ struct DecisionListCommand: ToolCommand {
   }
 }
 
-struct DecisionSignCommand: ToolCommand {
+struct DecisionSignCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "sign",
     abstract: "Sign a decision with your key.",
@@ -76,12 +75,11 @@ struct DecisionSignCommand: ToolCommand {
       At a terminal it shows the decision and asks first.
 
       EXAMPLE
-        sfmedir decision sign 5f0c91ab
+        sfmedir admin decision sign 5f0c91ab
 
-      JSON: one line with the keys of 'sfmedir decision list'.
+      JSON: one line with the keys of 'sfmedir admin decision list'.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   @Argument(help: "The decision's id.") var id: String

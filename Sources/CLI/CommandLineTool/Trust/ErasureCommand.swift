@@ -14,8 +14,8 @@ struct ErasureCommand: AsyncParsableCommand {
       'sfmedir rm --erase' orders one.
 
       EXAMPLE
-        sfmedir erasure list
-        sfmedir erasure receipt 1798171200000 --receipt erased.txt
+        sfmedir admin erasure list
+        sfmedir admin erasure receipt 1798171200000 --receipt erased.txt
       """,
     subcommands: [ErasureListCommand.self, ErasureReceiptCommand.self],
     defaultSubcommand: ErasureListCommand.self)
@@ -28,7 +28,7 @@ extension Erasure {
 
   fileprivate var line: JSONObject {
     let (order, outcome) = (order ?? ErasureOrder(), outcome ?? ErasureOutcome())
-    func list(_ texts: [String]) -> JSONValue { .array(texts.map { .string($0) }) }
+    func list(_ texts: [String]) -> JSONValue { JSONValue(texts) }
     return [
       "type": "erasure", "number": JSONValue(order.number), "site": .string(order.site),
       "owner": .string(order.owner), "image_ids": list(order.imageIDs.map(\.hex)),
@@ -60,7 +60,7 @@ struct ReceiptOptions: ParsableArguments, Sendable {
 
   /// Shows the receipt, or how far the erasure is.
   func show(_ number: UInt64, _ calls: TrustCalls, _ output: Output) async throws -> ExitStatus {
-    let later = "'sfmedir erasure receipt \(number) --wait' fetches the receipt"
+    let later = "'sfmedir admin erasure receipt \(number) --wait' fetches the receipt"
     var erasure = Erasure()
     try await calls.wait(
       advice:
@@ -72,7 +72,7 @@ struct ReceiptOptions: ParsableArguments, Sendable {
       guard let first = found.first, first.order?.number == number else {
         throw CommandFailure(
           .notFound, "there is no erasure \(number)",
-          advice: "'sfmedir erasure list' lists the last 100", code: "NOT_FOUND")
+          advice: "'sfmedir admin erasure list' lists the last 100", code: "NOT_FOUND")
       }
       erasure = first
       let awaited = first.awaited.isEmpty ? "the receipt" : first.awaited.joined(separator: ", ")
@@ -104,19 +104,18 @@ struct ReceiptOptions: ParsableArguments, Sendable {
   }
 }
 
-struct ErasureListCommand: ToolCommand {
+struct ErasureListCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "list",
     abstract: "List the last erasures.",
     discussion: """
       EXAMPLE
-        sfmedir erasure list
+        sfmedir admin erasure list
 
       JSON: for each a line {"type":"erasure"} with number, site, owner, image_ids, signed_by, \
       state (deleting, purging, finished), erased, unknown_ids, awaited, receipt.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   func execute(_ output: Output) async throws -> ExitStatus {
@@ -141,7 +140,7 @@ struct ErasureListCommand: ToolCommand {
   }
 }
 
-struct ErasureReceiptCommand: ToolCommand {
+struct ErasureReceiptCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "receipt",
     abstract: "Show or save the signed receipt of an erasure.",
@@ -150,12 +149,11 @@ struct ErasureReceiptCommand: ToolCommand {
       -inkey FILE.pem -sigfile FILE.sig -in FILE
 
       EXAMPLE
-        sfmedir erasure receipt 1798171200000 --receipt erased.txt
+        sfmedir admin erasure receipt 1798171200000 --receipt erased.txt
 
-      JSON: one line with the keys of 'sfmedir erasure list'.
+      JSON: one line with the keys of 'sfmedir admin erasure list'.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   @Argument(help: "The erasure's number.") var number: UInt64

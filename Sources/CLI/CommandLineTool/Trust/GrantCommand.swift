@@ -15,8 +15,8 @@ struct GrantCommand: AsyncParsableCommand {
       to them.
 
       EXAMPLE
-        sfmedir collection add research
-        sfmedir grant add research north
+        sfmedir admin collection add research
+        sfmedir admin grant add research north
       """,
     subcommands: [GrantListCommand.self, GrantAddCommand.self, GrantWithdrawCommand.self],
     defaultSubcommand: GrantListCommand.self)
@@ -24,29 +24,20 @@ struct GrantCommand: AsyncParsableCommand {
 
 extension Grant {
   fileprivate var receiver: String { node.isEmpty ? "the site \(site)" : node }
-
-  fileprivate var line: JSONObject {
-    [
-      "type": "grant", "collection": .string(collection), "site": .string(site),
-      "node": .string(node), "granted_by": .string(grantedBy),
-      "granted_at_milliseconds": JSONValue(grantedAtMilliseconds),
-    ]
-  }
 }
 
-struct GrantListCommand: ToolCommand {
+struct GrantListCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "list",
     abstract: "List your site's collections and grants, given and received.",
     discussion: """
       EXAMPLE
-        sfmedir grant list
+        sfmedir admin grant list
 
       JSON: for each collection a line {"type":"collection"} with collection, and lines \
-      {"type":"grant"} with collection, site, node, granted_by, granted_at_milliseconds.
+      {"type":"grant"} with \(Grant.keys).
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   func execute(_ output: Output) async throws -> ExitStatus {
@@ -59,7 +50,7 @@ struct GrantListCommand: ToolCommand {
       let grants = reply.grants.filter { $0.collection == collection }
       if grants.isEmpty { table.add([collection, "no other site", "-", "-"]) }
       for grant in grants {
-        output.emit(grant.line)
+        output.emit("grant", grant)
         table.add([
           collection, grant.receiver, grant.grantedBy,
           Units.time(milliseconds: grant.grantedAtMilliseconds),
@@ -71,20 +62,18 @@ struct GrantListCommand: ToolCommand {
   }
 }
 
-struct GrantAddCommand: ToolCommand {
+struct GrantAddCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "add",
     abstract: "Let another site search and open a collection.",
     discussion: """
       EXAMPLE
-        sfmedir grant add research north
-        sfmedir grant add mo-1:research north/mu-2
+        sfmedir admin grant add research north
+        sfmedir admin grant add mo-1:research north/mu-2
 
-      JSON: one line {"type":"grant"} with collection, site, node, granted_by, \
-      granted_at_milliseconds.
+      JSON: one line {"type":"grant"} with \(Grant.keys).
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   @Argument(help: "The collection: NAME or OWNER:NAME.") var collection: String
@@ -97,13 +86,13 @@ struct GrantAddCommand: ToolCommand {
     let grant = try await calls.call(
       KeyControlMethods.addGrant, request, during: "granting \(printable(collection))")
     try await calls.waitForDaemons()
-    output.emit(grant.line)
+    output.emit("grant", grant)
     output.print(printable("\(grant.collection) is open to \(grant.receiver)"))
     return .success
   }
 }
 
-struct GrantWithdrawCommand: ToolCommand {
+struct GrantWithdrawCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "withdraw",
     abstract: "End a grant and rotate the collection's key.",
@@ -112,13 +101,11 @@ struct GrantWithdrawCommand: ToolCommand {
       that it has fetched stay with it.
 
       EXAMPLE
-        sfmedir grant withdraw research north
+        sfmedir admin grant withdraw research north
 
-      JSON: one line {"type":"grant"} with collection, site, node, granted_by, \
-      granted_at_milliseconds.
+      JSON: one line {"type":"grant"} with \(Grant.keys).
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   @Argument(help: "The collection: NAME or OWNER:NAME.") var collection: String
@@ -131,7 +118,7 @@ struct GrantWithdrawCommand: ToolCommand {
     let grant = try await calls.call(
       KeyControlMethods.withdrawGrant, request, during: "withdrawing \(printable(collection))")
     try await calls.waitForDaemons()
-    output.emit(grant.line)
+    output.emit("grant", grant)
     output.print(
       printable("\(grant.collection) is closed to \(receiver) and has a new key; make a backup now")
     )

@@ -44,17 +44,6 @@ struct CollectionOption: ParsableArguments, Sendable {
   }
 }
 
-extension KnownKey {
-  var line: JSONObject {
-    [
-      "type": "key", "kind": .string(kind.name), "scope": .string(scope),
-      "version": JSONValue(version), "fingerprint": .string(fingerprint.hex),
-      "created_at_milliseconds": JSONValue(createdAtMilliseconds),
-      "state": .string(state == .open ? "open" : state == .closed ? "closed" : "retired"),
-    ]
-  }
-}
-
 struct KeysCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "keys",
@@ -66,26 +55,26 @@ struct KeysCommand: AsyncParsableCommand {
       certificates.
 
       EXAMPLE
-        sfmedir keys rotate image && sfmedir keys rewrap --wait && sfmedir keys retire image 1
+        sfmedir admin keys rotate image
+        sfmedir admin keys rewrap --wait
+        sfmedir admin keys retire image 1
       """,
     subcommands: [
       KeysListCommand.self, KeysRotateCommand.self, KeysRewrapCommand.self, KeysRetireCommand.self,
     ], defaultSubcommand: KeysListCommand.self)
 }
 
-struct KeysListCommand: ToolCommand {
+struct KeysListCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "list",
     abstract: "List the versions of all keys, without the keys themselves.",
     discussion: """
       EXAMPLE
-        sfmedir keys list
+        sfmedir admin keys list
 
-      JSON: a line {"type":"key"} for each version with kind, scope, version, fingerprint, \
-      created_at_milliseconds, state (open, closed, retired), current.
+      JSON: a line {"type":"key"} for each version with \(KnownKey.keys), current.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   func execute(_ output: Output) async throws -> ExitStatus {
@@ -107,7 +96,7 @@ struct KeysListCommand: ToolCommand {
         key.fingerprint.hex, Units.time(milliseconds: key.createdAtMilliseconds),
         entry.current ? "current" : other,
       ])
-      var line = key.line
+      var line = JSONObject("key", of: key)
       line["current"] = .bool(entry.current)
       output.emit(line)
     }
@@ -116,22 +105,20 @@ struct KeysListCommand: ToolCommand {
   }
 }
 
-struct KeysRotateCommand: ToolCommand {
+struct KeysRotateCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "rotate",
     abstract: "Add a new version of a key.",
     discussion: """
-      New images use it at once. Older ones keep their version until 'sfmedir keys rewrap'. A \
-      new authority takes several officers; it is trusted at once and used after a day.
+      New images use it at once. Older ones keep their version until 'sfmedir admin keys rewrap'. \
+      A new authority takes several officers; it is trusted at once and used after a day.
 
       EXAMPLE
-        sfmedir keys rotate image
+        sfmedir admin keys rotate image
 
-      JSON: a line {"type":"key"} for each version with kind, scope, version, fingerprint, \
-      created_at_milliseconds, state (open, closed, retired).
+      JSON: a line {"type":"key"} for each version with \(KnownKey.keys).
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   @Argument(help: "The key.") var kind: KeyKindArgument
@@ -143,7 +130,7 @@ struct KeysRotateCommand: ToolCommand {
       KeyControlMethods.rotateKeys, scope.request(kind, calls),
       during: "rotating the key '\(kind.rawValue)'")
     for key in reply.keys {
-      output.emit(key.line)
+      output.emit("key", key)
       output.print(
         printable("\(key.id) ")
           + (kind == .authority ? "is trusted, and signs from tomorrow on" : "is now current"))
@@ -154,7 +141,7 @@ struct KeysRotateCommand: ToolCommand {
   }
 }
 
-struct KeysRewrapCommand: ToolCommand {
+struct KeysRewrapCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "rewrap",
     abstract: "Move all records to the current keys.",
@@ -163,14 +150,12 @@ struct KeysRewrapCommand: ToolCommand {
       background; no image is read or written. The command can be repeated at any time.
 
       EXAMPLE
-        sfmedir keys rewrap --wait
+        sfmedir admin keys rewrap --wait
 
-      JSON: a line {"type":"key"} for each version with kind, scope, version, fingerprint, \
-      created_at_milliseconds, state (open, closed, retired); with --wait then one \
+      JSON: a line {"type":"key"} for each version with \(KnownKey.keys); with --wait then one \
       {"type":"summary"} with seconds.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   @Argument(help: "The key (default: all).") var kind: KeyKindArgument?
@@ -187,7 +172,7 @@ struct KeysRewrapCommand: ToolCommand {
     let keys = try await calls.call(
       KeyControlMethods.rewrapKeys, scope.request(kind, calls), during: "closing older keys"
     ).keys
-    for key in keys { output.emit(key.line) }
+    for key in keys { output.emit("key", key) }
     output.print(
       keys.isEmpty
         ? "there is no older version of a key"
@@ -209,7 +194,7 @@ struct KeysRewrapCommand: ToolCommand {
     output.emit(["type": "summary", "seconds": JSONValue(began.secondsAgo)])
     if !keys.isEmpty {
       output.print(
-        "done after \(Units.duration(seconds: began.secondsAgo)); 'sfmedir keys retire' "
+        "done after \(Units.duration(seconds: began.secondsAgo)); 'sfmedir admin keys retire' "
           + "destroys the older versions"
       )
     }
@@ -217,7 +202,7 @@ struct KeysRewrapCommand: ToolCommand {
   }
 }
 
-struct KeysRetireCommand: ToolCommand {
+struct KeysRetireCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "retire",
     abstract: "Destroy a version of a key that no record needs.",
@@ -226,13 +211,11 @@ struct KeysRetireCommand: ToolCommand {
       from their files. Older backups still have the version.
 
       EXAMPLE
-        sfmedir keys retire image 1
+        sfmedir admin keys retire image 1
 
-      JSON: a line {"type":"key"} for each version with kind, scope, version, fingerprint, \
-      created_at_milliseconds, state (open, closed, retired).
+      JSON: a line {"type":"key"} for each version with \(KnownKey.keys).
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   @Argument(help: "The key.") var kind: KeyKindArgument
@@ -249,7 +232,7 @@ struct KeysRetireCommand: ToolCommand {
       KeyControlMethods.retireKeys, scope.request(kind, calls, version: version),
       during: "retiring \(kind.rawValue)/\(version)")
     for key in reply.keys {
-      output.emit(key.line)
+      output.emit("key", key)
       output.print(printable("\(key.id) is destroyed"))
     }
     try await calls.wait(

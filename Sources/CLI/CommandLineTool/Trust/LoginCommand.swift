@@ -7,7 +7,7 @@ import Messages
 import RPC
 import Terminal
 
-struct LoginCommand: ToolCommand {
+struct LoginCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "login",
     abstract: "Join the cluster, or open your key for the day.",
@@ -24,7 +24,6 @@ struct LoginCommand: ToolCommand {
       JSON: one line {"type":"login"} with name, site, roles, expires_at_milliseconds, config.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   @Argument(help: "The join file, for the first login.") var joinFile: String?
@@ -64,7 +63,7 @@ struct LoginCommand: ToolCommand {
       let (person, roles) = (login.identity, login.identity.roles.map(\.rawValue))
       output.emit([
         "type": "login", "name": .string(person.node), "site": .string(person.site),
-        "roles": .array(roles.map { .string($0) }),
+        "roles": JSONValue(roles),
         "expires_at_milliseconds": JSONValue(login.expiresAtMilliseconds),
         "config": .string(configuration.path),
       ])
@@ -121,7 +120,7 @@ struct LoginCommand: ToolCommand {
   private func passphrase(isNew: Bool) throws -> SecretBytes {
     let given: SecretBytes
     if let passphraseFile {
-      var bytes = try Files.contents(of: passphraseFile, limitBytes: 4096)
+      var bytes = try RegularFile.contents(of: passphraseFile, maximumBytes: 4096)
       var line = Array(bytes.prefix { $0 != 10 })
       given = SecretBytes(line)
       zero(&line)
@@ -165,7 +164,7 @@ struct LoginCommand: ToolCommand {
   }
 }
 
-struct LogoutCommand: ToolCommand {
+struct LogoutCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "logout",
     abstract: "Lock your key until the next login.",
@@ -176,7 +175,6 @@ struct LogoutCommand: ToolCommand {
       JSON: one line {"type":"logout"} with locked (false if the key has no passphrase).
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   func execute(_ output: Output) async throws -> ExitStatus {
@@ -190,7 +188,7 @@ struct LogoutCommand: ToolCommand {
   }
 }
 
-struct EmergencyCommand: ToolCommand {
+struct EmergencyCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "emergency",
     abstract: "As an officer alone, take the role reader for one hour.",
@@ -198,12 +196,11 @@ struct EmergencyCommand: ToolCommand {
       Every daemon writes an alarm with your name and your reason to its audit journal.
 
       EXAMPLE
-        sfmedir emergency --reason "stroke unit, no radiologist can log in"
+        sfmedir admin emergency --reason "stroke unit, no radiologist can log in"
 
       JSON: one line {"type":"emergency"} with expires_at_milliseconds.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   @Option(help: ArgumentHelp("Why you need it.", valueName: "text")) var reason: String

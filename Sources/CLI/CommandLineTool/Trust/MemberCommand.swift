@@ -17,11 +17,11 @@ struct MemberCommand: AsyncParsableCommand {
       officers.
 
       EXAMPLE
-        sfmedir member add anna --role reader --out anna.join
-        sfmedir member revoke anna
+        sfmedir admin member add anna --role reader --out anna.join
+        sfmedir admin member revoke anna
       """,
     subcommands: [
-      MemberListCommand.self, MemberShowCommand.self, MemberAddCommand.self,
+      MemberListCommand.self, MemberAddCommand.self,
       MemberRevokeCommand.self, MemberRenameCommand.self,
     ], defaultSubcommand: MemberListCommand.self)
 }
@@ -57,29 +57,31 @@ extension MemberRecord {
       "joined_at_milliseconds": JSONValue(joinedAtMilliseconds), "added_by": .string(addedBy),
       "expires_at_milliseconds": JSONValue(expiresAtMilliseconds),
       "revoked_at_milliseconds": JSONValue(revokedAtMilliseconds), "revoked_by": .string(revokedBy),
-      "former_names": .array(formerNames.map { .string($0) }),
+      "former_names": JSONValue(formerNames),
     ]
   }
 }
 
-struct MemberListCommand: ToolCommand {
+struct MemberListCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "list",
-    abstract: "List all keys in the register, revoked ones too.",
+    abstract: "List all keys in the register, revoked ones too, or show those of one member.",
     discussion: """
       EXAMPLE
-        sfmedir member list
+        sfmedir admin member list
+        sfmedir admin member list north/mo-1
 
       JSON: a line {"type":"member"} for each key with name, site, roles, state (active, \
       revoked), key_sha256, serials, joined_at_milliseconds, added_by, expires_at_milliseconds, \
       revoked_at_milliseconds, revoked_by, former_names.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
+  @Argument(help: MemberName.help) var name: MemberName?
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let calls = try await connection.trustCalls(output)
+    if let name { return try await show(name.resolved(calls), calls, output) }
     let members = try await calls.list(
       TrustMethods.listMembers, MemberRequest(), during: "listing the members")
     var table = Table([
@@ -101,27 +103,10 @@ struct MemberListCommand: ToolCommand {
     output.print(table)
     return .success
   }
-}
 
-struct MemberShowCommand: ToolCommand {
-  static let configuration = CommandConfiguration(
-    commandName: "show",
-    abstract: "Show a member's present and former keys.",
-    discussion: """
-      EXAMPLE
-        sfmedir member show north/mo-1
-
-      JSON: the lines of 'sfmedir member list'.
-      """)
-
-  @OptionGroup var outputOptions: OutputOptions
-  @OptionGroup var connection: ConnectionOptions
-
-  @Argument(help: MemberName.help) var name: MemberName
-
-  func execute(_ output: Output) async throws -> ExitStatus {
-    let calls = try await connection.trustCalls(output)
-    let name = name.resolved(calls)
+  private func show(_ name: String, _ calls: TrustCalls, _ output: Output) async throws
+    -> ExitStatus
+  {
     let keys = try await calls.list(
       TrustMethods.listMembers, MemberRequest(name: name), during: "looking up \(name)")
     guard !keys.isEmpty else {
@@ -150,7 +135,7 @@ struct MemberShowCommand: ToolCommand {
   }
 }
 
-struct MemberAddCommand: ToolCommand {
+struct MemberAddCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "add",
     abstract: "Make a one-time join file for a person or a node.",
@@ -163,13 +148,12 @@ struct MemberAddCommand: ToolCommand {
       erasure), auditor (reads the audit). Roles of nodes: mo, mu, mcs, witness, scs.
 
       EXAMPLE
-        sfmedir member add anna --role reader,uploader --out anna.join
-        sfmedir member add north/mu-1 --role mu --out mu-1.join
+        sfmedir admin member add anna --role reader,uploader --out anna.join
+        sfmedir admin member add north/mu-1 --role mu --out mu-1.join
 
       JSON: one line {"type":"token"} with name, path, expires_at_milliseconds.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   @Argument(help: MemberName.help) var name: MemberName
@@ -187,7 +171,7 @@ struct MemberAddCommand: ToolCommand {
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    guard !Files.exists(out) else { throw FileError("create", out, number: EEXIST) }
+    guard !Files.exists(out) else { throw CommandFailure.taken(out) }
     // Open the file first, so that signatures are not used up for a token that cannot be stored.
     let writer = try FileWriter(out, mode: 0o600)
     let calls = try await connection.trustCalls(output)
@@ -226,7 +210,7 @@ struct MemberAddCommand: ToolCommand {
   }
 }
 
-struct MemberRevokeCommand: ToolCommand {
+struct MemberRevokeCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "revoke",
     abstract: "Revoke a member's key, or a join file that is not used yet.",
@@ -236,13 +220,12 @@ struct MemberRevokeCommand: ToolCommand {
       cluster/runbooks/key-stolen.md has all steps.
 
       EXAMPLE
-        sfmedir member revoke mo-1
+        sfmedir admin member revoke mo-1
 
-      JSON: one line {"type":"member"} with the keys of 'sfmedir member list'; then one \
+      JSON: one line {"type":"member"} with the keys of 'sfmedir admin member list'; then one \
       {"type":"summary"} with daemons, seconds.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   @Argument(help: MemberName.help) var name: MemberName
@@ -288,7 +271,7 @@ struct MemberRevokeCommand: ToolCommand {
   }
 }
 
-struct MemberRenameCommand: ToolCommand {
+struct MemberRenameCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "rename",
     abstract: "Give a person another name at the same site.",
@@ -297,12 +280,11 @@ struct MemberRenameCommand: ToolCommand {
       or renewal.
 
       EXAMPLE
-        sfmedir member rename anna anna-berg
+        sfmedir admin member rename anna anna-berg
 
-      JSON: one line {"type":"member"} with the keys of 'sfmedir member list'.
+      JSON: one line {"type":"member"} with the keys of 'sfmedir admin member list'.
       """)
 
-  @OptionGroup var outputOptions: OutputOptions
   @OptionGroup var connection: ConnectionOptions
 
   @Argument(help: MemberName.help) var name: MemberName

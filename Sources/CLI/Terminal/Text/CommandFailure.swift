@@ -1,4 +1,5 @@
 import Base
+import Glibc
 import Messages
 import RPC
 
@@ -33,6 +34,13 @@ package struct CommandFailure: Error, Equatable, Sendable, CustomStringConvertib
     self.message = message
     self.advice = advice
     self.code = code ?? Self.name(of: status)
+  }
+
+  /// The output of a command that has no `--force` exists.
+  package static func taken(_ path: String) -> Self {
+    let error = DiskError.exists(path: path)
+    return Self(
+      error.commandStatus, error.description, advice: "choose another name", code: "FILE_EXISTS")
   }
 
   /// - Parameter action: What failed, as a clause: "storing scan.dcm".
@@ -75,9 +83,9 @@ package struct CommandFailure: Error, Equatable, Sendable, CustomStringConvertib
     switch error {
     case let error as CommandFailure: self = error
     case let error as RPCError: self.init(error, during: action.isEmpty ? "the call" : action)
-    case let error as FileError:
+    case let error as DiskError:
       self.init(
-        error.exitStatus, action.isEmpty ? error.description : "\(action): \(error.description)",
+        error.commandStatus, action.isEmpty ? error.description : "\(action): \(error.description)",
         advice: error.advice)
     case let error as any RPCErrorConvertible:
       self.init(error.rpcError, during: action.isEmpty ? "the call" : action)
@@ -128,6 +136,27 @@ package struct CommandFailure: Error, Equatable, Sendable, CustomStringConvertib
     case .unimplemented:
       return "client and daemons have different versions; upgrade them together"
     case .ok, .cancelled, .invalidArgument, .outOfRange, .alreadyExists: return ""
+    }
+  }
+}
+
+extension DiskError {
+  fileprivate var commandStatus: ExitStatus {
+    switch code {
+    case ENOENT, ENOTDIR: .notFound
+    case EACCES, EPERM: .notPermitted
+    default: .inputOutput
+    }
+  }
+
+  fileprivate var advice: String {
+    switch code {
+    case _ where operation == .replace: "it is not a regular file; choose another name"
+    case ENOENT, ENOTDIR: "check the path"
+    case EACCES, EPERM: "check the permissions of the file and its folder"
+    case ENOSPC, EDQUOT: "free some disk space"
+    case EEXIST: "choose another name, or replace it with --force"
+    default: ""
     }
   }
 }

@@ -13,7 +13,7 @@ package struct Output: Sendable {
   /// Shared by all copies.
   let idleMessages = IdleMessages()
 
-  init(json: Bool) {
+  package init(json: Bool) {
     self.json = json
     errorIsTerminal = isatty(STDERR_FILENO) == 1
     outputHasColours = Self.wantsColours(descriptor: STDOUT_FILENO)
@@ -139,7 +139,7 @@ package struct Output: Sendable {
       if descriptor == STDERR_FILENO || Interruption.happened { return }
       // A reader may close the pipe early ('sfmedir ls | head'): exit silently. Report other
       // errors, such as a full disk.
-      if error.number == EPIPE { exit(128 + SIGPIPE) }
+      if error.code == EPIPE { exit(128 + SIGPIPE) }
       write("sfmedir: \(error)\n", to: STDERR_FILENO)
       exit(ExitStatus.inputOutput.rawValue)
     }

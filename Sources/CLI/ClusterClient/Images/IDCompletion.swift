@@ -1,0 +1,72 @@
+import ArgumentParser
+import Base
+import Messages
+import RPC
+import Terminal
+
+extension ImageID.Prefix: ExpressibleByArgument {
+  public init?(argument: String) { self.init(argument) }
+
+  package static var help: ArgumentHelp { "An image's id, or at least its first 12 digits." }
+}
+
+extension [UInt8] {
+  /// An image's id as tables show it.
+  package var shortID: String { String(hex.prefix(ImageID.Prefix.shownDigits)) }
+}
+
+/// Finds the image whose id begins with the digits that a person has typed.
+package struct IDCompletion: Sendable {
+  private let ask: @Sendable (CompletionRequest) async throws -> CompletionReply
+  private var maximumAgeMilliseconds: UInt64 = 0
+
+  init(ask: @escaping @Sendable (CompletionRequest) async throws -> CompletionReply) {
+    self.ask = ask
+  }
+
+  /// Among the owner's images, removed ones too.
+  package init(owner: Channel, _ timeouts: CallTimeouts) {
+    self.init(owner, ImageOwnerMethods.completeID, timeouts)
+  }
+
+  /// Among the images that this site may open.
+  package init(user: Channel, _ timeouts: CallTimeouts, maximumAgeMilliseconds: UInt64) {
+    self.init(user, ImageUserMethods.completeID, timeouts)
+    self.maximumAgeMilliseconds = maximumAgeMilliseconds
+  }
+
+  /// Among all images, for operators.
+  package init(_ calls: MasterCalls) {
+    ask = { try await calls.call(MasterCloudMethods.completeID, $0, during: "looking up the id") }
+  }
+
+  private init(
+    _ channel: Channel, _ method: Method<CompletionRequest, CompletionReply>,
+    _ timeouts: CallTimeouts
+  ) {
+    ask = { request in
+      try await RestartPatience.run(timeouts) {
+        try await channel.unary(method, request, CallOptions(timeout: timeouts.small))
+      }
+    }
+  }
+
+  /// Throws NOT_FOUND if no id begins with the digits, and a usage error if several do.
+  package func callAsFunction(_ prefix: ImageID.Prefix) async throws -> ImageID {
+    if let whole = prefix.whole { return whole }
+    let request = CompletionRequest(
+      digits: prefix.digits, maximumAgeMilliseconds: maximumAgeMilliseconds)
+    // A daemon must not be able to point the command at another image.
+    let ids = try await ask(request).imageIDs.compactMap { ImageID($0) }.filter(
+      prefix.range.contains)
+    guard ids.count < 2 else {
+      throw CommandFailure(
+        .usage, "several images begin with \(prefix.digits), such as \(ids[0]) and \(ids[1])",
+        advice: "give more digits; 'sfmedir ls --full-ids' shows them")
+    }
+    guard let id = ids.first else {
+      throw RPCError(.noSuchImage, "no image begins with \(prefix.digits)")
+    }
+    return id
+  }
+}

@@ -1,0 +1,151 @@
+import ArgumentParser
+import Base
+import ClusterClient
+import Enrollment
+import Messages
+import RPC
+import Terminal
+
+struct RPCCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "rpc", abstract: "List the methods of the daemons, and call one with JSON.",
+    subcommands: [RPCListCommand.self, RPCCallCommand.self])
+
+  /// The methods whose full name is this one, or ends with it after a dot or a slash.
+  static func methods(named name: String?) throws -> [any AnyMethod] {
+    let found = registeredMethods.filter { method in
+      name.map { name in [".", "/"].contains { ".\(method.name)".hasSuffix($0 + name) } } ?? true
+    }
+    guard found.isEmpty else { return found }
+    throw CommandFailure(
+      .notFound, "there is no method '\(name ?? "")'",
+      advice: "'sfmedir admin rpc list' lists the methods", code: "NO_SUCH_METHOD")
+  }
+}
+
+struct RPCListCommand: ToolCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "list",
+    abstract: "List the methods and the roles that may call them, or the fields of one.",
+    discussion: """
+      EXAMPLE
+        sfmedir admin rpc list
+        sfmedir admin rpc list MasterCloud/ExplainImage
+
+      JSON: a line {"type":"method"} for each method with method, roles, request, reply.
+      """)
+
+  @OptionGroup var outputOptions: OutputOptions
+  @Argument(help: "A method's full name, or the end of it.") var method: String?
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    var table = Table([.init("method"), .init("callers")])
+    for found in try RPCCommand.methods(named: method) {
+      let (request, reply) = found.fields
+      let roles = PermissionTable.cluster.roles(of: found.name).map(\.rawValue).sorted()
+      let callers = PermissionTable.cluster.isOpen(found.name) ? ["anybody"] : roles
+      if callers.isEmpty { continue }
+      output.emit([
+        "type": "method", "method": .string(found.name), "roles": JSONValue(callers),
+        "request": .string(request), "reply": .string(reply),
+      ])
+      table.add([found.name, callers.joined(separator: ", ")])
+      if method == nil { continue }
+      output.print("\(found.name), for \(callers.joined(separator: ", "))")
+      output.print("  request: {\(request)}\n  reply: {\(reply)}")
+    }
+    if method == nil { output.print(table) }
+    return .success
+  }
+}
+
+struct RPCCallCommand: ClusterCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "call",
+    abstract: "Call any method of any daemon with JSON.",
+    discussion: """
+      Fields have the names of the schema, and bytes are hexadecimal digits. Each reply is one \
+      line. Raw bytes are separate from messages: the file of --bulk-in is sent after the \
+      request, which must announce its size.
+
+      EXAMPLE
+        sfmedir admin rpc call Consensus/ConsensusStatus --node mcs-1
+        sfmedir admin rpc call RotateKeys --node kce --json-in '{"kind": "image"}'
+        sfmedir admin rpc call Health/Watch --node mu --timeout 60
+
+      JSON: a line {"type":"reply"} for each reply with message; then one {"type":"call"} with \
+      replies, bulk_bytes.
+      """)
+
+  @OptionGroup var connection: ConnectionOptions
+  @OptionGroup var daemon: DaemonOptions
+  @Argument(help: "The method's full name, or the end of it.") var method: String
+  @Option(help: ArgumentHelp("The request, a JSON object.", valueName: "{...}")) var jsonIn = "{}"
+  @Option(help: ArgumentHelp("Send this file after the request.", valueName: "file"))
+  var bulkIn: String?
+  @Option(help: ArgumentHelp("Write received raw bytes to this new file.", valueName: "file"))
+  var bulkOut: String?
+
+  var waitsForEvents: Bool { true }
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    if let bulkOut, Files.exists(bulkOut) { throw CommandFailure.taken(bulkOut) }
+    try OutputPaths.check([bulkOut])
+    let found = try RPCCommand.methods(named: method)
+    guard found.count == 1 else {
+      throw CommandFailure(
+        .usage, "'\(method)' is ambiguous: \(found.map(\.name).joined(separator: " or "))")
+    }
+    try await call(found[0], output)
+    return .success
+  }
+
+  private func call<Described: AnyMethod>(_ described: Described, _ output: Output) async throws {
+    let method = Method<Described.Request, Described.Reply>(
+      described.name, clientStreams: described.clientStreams, serverStreams: described.serverStreams
+    )
+    let json: JSONValue
+    do { json = try JSONValue(parsing: jsonIn) } catch {
+      throw CommandFailure(.badInput, "--json-in: \(error)")
+    }
+    let request = try Described.Request(json: json)
+    let size = try bulkIn.map { try UInt64(RegularFile($0).sizeBytes) }
+    let file = try bulkOut.map { try FileWriter($0) }
+    let cluster = try await connection.connect(output)
+    defer { cluster.close() }
+    let timeouts = connection.timeouts
+    let channel = try await DaemonDirectory(cluster: cluster, timeout: timeouts.small)
+      .channel(to: daemon)
+    var (replies, bulkBytes) = (0, 0)
+    do throws(any Error) {
+      let streams = method.clientStreams || method.serverStreams
+      let call = try await channel.open(
+        method,
+        CallOptions(timeout: streams ? timeouts.transfer(sizeBytes: size ?? 0) : timeouts.small))
+      if let bulkIn, let size {
+        try await call.send(request)
+        try await call.sendFile(bulkIn, sizeBytes: size)
+      } else {
+        try await call.sendLast(request)
+      }
+      while let part = try await call.receive() {
+        switch part {
+        case .bulk(let bytes):
+          bulkBytes += bytes.count
+          try file?.write(bytes)
+        case .message(let reply):
+          replies += 1
+          output.emit(["type": "reply", "message": .object(JSONObject(of: reply))])
+          output.print(JSONObject(of: reply).line)
+        }
+      }
+    } catch { throw CommandFailure(error, during: "calling \(method.name)") }
+    try file?.commit(replacing: false)
+    output.emit(["type": "call", "replies": JSONValue(replies), "bulk_bytes": JSONValue(bulkBytes)])
+    if bulkBytes > 0 { output.remark("\(Units.bytes(UInt64(bulkBytes))) of raw bytes") }
+  }
+}
+
+extension AnyMethod {
+  fileprivate var fields: (request: String, reply: String) { (Request.keys, Reply.keys) }
+}

@@ -1,0 +1,69 @@
+import ArgumentParser
+import Base
+import Terminal
+
+/// The command `sfmedir`.
+public struct SFMedIR: AsyncParsableCommand {
+  public static let configuration = CommandConfiguration(
+    commandName: "sfmedir",
+    abstract: "Store medical images encrypted on untrusted clouds, and find similar cases.",
+    discussion: """
+      EXAMPLE
+        sfmedir dev up
+        sfmedir upload scans/
+        sfmedir query case.dcm --montage similar.png
+      """,
+    version: "sfmedir \(Build.version) (\(Build.kind))",
+    subcommands: [
+      UploadCommand.self, QueryCommand.self, ListCommand.self, GetCommand.self, RemoveCommand.self,
+      LabelCommand.self, LoginCommand.self, LogoutCommand.self, StatusCommand.self,
+      DevCommand.self, AdminCommand.self,
+    ])
+
+  public init() {}
+
+  /// Runs the command in the process's arguments, and exits with its exit code.
+  public static func start() async {
+    let words = CommandWords(Array(CommandLine.arguments.dropFirst()))
+    // A default subcommand may take a word that only resembles a command.
+    if let (typed, meant) = words.suggestion, (try? parseAsRoot(words.arguments)) == nil {
+      Output(json: false).fail(
+        CommandFailure(.usage, "there is no command '\(typed)'", advice: "did you mean '\(meant)'?")
+      )
+      exit(withError: ExitCode(ExitStatus.usage.rawValue))
+    }
+    await main(words.arguments)
+  }
+}
+
+struct AdminCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "admin",
+    abstract: "Manage studies, people, keys, nodes and models.",
+    discussion: "You may leave out 'admin' before these commands.",
+    groupedSubcommands: [
+      CommandGroup(
+        name: "Image",
+        subcommands: [
+          StudyCommand.self, CollectionCommand.self, GrantCommand.self, PacsCommand.self,
+        ]),
+      CommandGroup(
+        name: "Trust",
+        subcommands: [
+          MemberCommand.self, DecisionCommand.self, KeysCommand.self, ErasureCommand.self,
+          AuditCommand.self, EmergencyCommand.self,
+        ]),
+      CommandGroup(
+        name: "Cluster",
+        subcommands: [
+          NodeCommand.self, WhyCommand.self, EndangeredCommand.self, QuotaCommand.self,
+          BackupCommand.self, RestoreCommand.self, UpgradeCommand.self, SegmentsCommand.self,
+          RPCCommand.self,
+        ]),
+      CommandGroup(
+        name: "Model",
+        subcommands: [
+          ModelCommand.self, CampaignCommand.self, FederationCommand.self, BenchCommand.self,
+        ]),
+    ])
+}
