@@ -3,14 +3,20 @@
 // swift-format-ignore-file
 import PackageDescription
 
+/// Switches that inject faults exist in debug builds, and with `make build FAULTS=1`.
+let faults: BuildSettingCondition? =
+  Context.environment["SFMEDIR_FAULTS"] == "1" ? nil : .when(configuration: .debug)
+
 let house: [SwiftSetting] = [
   .swiftLanguageMode(.v6), .enableUpcomingFeature("ExistentialAny"), .treatAllWarnings(as: .error),
+  .define("FAULT_INJECTION", faults),
 ]
-/// Modules that move or compute over many bytes: without this a debug test run takes minutes.
+/// Modules that compute over many bytes are optimized in debug builds too. They then take three
+/// times as long to compile.
 let fast = house + [.unsafeFlags(["-O"])]
 
 /// Async functions stay on their caller's executor, so that calls on an event loop stay there.
-let onLoops = fast + [.enableUpcomingFeature("NonisolatedNonsendingByDefault")]
+let onLoops = house + [.enableUpcomingFeature("NonisolatedNonsendingByDefault")]
 
 /// For modules that only ask, wait and print: optimizing them makes a release build slower, and
 /// nothing else faster.
@@ -33,7 +39,6 @@ let argumentParser = Target.Dependency.product(
   name: "ArgumentParser", package: "swift-argument-parser")
 let crypto = Target.Dependency.product(name: "Crypto", package: "swift-crypto")
 let histogram = Target.Dependency.product(name: "Histogram", package: "hdrhistogram-swift")
-let metrics = Target.Dependency.product(name: "CoreMetrics", package: "swift-metrics")
 let logging = Target.Dependency.product(name: "Logging", package: "swift-log")
 let toml = Target.Dependency.product(name: "TOMLKit", package: "TOMLKit")
 
@@ -41,7 +46,6 @@ let package = Package(
   name: "SFMedIR",
   dependencies: [
     .package(url: "https://github.com/apple/swift-log", from: "1.16.2"),
-    .package(url: "https://github.com/apple/swift-metrics", from: "2.13.0"),
     .package(url: "https://github.com/apple/swift-argument-parser", from: "1.8.2"),
     .package(url: "https://github.com/apple/swift-crypto", from: "4.5.2"),
     .package(url: "https://github.com/LebJe/TOMLKit", from: "0.6.0"),
@@ -50,7 +54,7 @@ let package = Package(
   cLanguageStandard: .gnu17, cxxLanguageStandard: .cxx17
 )
 
-// A layer imports only from itself and from layers above it (docs/architecture.md).
+// A layer imports only from itself and from the layers before it (docs/architecture.md).
 
 // Ids, time, secrets, files, processes, and the inner loops in C.
 package.targets += layer(
@@ -60,34 +64,37 @@ package.targets += layer(
   .target(name: "CSandbox"),
   .target(name: "CKernels", cSettings: vectorized),
   .target(name: "CSQLite", linkerSettings: [library("sqlite3")]),
-  .target(name: "Base", dependencies: ["COpenSSL", "CSystem"], swiftSettings: fast),
+  .target(name: "Base", dependencies: ["COpenSSL", "CSystem", logging], swiftSettings: fast),
+  .target(name: "Secrets", dependencies: ["Base", crypto]),
   .target(name: "Processes", dependencies: ["Base"]),
-  .target(name: "SQLite", dependencies: ["CSQLite"], swiftSettings: fast),
-  .testTarget(name: "BaseTests", dependencies: ["Base", "TestSupport"]))
+  .target(name: "SQLite", dependencies: ["CSQLite"]),
+  .testTarget(name: "BaseTests", dependencies: ["Base", "TestScheduling", "TestSupport"]))
 
 // The messages of Protos/, TLS, RPC and metrics.
 package.targets += layer(
   "Net",
   .target(name: "CWire", cSettings: optimized, linkerSettings: [library("protobuf-c")]),
-  .target(name: "Messages", dependencies: ["CWire"], swiftSettings: fast),
+  .target(name: "Messages", dependencies: ["Base", "CWire"]),
   .target(name: "Transport", dependencies: ["Base", "COpenSSL", "CSystem"], swiftSettings: onLoops),
-  .target(name: "Monitoring", dependencies: ["Base", "Transport", metrics], swiftSettings: onLoops),
+  .target(name: "Monitoring", dependencies: ["Base", "Transport"], swiftSettings: onLoops),
   .target(name: "RPC", dependencies: ["Base", "CWire", "Messages", "Monitoring", "Transport",
     logging], swiftSettings: onLoops),
-  .testTarget(name: "InteropTests", dependencies: ["Base", "Messages", "RPC", "TestSupport",
-    logging]),
-  .testTarget(name: "MessagesTests", dependencies: ["Base", "CWire", "Messages", "TestSupport"]),
-  .testTarget(name: "MonitoringTests", dependencies: ["Base", "Monitoring", "TestSupport",
-    "Transport", metrics]),
-  .testTarget(name: "RPCTests", dependencies: ["Base", "CSystem", "CWire", "Messages", "Monitoring",
-    "RPC", "RPCTesting", "TestSupport", "Transport", logging]),
-  .testTarget(name: "TransportTests", dependencies: ["Base", "TestSupport", "Transport"]))
+  .testTarget(name: "InteropTests", dependencies: ["Base", "Messages", "RPC", "TestScheduling",
+    "TestSupport", logging]),
+  .testTarget(name: "MessagesTests", dependencies: ["Base", "CWire", "Messages", "TestScheduling",
+    "TestSupport"]),
+  .testTarget(name: "MonitoringTests", dependencies: ["Base", "Monitoring", "TestScheduling",
+    "TestSupport", "Transport"]),
+  .testTarget(name: "RPCTests", dependencies: ["Base", "CSystem", "CWire", "Messages", "RPC",
+    "RPCTesting", "TestScheduling", "TestSupport", "Transport", logging]),
+  .testTarget(name: "TransportTests", dependencies: ["Base", "TestScheduling", "TestSupport",
+    "Transport"]))
 
 // Segment files, cipher, shadows and the replicated log.
 package.targets += layer(
   "Storage",
   .target(name: "CISAL", cSettings: optimized, linkerSettings: [library("isal")]),
-  .target(name: "SegmentStore", dependencies: ["Base", metrics], swiftSettings: fast),
+  .target(name: "SegmentStore", dependencies: ["Base"], swiftSettings: fast),
   .target(name: "Shadows", dependencies: ["Base", "CISAL", "CKernels", "COpenSSL"],
     swiftSettings: fast),
   .target(name: "ImageCipher", dependencies: ["Base", "CKernels"], swiftSettings: fast),
@@ -95,23 +102,19 @@ package.targets += layer(
   .target(name: "HammingIndex", dependencies: ["CKernels"], swiftSettings: fast +
     [.unsafeFlags(["-cross-module-optimization"])]),
   .target(name: "Raft", swiftSettings: fast),
-  .target(name: "Replication", dependencies: ["Base", "Raft", "SegmentStore"], swiftSettings: fast),
-  .target(name: "Consensus", dependencies: ["Base", "Messages", "RPC", "Raft", "Replication",
-    "SegmentStore", logging]),
+  .target(name: "Consensus", dependencies: ["Base", "Messages", "RPC", "Raft", "SegmentStore",
+    logging]),
   .testTarget(name: "ConsensusTests", dependencies: ["Base", "Consensus", "Messages", "Raft",
-    "Replication", "TestSupport", logging]),
-  .testTarget(name: "HammingIndexTests", dependencies: ["Base", "HammingIndex"],
-    swiftSettings: fast),
+    "SegmentStore", "Simulator", "TestScheduling", "TestSupport", logging]),
+  .testTarget(name: "HammingIndexTests", dependencies: ["Base", "HammingIndex", "TestScheduling"]),
   .testTarget(name: "ImageCipherTests", dependencies: ["Base", "CKernels", "ImageCipher",
-    "TestSupport"], swiftSettings: fast),
-  .testTarget(name: "RaftTests", dependencies: ["Raft"], exclude: ["Transcripts"],
-    swiftSettings: fast),
-  .testTarget(name: "ReplicationTests", dependencies: ["Base", "Raft", "Replication",
-    "SegmentStore", "Simulator"]),
+    "TestScheduling", "TestSupport"], swiftSettings: fast),
+  .testTarget(name: "RaftTests", dependencies: ["Raft", "TestScheduling"],
+    exclude: ["Transcripts"]),
   .testTarget(name: "SegmentStoreTests", dependencies: ["Base", "CSystem", "SegmentStore",
-    "Simulator"], swiftSettings: fast),
-  .testTarget(name: "ShadowsTests", dependencies: ["Base", "CISAL", "CKernels", "Shadows"],
-    resources: [.copy("Resources")]))
+    "Simulator", "TestScheduling"]),
+  .testTarget(name: "ShadowsTests", dependencies: ["Base", "CISAL", "CKernels", "Shadows",
+    "TestScheduling"], resources: [.copy("Resources")]))
 
 // File formats, both networks and the ranking.
 package.targets += layer(
@@ -133,105 +136,108 @@ package.targets += layer(
   .target(name: "Similarity", dependencies: ["Base", "CKernels", "COpenBLAS", "DeepHash",
     "ImageEncoder", "Imaging"], swiftSettings: fast),
   .target(name: "PictureReading", dependencies: ["Base", "ImageEncoder", "Imaging", "Messages",
-    "Monitoring", "Processes", "RPC", "Similarity", logging], swiftSettings: fast),
+    "Monitoring", "Processes", "RPC", "Similarity", logging]),
   .testTarget(name: "DeepHashTests", dependencies: ["Base", "CAllocationCount", "CKernels",
-    "DeepHash", "HashTraining"], resources: [.copy("Resources")]),
+    "DeepHash", "HashTraining", "TestScheduling"], resources: [.copy("Resources")]),
   .testTarget(name: "DicomNetworkTests", dependencies: ["Base", "Dicom", "DicomNetwork",
-    "Transport"]),
-  .testTarget(name: "DicomTests", dependencies: ["Base", "Dicom"]),
-  .testTarget(name: "ImagingTests", dependencies: ["Dicom", "Imaging"], swiftSettings: fast),
+    "TestScheduling", "Transport"]),
+  .testTarget(name: "DicomTests", dependencies: ["Base", "Dicom", "TestScheduling"]),
+  .testTarget(name: "ImagingTests", dependencies: ["Dicom", "Imaging", "TestScheduling"],
+    swiftSettings: fast),
   .testTarget(name: "PictureReadingTests", dependencies: ["ImageTestSupport", "Imaging", "Messages",
-    "PictureReading", "RPC", "Similarity", "TestSupport"]),
+    "PictureReading", "RPC", "Similarity", "TestScheduling", "TestSupport"]),
   .testTarget(name: "SimilarityTests", dependencies: ["Base", "CKernels", "DeepHash",
-    "ImageEncoder", "Imaging", "Similarity"], resources: [.copy("Resources")]))
+    "ImageEncoder", "Imaging", "Similarity", "TestScheduling"], resources: [.copy("Resources")]))
 
 // What all daemons share: identities, keys, audit, configuration, sealed records.
 package.targets += layer(
   "Cluster",
   .target(name: "CSyslog", linkerSettings: ["ssl", "crypto"].map(library)),
-  .target(name: "Enrollment", dependencies: ["Base", "COpenSSL", "Messages", "RPC", logging,
-    crypto]),
+  .target(name: "Enrollment", dependencies: ["Base", "COpenSSL", "Messages", "RPC", logging]),
+  .target(name: "Keys", dependencies: ["Base", "Enrollment", "Messages", "RPC", "Secrets",
+    logging]),
   .target(name: "Audit", dependencies: ["Base", "CSyslog", "Messages", "Monitoring", "RPC",
     logging], swiftSettings: onLoops),
-  .target(name: "DaemonSupport", dependencies: ["Audit", "Base", "CSystem", "Enrollment",
-    "Messages", "Monitoring", "RPC", "SegmentStore", logging, toml]),
+  .target(name: "DaemonSupport", dependencies: ["Audit", "Base", "CSystem", "Enrollment", "Keys",
+    "Messages", "Monitoring", "RPC", logging, toml]),
   .target(name: "ImagePipeline", dependencies: ["Base", "DeepHash", "Dicom", "Enrollment",
-    "ImageCipher", "ImageEncoder", "Imaging", "Messages", "PictureReading", "RPC", "Similarity",
-    logging]),
+    "ImageCipher", "ImageEncoder", "Imaging", "Keys", "Messages", "PictureReading", "RPC",
+    "Similarity", logging]),
   .testTarget(name: "AuditTests", dependencies: ["Audit", "Base", "Messages", "RPC", "RPCTesting",
-    "TestSupport"]),
+    "TestScheduling", "TestSupport"]),
   .testTarget(name: "DaemonSupportTests", dependencies: ["Base", "CSystem", "DaemonSupport",
-    "Enrollment", "Messages", "Monitoring", "RPC", "SegmentStore", "TestSupport", logging]),
-  .testTarget(name: "EnrollmentTests", dependencies: ["Base", "CWire", "Enrollment", "Messages",
-    "RPC", "TestSupport", logging]),
+    "Enrollment", "Messages", "Monitoring", "RPC", "SegmentStore", "TestScheduling", "TestSupport",
+    logging]),
+  .testTarget(name: "EnrollmentTests", dependencies: ["Base", "CWire", "DaemonSupport",
+    "Enrollment", "Keys", "Messages", "RPC", "Secrets", "TestScheduling", "TestSupport", logging]),
   .testTarget(name: "ImagePipelineTests", dependencies: ["Base", "DeepHash", "Enrollment",
-    "ImageCipher", "ImagePipeline", "ImageTestSupport", "Imaging", "Messages", "RPC", "Similarity",
-    "TestSupport"]))
+    "ImageCipher", "ImagePipeline", "ImageTestSupport", "Imaging", "Keys", "Messages", "RPC",
+    "Similarity", "TestScheduling", "TestSupport"]))
 
 // Training, the secure sum and the rollout of models.
 package.targets += layer(
   "Learning",
-  .target(name: "Campaigns", dependencies: ["Base"], swiftSettings: fast),
-  .target(name: "Federation", dependencies: ["Base", "Messages", "Shadows", crypto],
-    swiftSettings: fast
-  ),
+  .target(name: "Campaigns", dependencies: ["Base", "Enrollment", "Messages", "RPC", "Secrets"]),
+  .target(name: "Federation", dependencies: ["Base", "Messages", "Secrets", "Shadows"]),
   .target(name: "HashTraining", dependencies: ["Base", "CKernels", "Campaigns", "DeepHash", "Dicom",
     "ImageEncoder", "Imaging", "Similarity"], swiftSettings: fast),
   .target(name: "ModelRollout", dependencies: ["Base", "Campaigns", "DaemonSupport", "Enrollment",
     "ImageEncoder", "ImagePipeline", "Messages", "RPC", "Similarity", logging]),
   .testTarget(name: "FederationTests", dependencies: ["Base", "Federation", "Messages", "Shadows",
-    "Simulator"], exclude: ["Reference"], resources: [.copy("Resources")]),
+    "Simulator", "TestScheduling"], exclude: ["Reference"], resources: [.copy("Resources")]),
   .testTarget(name: "HashTrainingTests", dependencies: ["Base", "Campaigns", "DeepHash", "Dicom",
-    "HashTraining", "Imaging"]),
+    "HashTraining", "Imaging", "TestScheduling"]),
   .testTarget(name: "ModelRolloutTests", dependencies: ["Base", "Campaigns", "Enrollment",
     "ImagePipeline", "ImageTestSupport", "Messages", "ModelRollout", "RPC", "Similarity",
-    "TestSupport"]))
+    "TestScheduling", "TestSupport"]))
 
 // The roles, which meet only through Protos/.
 package.targets += layer(
   "Roles",
   .target(name: "KeyControl", dependencies: ["Base", "Campaigns", "DaemonSupport", "Enrollment",
-    "Federation", "Messages", "Monitoring", "RPC", "Shadows", logging]),
+    "Federation", "Keys", "Messages", "Monitoring", "RPC", "Shadows", logging]),
   .target(name: "MasterCloud", dependencies: ["Base", "Consensus", "Enrollment", "HammingIndex",
-    "Messages", "Monitoring", "RPC", "Raft", "Replication", "SQLite", "Shadows", logging]),
+    "Keys", "Messages", "Monitoring", "RPC", "Raft", "SQLite", "Shadows", logging]),
   .target(name: "SlaveCloud", dependencies: ["Base", "Messages", "Monitoring", "RPC",
     "SegmentStore", logging]),
   .target(name: "ImageOwner", dependencies: ["Base", "Campaigns", "DaemonSupport", "Enrollment",
-    "Federation", "ImageCipher", "ImageEncoder", "ImagePipeline", "Messages", "Monitoring",
+    "Federation", "ImageCipher", "ImageEncoder", "ImagePipeline", "Keys", "Messages", "Monitoring",
     "PictureReading", "Processes", "RPC", "Similarity", logging]),
   .target(name: "Catalogue", dependencies: ["Base", "Dicom", "Enrollment", "ImageCipher",
-    "ImagePipeline", "Messages", "RPC", "SQLite", "Similarity"], swiftSettings: fast),
+    "ImagePipeline", "Keys", "Messages", "RPC", "SQLite", "Similarity"]),
   .target(name: "ImageUser", dependencies: ["Base", "Catalogue", "Dicom", "Enrollment",
-    "ImageCipher", "ImageEncoder", "ImagePipeline", "Imaging", "Messages", "Monitoring",
+    "ImageCipher", "ImageEncoder", "ImagePipeline", "Imaging", "Keys", "Messages", "Monitoring",
     "PictureReading", "RPC", "Similarity", logging], resources: ["ohif.js", "page.css", "page.html",
     "page.js", "viewport.js"].map { .embedInCode("Page/\($0)") }),
   .target(name: "Gateway", dependencies: ["Base", "DaemonSupport", "Dicom", "DicomNetwork",
     "Enrollment", "Messages", "Monitoring", "RPC", logging]),
   .testTarget(name: "GatewayTests", dependencies: ["Base", "DaemonSupport", "Dicom", "DicomNetwork",
-    "Gateway", "Messages", "RPC", "Simulator", "TestSupport"]),
+    "Gateway", "Messages", "RPC", "Simulator", "TestScheduling", "TestSupport"]),
   .testTarget(name: "ImageOwnerTests", dependencies: ["Base", "Campaigns", "DaemonSupport", "Dicom",
     "Enrollment", "Federation", "ImageCipher", "ImageOwner", "ImagePipeline", "ImageTestSupport",
-    "Imaging", "Messages", "Monitoring", "PictureReading", "RPC", "Similarity", "TestSupport"]),
-  .testTarget(name: "ImageUserTests", dependencies: ["Base", "Catalogue", "Dicom", "Enrollment",
-    "ImageCipher", "ImageEncoder", "ImagePipeline", "ImageTestSupport", "ImageUser", "Imaging",
-    "Messages", "Monitoring", "RPC", "Similarity", "TestSupport", "Transport"]),
+    "Imaging", "Keys", "Messages", "Monitoring", "PictureReading", "RPC", "Similarity",
+    "TestScheduling", "TestSupport"]),
+  .testTarget(name: "ImageUserTests", dependencies: ["Base", "Catalogue", "DaemonSupport", "Dicom",
+    "Enrollment", "ImageCipher", "ImageEncoder", "ImagePipeline", "ImageTestSupport", "ImageUser",
+    "Imaging", "Keys", "Messages", "Monitoring", "RPC", "Similarity", "TestScheduling",
+    "TestSupport", "Transport"]),
   .testTarget(name: "KeyControlTests", dependencies: ["Audit", "Base", "Campaigns", "DaemonSupport",
-    "Enrollment", "Federation", "KeyControl", "Messages", "Monitoring", "RPC", "Simulator",
-    "TestSupport", logging], resources: [.copy("Resources")]),
-  .testTarget(name: "MasterCloudTests", dependencies: ["Base", "Consensus", "Enrollment",
-    "MasterCloud", "Messages", "RPC", "RPCTesting", "Raft", "Replication", "SQLite", "SegmentStore",
-    "Shadows", "SlaveCloud", "TestSupport", logging]),
+    "Enrollment", "Federation", "KeyControl", "Keys", "Messages", "Monitoring", "RPC", "Simulator",
+    "TestScheduling", "TestSupport", logging], resources: [.copy("Resources")]),
+  .testTarget(name: "MasterCloudTests", dependencies: ["Base", "Consensus", "Enrollment", "Keys",
+    "MasterCloud", "Messages", "RPC", "RPCTesting", "Raft", "SQLite", "SegmentStore", "Shadows",
+    "SlaveCloud", "TestScheduling", "TestSupport", logging]),
   .testTarget(name: "SlaveCloudTests", dependencies: ["Base", "Enrollment", "Messages", "RPC",
-    "RPCTesting", "SegmentStore", "SlaveCloud", "TestSupport", logging]))
+    "RPCTesting", "SegmentStore", "SlaveCloud", "TestScheduling", "TestSupport", logging]))
 
 // The command line.
 package.targets += layer(
   "CLI",
-  .target(name: "Terminal", dependencies: ["Base", "Imaging", "Messages", "RPC", argumentParser],
+  .target(name: "Terminal", dependencies: ["Base", "Messages", "RPC", argumentParser],
     swiftSettings: cold),
-  .target(name: "ClusterClient", dependencies: ["Base", "DaemonSupport", "Dicom", "Enrollment",
-    "ImagePipeline", "Imaging", "Messages", "RPC", "Terminal", argumentParser, crypto, logging],
-    swiftSettings: cold),
+  .target(name: "ClusterClient", dependencies: ["Base", "CWire", "DaemonSupport", "Dicom",
+    "Enrollment", "ImagePipeline", "Imaging", "Messages", "RPC", "Secrets", "Terminal",
+    argumentParser, logging], swiftSettings: cold),
   .target(name: "DevCluster", dependencies: ["Base", "ClusterClient", "Enrollment", "ImageEncoder",
     "Messages", "Processes", "RPC", "Similarity", "Terminal", logging], swiftSettings: cold),
   .target(name: "ModelCommands", dependencies: ["Base", "Campaigns", "DeepHash", "HashTraining",
@@ -244,7 +250,7 @@ package.targets += layer(
     argumentParser, logging], swiftSettings: cold),
   .testTarget(name: "CommandLineToolTests", dependencies: ["Base", "Campaigns", "ClusterClient",
     "CommandLineTool", "DaemonSupport", "DeepHash", "DevCluster", "HashTraining", "Messages",
-    "ModelCommands", "RPC", "Terminal", "TestSupport", argumentParser, logging]))
+    "ModelCommands", "RPC", "Terminal", "TestScheduling", "TestSupport", argumentParser]))
 
 // Main files.
 package.targets += layer(
@@ -252,8 +258,8 @@ package.targets += layer(
   .executableTarget(name: "sfmedir", dependencies: ["CommandLineTool", "DaemonSupport"]),
   .executableTarget(name: "sfmedir-kce", dependencies: ["Base", "DaemonSupport", "Enrollment",
     "KeyControl", "Messages", "RPC", argumentParser]),
-  .executableTarget(name: "sfmedir-mcs", dependencies: ["Base", "DaemonSupport", "Enrollment",
-    "MasterCloud", "Messages", "RPC", "Raft", "Replication", "SQLite", "Shadows", argumentParser,
+  .executableTarget(name: "sfmedir-mcs", dependencies: ["Base", "Consensus", "DaemonSupport",
+    "Enrollment", "MasterCloud", "Messages", "RPC", "Raft", "SQLite", "Shadows", argumentParser,
     logging]),
   .executableTarget(name: "sfmedir-scs", dependencies: ["Base", "DaemonSupport", "Messages", "RPC",
     "SegmentStore", "SlaveCloud", logging, argumentParser]),
@@ -270,8 +276,9 @@ package.targets += layer(
   .executableTarget(name: "sfmedir-trainer", dependencies: ["Base", "CSandbox", "Campaigns",
     "HashTraining", "ModelCommands", argumentParser], swiftSettings: cold),
   .testTarget(name: "ClusterTests", dependencies: ["Base", "Dicom", "Enrollment", "ImageCipher",
-    "ImageEncoder", "ImagePipeline", "ImageTestSupport", "Imaging", "KeyControl", "Messages", "RPC",
-    "Similarity", "TestSupport", logging], exclude: ["hub.py"]))
+    "ImageEncoder", "ImagePipeline", "ImageTestSupport", "Imaging", "KeyControl", "Keys",
+    "Messages", "RPC", "Similarity", "TestScheduling", "TestSupport", logging],
+    exclude: ["hub.py"]))
 
 // Benchmarks, simulations and tools. No package contains them.
 package.targets += layer(
@@ -279,11 +286,11 @@ package.targets += layer(
   .target(name: "CAllocationCount", cSettings: optimized),
   .target(name: "Benchmarks", dependencies: ["Base", "CKernels", "Catalogue", "ClusterClient",
     "DeepHash", "DevCluster", "Enrollment", "Federation", "HashTraining", "ImageCipher",
-    "ImagePipeline", "Imaging", "Messages", "ModelCommands", "RPC", "SearchBench", "SegmentStore",
-    "Shadows", "Similarity", "Terminal", argumentParser, histogram]),
+    "ImagePipeline", "Imaging", "Keys", "Messages", "ModelCommands", "RPC", "SearchBench",
+    "SegmentStore", "Shadows", "Similarity", "Terminal", argumentParser, histogram]),
   .target(name: "ModelStudies", dependencies: ["Base", "DeepHash", "HashTraining", "Imaging",
     "ModelCommands", "Similarity", "Terminal", argumentParser], swiftSettings: cold),
-  .target(name: "Simulator", dependencies: ["Base", "Federation", "Raft", "Replication",
+  .target(name: "Simulator", dependencies: ["Base", "Consensus", "Federation", "Raft",
     "SegmentStore"], swiftSettings: fast),
   .executableTarget(name: "sfmedir-lab", dependencies: ["Base", "Benchmarks", "ModelStudies",
     "Simulator", argumentParser]),
@@ -291,21 +298,24 @@ package.targets += layer(
     "Messages", "RPC", argumentParser, logging], swiftSettings: onLoops),
   .executableTarget(name: "wiregen", dependencies: ["CWire"]),
   .testTarget(name: "LabTests", dependencies: ["Base", "Benchmarks", "DeepHash", "HashTraining",
-    "ModelCommands", "ModelStudies", "Terminal", "TestSupport", argumentParser]),
-  .testTarget(name: "RPCBenchTests", dependencies: ["RPC", "TestSupport", "sfmedir-rpc-bench"],
-    resources: [.copy("Resources/allocations.json")]),
-  .testTarget(name: "SimulatorTests", dependencies: ["Base", "Raft", "Simulator"]))
+    "ModelCommands", "ModelStudies", "Terminal", "TestScheduling", "TestSupport", argumentParser]),
+  .testTarget(name: "RPCBenchTests", dependencies: ["Base", "RPC", "TestScheduling", "TestSupport",
+    "sfmedir-rpc-bench"], resources: [.copy("Resources/allocations.json")]),
+  .testTarget(name: "SimulatorTests", dependencies: ["Base", "Raft", "Simulator",
+    "TestScheduling"]))
 
 // Test doubles, and the rules of this repository.
 package.targets += [
-  .testTarget(name: "TidyTests", path: "Tests/TidyTests", swiftSettings: fast),
+  .testTarget(name: "TidyTests", dependencies: ["TestScheduling"], path: "Tests/TidyTests",
+    swiftSettings: fast),
   .target(name: "TestSupport", dependencies: ["Base", "CWire", "Enrollment", "Messages", "RPC",
-    logging], path: "Tests/Support/TestSupport", swiftSettings: fast),
+    logging], path: "Tests/Support/TestSupport"),
+  .target(name: "TestScheduling", dependencies: ["Base"], path: "Tests/Support/TestScheduling"),
   .target(name: "RPCTesting", dependencies: ["Base", "RPC", logging],
     path: "Tests/Support/RPCTesting", swiftSettings: onLoops),
   .target(name: "ImageTestSupport", dependencies: ["Base", "DeepHash", "Dicom", "Enrollment",
-    "ImageEncoder", "ImagePipeline", "Imaging", "MasterCloud", "Messages", "PictureReading", "RPC",
-    "RPCTesting", "SegmentStore", "Similarity", "SlaveCloud", "TestSupport", logging],
+    "ImageEncoder", "ImagePipeline", "Imaging", "Keys", "MasterCloud", "Messages", "PictureReading",
+    "RPC", "RPCTesting", "SegmentStore", "Similarity", "SlaveCloud", "TestSupport", logging],
     path: "Tests/Support/ImageTestSupport"),
 ]
 
@@ -329,7 +339,7 @@ let parts = [
   ],
   "pictures": ["DicomTests", "ImagingTests"],
   "raft": ["RaftTests"],
-  "simulator": ["RaftTests", "ReplicationTests", "SegmentStoreTests", "SimulatorTests"],
+  "simulator": ["ConsensusTests", "RaftTests", "SegmentStoreTests", "SimulatorTests"],
 ]
 if let part = Context.environment["SFMEDIR_PART"], var pending = parts[part] {
   var needed: Set<String> = []
@@ -341,10 +351,10 @@ if let part = Context.environment["SFMEDIR_PART"], var pending = parts[part] {
   package.targets.removeAll { !needed.contains($0.name) }
 }
 
-// FUZZ=1 adds the program for `make fuzz`. libFuzzer brings its main function. The program uses
-// files of RPCTests, so the test targets must go.
+// FUZZ=1 adds the program for `make check WHAT=fuzz`. libFuzzer brings its main function. The
+// program uses files of RPCTests, so the test targets must go.
 if Context.environment["FUZZ"] != nil {
-  package.targets.removeAll { $0.isTest || ["RPCTesting", "TestSupport"].contains($0.name) }
+  package.targets.removeAll { $0.isTest || $0.path?.hasPrefix("Tests/") == true }
   package.products.append(.executable(name: "RPCFuzz", targets: ["RPCFuzz"]))
   package.targets.append(
     .executableTarget(

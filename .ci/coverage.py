@@ -2,7 +2,7 @@
 """Compares the line coverage of each module with .ci/coverage.txt.
 
 Usage: .ci/coverage.py BUILD_FOLDER [--update]
-'make coverage' builds and runs the tests first. --update writes the measured values.
+'make check WHAT=coverage' builds and runs the tests first. --update writes the measured values.
 """
 
 import collections
@@ -32,7 +32,7 @@ def measure(build):
     """Returns the percentage of covered lines for each module."""
     raw = sorted(map(str, (build / "profiles").glob("*.profraw")))
     if not raw:
-        sys.exit(f"coverage: no profiles in {build}/profiles; run 'make coverage'")
+        sys.exit(f"coverage: no profiles in {build}/profiles; run 'make check WHAT=coverage'")
     merged = build / "all.profdata"
     subprocess.run([tool("llvm-profdata"), "merge", "-sparse", *raw, "-o", merged], check=True)
     tests = next((build / "debug").glob("*PackageTests.xctest"))

@@ -92,7 +92,7 @@ collect_images() {
     printf 'images of %s\n' "$images"
   else
     images=$work/images
-    "$sfmedir" phantom --out "$images" --count "$phantoms" --seed 7
+    "$sfmedir" dev phantom --out "$images" --count "$phantoms" --seed 7
   fi
 }
 
@@ -133,7 +133,7 @@ store_and_kill() {
   master=$(leader)
   [ -n "$master" ] || fail 'no master leads'
   total=$(find -L "$images" -type f ! -path '*/.*' | wc -l)
-  "$sfmedir" upload "$images" --recursive --json >"$log" 2>upload.errors &
+  "$sfmedir" upload "$images" --json >"$log" 2>upload.errors &
   local upload=$!
   await_stored 25
   "$sfmedir" dev kill --dir "$work/cluster" "$victim"
@@ -155,7 +155,7 @@ store_and_kill() {
   printf '%s images stored; %s was killed %s, the leader %s %s\n' \
     "$stored_count" "$victim" "$victim_moment" "$master" "$master_moment"
   # A second upload must find all acknowledged images and send none. It waits for the embeddings.
-  again=$("$sfmedir" upload "$images" --recursive --wait --json 2>/dev/null |
+  again=$("$sfmedir" upload "$images" --wait --json 2>/dev/null |
     grep '"type":"summary"' || true)
   [ "$(number stored <<<"$again")" = 0 ] || fail "images were stored twice: $again"
   [ "$(number already_stored <<<"$again")" = "$stored_count" ] || fail "images are missing: $again"
@@ -229,7 +229,7 @@ remove_one() {
   printf 'it can no longer be fetched or listed\n'
   # The audit and the erasure need all nodes.
   "$sfmedir" dev restart --dir "$work/cluster" "$victim" >/dev/null
-  "$sfmedir" audit --image "$id"
+  "$sfmedir" admin audit --image "$id"
   step 'Erasing it from all disks'
   "$sfmedir" rm --erase --receipt receipt.txt "$id" >/dev/null
   [ -s receipt.txt ] || fail 'the receipt is missing'

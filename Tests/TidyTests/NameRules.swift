@@ -3,8 +3,7 @@ enum NameRules {
   /// The standard library and packages call these through their protocols.
   private static let exempt: Set = [
     "customMirror", "debugDescription", "decrement", "defaultCompletionKind", "destroyCounter",
-    "destroyMeter", "destroyRecorder", "destroyTimer", "makeCounter", "makeMeter", "makeRecorder",
-    "makeTimer", "unownedExecutor",
+    "unownedExecutor",
   ]
 
   private struct Declaration {

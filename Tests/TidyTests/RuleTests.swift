@@ -1,7 +1,8 @@
+import TestScheduling
 import Testing
 
 /// The rules themselves, on small files that break them.
-@Suite struct RuleTests {
+@Suite(.computes) struct RuleTests {
   private func file(_ path: String, _ text: String) throws -> SourceFile {
     SourceFile(path, text, try #require(Language(path: path)))
   }
@@ -10,6 +11,22 @@ import Testing
     let fits = "// " + String(repeating: "ä", count: 97)
     let problems = LayoutRules.longLines(in: try file("a.swift", "\(fits)\n\(fits)b\n"))
     #expect(problems.map(\.line) == [2])
+  }
+
+  @Test func onlyWorkersLoopUntilTheyAreCancelled() throws {
+    let text = """
+      while !Task.isCancelled {}
+      while cursor < end, !Task.isCancelled {}
+      while (try? await clock.sleep(for: pause)) != nil {}
+      """
+    let product = ConcurrencyRules.endlessLoops(in: try file("Sources/Roles/a.swift", text))
+    #expect(product.map(\.line) == [1, 3])
+    #expect(ConcurrencyRules.endlessLoops(in: try file("Sources/Lab/a.swift", text)).isEmpty)
+  }
+
+  @Test func aSuiteSaysWhetherItCallsOrComputes() throws {
+    let text = "@Suite(\n.calls) struct A {}\n@Suite(.serialized) struct B {}\n"
+    #expect(ConcurrencyRules.unscheduledSuites(in: try file("Tests/a.swift", text)).count == 1)
   }
 
   @Test func aFileHasAtMost500Lines() throws {
@@ -67,7 +84,7 @@ import Testing
       ])
   }
 
-  @Test func aLayerImportsOnlyFromAboveAndRolesNeverEachOther() throws {
+  @Test func aLayerImportsOnlyFromLowerLayersAndRolesNeverEachOther() throws {
     let manifest = Manifest(
       try file(
         "Package.swift",

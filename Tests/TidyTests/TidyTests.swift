@@ -1,8 +1,9 @@
 import Foundation
+import TestScheduling
 import Testing
 
 /// Rules that every file of the repository keeps. CONTRIBUTING.md has the reasons.
-@Suite struct TidyTests {
+@Suite(.computes) struct TidyTests {
   private let code = Repository.sources.filter { $0.language.isCode && !$0.isGenerated }
 
   private func expectNone(_ problems: [Problem]) {
@@ -23,7 +24,7 @@ import Testing
     expectNone(code.flatMap(LayoutRules.longFile))
   }
 
-  @Test func targetsDeclareWhatTheyImportFromLayersAbove() throws {
+  @Test func targetsDeclareWhatTheyImportFromLowerLayers() throws {
     let file = try #require(Repository.sources.first { $0.path == "Package.swift" })
     let manifest = Manifest(file)
     #expect(manifest.targets.count > 50, "the test does not understand Package.swift any more")
@@ -49,6 +50,14 @@ import Testing
       Repository.sources.flatMap {
         PathRules.machinePaths(in: $0, root: Repository.root.path)
       })
+  }
+
+  @Test func backgroundWorkIsAWorker() {
+    expectNone(code.flatMap(ConcurrencyRules.endlessLoops))
+  }
+
+  @Test func everySuiteIsScheduled() {
+    expectNone(code.flatMap(ConcurrencyRules.unscheduledSuites))
   }
 
   @Test func everyNameIsUsed() {

@@ -15,6 +15,8 @@ CALL_SECONDS = 4
 # An upload retries after temporary errors. A call that takes longer than this hangs.
 PATIENCE_SECONDS = 25
 OWN, SHARED = 2, 4
+# No client writes these again, so no later call can hide their loss.
+UNTOUCHED = 1
 
 
 class Image:
@@ -39,11 +41,12 @@ class Workload:
     def start(self, count):
         self.cluster.programs.run(
             "sfmedir",
+            "dev",
             "phantom",
             "--out",
             self.folder / "images",
             "--count",
-            count * OWN + SHARED,
+            count * OWN + SHARED + UNTOUCHED,
             "--seed",
             self.seed + 1,
             "--side",
@@ -155,7 +158,7 @@ class Caller:
     def upload_all(self):
         """Uploads all images before the first fault, so that their ids are known."""
         images = {str(image.path): image for image in self.workload.images}
-        call = self._call("upload", self.workload.folder / "images", "--recursive")
+        call = self._call("upload", self.workload.folder / "images")
         for line in call[1]:
             if line.get("status") == "stored":
                 images[line["path"]].id = line["image_id"]

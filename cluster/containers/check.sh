@@ -78,7 +78,7 @@ remove_containers() {
 check_compose() {
   install -d -o 10001 pictures
   podman run --rm --network none --volume "$PWD/pictures:/pictures" "$SFMEDIR_IMAGE" \
-    sfmedir phantom --out /pictures --count 1
+    sfmedir dev phantom --out /pictures --count 1
   follow '## On one host'
   podman-compose --profile tools run --rm -T --volume "$PWD/pictures:/pictures:ro" operator \
     bash -euc 'cd; sfmedir query /pictures/* -k 1 --out found; cmp found/* /pictures/*'
@@ -88,7 +88,7 @@ check_compose() {
 check_pods() {
   podman network create pods
   follow '## Kubernetes'
-  kubectl exec operator-1 -- bash -euc 'cd; sfmedir phantom --out pictures --count 1
+  kubectl exec operator-1 -- bash -euc 'cd; sfmedir dev phantom --out pictures --count 1
     sfmedir upload pictures; sfmedir query pictures/* -k 1 --out found; cmp found/* pictures/*'
   say "the pods of kubernetes.yaml store and find a picture"
 }

@@ -25,7 +25,7 @@ class Officers:
     def decide(self, command):
         """Runs a command that one officer alone must not be able to finish."""
         alone = self.run("eva", command, check=False)
-        signing = re.search(r"sfmedir decision sign \w+", alone.stderr)
+        signing = re.search(r"sfmedir admin decision sign \w+", alone.stderr)
         if alone.returncode != 75 or not signing:
             raise MachineFailed(f"'{command}' asked for no second signature: {alone.stderr}")
         self.run("omar", signing[0])
@@ -56,7 +56,7 @@ class Officers:
         for number, name in enumerate(("eva", "omar", "ida"), 1):
             machine.run(f"install -D -t /media/{name} /run/shares/share-{number}")
         self._unseal()
-        self._admin.run("sfmedir backup --out today.backup --to safe.key.pub")
+        self._admin.run("sfmedir admin backup --out today.backup --to safe.key.pub")
         machine.put(self._admin.home / "today.backup", self._admin.home / "safe.key")
         machine.run("systemctl stop sfmedir-kce; rm -r /var/lib/sfmedir/kce/*")
         machine.run(script(RUNBOOK, "## Restore on a new machine"))

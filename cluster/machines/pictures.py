@@ -25,7 +25,7 @@ class Pictures:
         self._seed += 1
         folder = f"pictures/{self._seed}"
         done = self._admin.run(
-            f"sfmedir phantom --out {folder} --count {count} --seed {self._seed} >/dev/null\n"
+            f"sfmedir dev phantom --out {folder} --count {count} --seed {self._seed} >/dev/null\n"
             f"{CLINICIAN} upload {folder} --json"
         )
         lines = [json.loads(line) for line in done.stdout.splitlines()]

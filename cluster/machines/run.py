@@ -148,7 +148,9 @@ class Test:
         say(f"the exposure of each unit is at most {max(exposure.values())}")
 
     def _add_gateway(self):
-        self._officers.decide("sfmedir member add gateway-1 --role gateway --out sfmedir-pacs.join")
+        self._officers.decide(
+            "sfmedir admin member add gateway-1 --role gateway --out sfmedir-pacs.join"
+        )
         machine = self._machines["mo-1"]
         machine.put(self._admin.home / "sfmedir-pacs.join")
         machine.run(
@@ -164,10 +166,10 @@ class Test:
     def _replace_slave(self):
         self._machines.remove(self._machines["scs-4"])
         self._admin.run(script(GUIDE, "### Prepare a machine", "### Replace a slave"))
-        self._officers.decide("sfmedir member revoke scs-4")
+        self._officers.decide("sfmedir admin member revoke scs-4")
 
     def _replace_master(self):
-        self._admin.run("until sfmedir node transfer mcs-2; do sleep 1; done", seconds=60)
+        self._admin.run("until sfmedir admin node transfer mcs-2; do sleep 1; done", seconds=60)
         machine = self._machines["mcs-2"]
         if self._is_small:
             # The machine also has a slave. Without its file the master does not start again.

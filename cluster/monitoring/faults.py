@@ -42,7 +42,7 @@ def damage_segments(folder):
 
 def known_index(cluster, slave):
     status = json.loads(cluster.call("rpc", "call", "SlaveStatus", "--node", slave))
-    return int(status.get("mark", {}).get("appliedIndex", 0))
+    return int(status.get("mark", {}).get("applied_index", 0))
 
 
 @fault("cut the link between the masters", "SfmedirMasterCutOff mcs-2")

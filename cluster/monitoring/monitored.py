@@ -91,7 +91,7 @@ class MonitoredCluster(Cluster):
         seed = next(self._seeds)
         folder = self.folder / f"images-{seed}"
         words = ["--out", folder, "--count", count, "--seed", 1000 * seed, "--side", 64]
-        self.programs.run("sfmedir", "phantom", *words)
+        self.programs.run("sfmedir", "dev", "phantom", *words)
         self.call("upload", folder, *options)
 
     def kill(self, *nodes):

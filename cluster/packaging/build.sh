@@ -35,6 +35,11 @@ programs=$out/work/programs
 "$packaging/link.py" "$build/$kind.yaml" "$commit" "$programs" sfmedir sfmedir-trainer \
   sfmedir-reader "${daemons[@]/#/sfmedir-}"
 
+if [ "$kind" = release ] && grep -q SFMEDIR_TRANSPORT_FAULTS "$programs/sfmedir-scs"; then
+  echo "build.sh: these programs can inject faults; run 'make build' without FAULTS" >&2
+  exit 1
+fi
+
 write_changelog() {
   local version
   version=$("$programs/sfmedir" --version | grep -o '[0-9][^ ]*' | head -n 1)
@@ -69,7 +74,7 @@ install_program() {
   "$programs/$name" --generate-completion-script fish \
     >"$root/usr/share/fish/vendor_completions.d/$name.fish"
   # The licences of these packages require their notices.
-  for package in swift-crypto swift-log swift-metrics; do
+  for package in swift-crypto swift-log; do
     install -D -m 644 "$build/checkouts/$package/NOTICE.txt" \
       "$root/usr/share/doc/$name/NOTICE.$package"
   done
@@ -121,10 +126,10 @@ install_files() {
 
 install_encoder() {
   local file=${XDG_CACHE_HOME:-$HOME/.cache}/sfmedir/encoder.safetensors
-  if [ -e "$file" ] || "$programs/sfmedir" model fetch; then
+  if [ -e "$file" ] || "$programs/sfmedir" admin model fetch; then
     install -m 644 "$file" "$1"
   else
-    echo "WARNING: sfmedir-model has no encoder; see 'sfmedir model fetch --help'" >&2
+    echo "WARNING: sfmedir-model has no encoder; see 'sfmedir admin model fetch --help'" >&2
   fi
 }
 

@@ -81,7 +81,8 @@ struct BenchAuditCommand: ToolCommand {
     try cluster.stop(cluster.plan.nodes)
     for path in cluster.plan.nodes.map({ cluster.folder.configuration($0.name) }) {
       try Files.write(
-        Array("\(setting)\n".utf8) + Files.contents(of: path, limitBytes: 1 << 20), to: path)
+        Array("\(setting)\n".utf8) + RegularFile.contents(of: path, maximumBytes: 1 << 20), to: path
+      )
     }
     try await cluster.start(cluster.plan.nodes, waitSeconds: 60) { _ in }
     let connection = try await cluster.connect()

@@ -14,7 +14,7 @@ struct BenchFailoverCommand: ToolCommand {
       leader (SIGKILL) and restarts it, then transfers the leadership equally often, and finally \
       keeps all cores busy with other work, which must not cause an election.
 
-      'make bench-failover' measures etcd in the same run.
+      'make bench WHAT=failover' measures etcd in the same run.
 
       EXAMPLE
         sfmedir-lab bench failover --json

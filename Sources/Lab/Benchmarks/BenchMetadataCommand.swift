@@ -17,7 +17,7 @@ struct BenchMetadataCommand: ToolCommand {
       which there are none, and returns the current state. Each caller waits for a reply before \
       its next call; all share one connection.
 
-      'make bench-metadata' measures etcd in the same run.
+      'make bench WHAT=metadata' measures etcd in the same run.
 
       EXAMPLE
         sfmedir-lab bench metadata --json

@@ -12,8 +12,8 @@ struct BenchModelCommand: ToolCommand {
       "Measure inference and training of the network that makes hash codes.",
     discussion: """
       Uses random parameters and pictures. A training step consists of forward pass, losses, \
-      backward pass and AdamW. 'make bench-model' measures PyTorch and ONNX Runtime in the same \
-      run.
+      backward pass and AdamW. 'make bench WHAT=model' measures PyTorch and ONNX Runtime in the \
+      same run.
 
       EXAMPLE
         sfmedir-lab bench model --net atto40 --size 128 --threads 1 --json

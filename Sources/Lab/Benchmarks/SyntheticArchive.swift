@@ -3,6 +3,7 @@ import Enrollment
 import Glibc
 import ImageCipher
 import ImagePipeline
+import Keys
 import Messages
 import Similarity
 

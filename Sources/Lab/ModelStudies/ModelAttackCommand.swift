@@ -222,7 +222,7 @@ struct ModelAttackCommand: ToolCommand {
   ) throws -> [UInt8] {
     func cards(_ found: Found) -> [Montage.Result] {
       found.results.enumerated().map { rank, result in
-        let bytes = try? Files.contents(of: "\(data)/\(result.path)", limitBytes: 256 << 20)
+        let bytes = try? RegularFile.contents(of: "\(data)/\(result.path)", maximumBytes: 256 << 20)
         return Montage.Result(
           image: bytes.flatMap { PictureFiles.picture(of: $0) }, rank: rank + 1,
           note: "distance \(result.distance)", lines: [result.name])

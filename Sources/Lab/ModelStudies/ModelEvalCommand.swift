@@ -20,8 +20,8 @@ struct ModelEvalCommand: ToolCommand {
       figure is shown with a baseline that compares pixels and learns nothing.
 
       EXAMPLE
-        sfmedir-lab model eval Models/tmri-random-*.safetensors --data tmri/ --bits 16 --markdown \
-      results.md
+        sfmedir-lab model eval cluster/lab/models/tmri-random-*.safetensors --data tmri/ \
+      --bits 16 --markdown results.md
         sfmedir-lab model eval run/clean-16.safetensors --data tmri/ --json
 
       JSON: a line {"type":"evaluation"} for each model and code length with model, dataset, \

@@ -1,14 +1,16 @@
+import Base
 import Imaging
+import Terminal
 
 /// Pictures in files.
-package enum PictureFiles {
+enum PictureFiles {
   /// Larger originals are not drawn, because a whole original must fit into memory.
   private static let maximumFileBytes: UInt64 = 256 << 20
   private static let queryAdvice = "the query must be a \(ImageFormat.list) file"
 
   /// The middle frame, which represents the file.
-  package static func frame(ofFile path: String) throws -> Frame {
-    let bytes = try Files.contents(of: path, limitBytes: Int(maximumFileBytes))
+  static func frame(ofFile path: String) throws -> Frame {
+    let bytes = try RegularFile.contents(of: path, maximumBytes: Int(maximumFileBytes))
     do {
       return try middleFrame(of: bytes)
     } catch {
@@ -17,7 +19,7 @@ package enum PictureFiles {
     }
   }
 
-  package static func picture(of bytes: [UInt8]) -> ShownImage? {
+  static func picture(of bytes: [UInt8]) -> ShownImage? {
     try? middleFrame(of: bytes).shown
   }
 

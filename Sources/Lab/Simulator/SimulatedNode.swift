@@ -1,6 +1,6 @@
 import Base
+import Consensus
 import Raft
-import Replication
 import SegmentStore
 
 /// A node of a simulated cluster: the real ``Replica`` and `Journal` on a simulated disk, with a

@@ -1,5 +1,4 @@
 import Raft
-import Replication
 
 struct ClientRequest {
   var client: Int

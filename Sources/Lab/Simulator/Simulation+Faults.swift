@@ -1,5 +1,4 @@
 import Raft
-import Replication
 
 enum SimulatedFault: String, CaseIterable {
   case cutOneWay, cutBothWays, isolate, crash, crashInWrite, losePowerEverywhere, loseTwo, pause

@@ -1,5 +1,5 @@
+import Consensus
 import Raft
-import Replication
 import SegmentStore
 
 /// Work of a node's state machine, as ``Replica`` schedules it.

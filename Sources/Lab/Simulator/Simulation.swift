@@ -1,6 +1,6 @@
 import Base
+import Consensus
 import Raft
-import Replication
 import SegmentStore
 
 /// Simulates two data nodes, a witness and their clients from a seed.
@@ -57,7 +57,9 @@ public struct Simulation {
     random = SplitMix64(seed: seed)
     profile = SimulationProfile(seed: seed, &random)
     raftConfiguration = profile.configuration
-    raftConfiguration.mutant = configuration.mutant?.raftMutant
+    #if FAULT_INJECTION
+      raftConfiguration.mutant = configuration.mutant?.raftMutant
+    #endif
     network = SimulatedLinks(profile)
   }
 

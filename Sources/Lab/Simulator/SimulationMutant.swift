@@ -1,5 +1,5 @@
+import Consensus
 import Raft
-import Replication
 
 /// Bugs that the simulator injects to test its checks.
 public enum SimulationMutant: String, CaseIterable, Sendable {

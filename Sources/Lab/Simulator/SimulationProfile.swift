@@ -1,6 +1,5 @@
 import Base
 import Raft
-import Replication
 
 /// The kinds and rates of faults in a run, derived from its seed. Some states need one kind of
 /// fault without the others, so each seed has only some of them.

@@ -1,10 +1,11 @@
 import ArgumentParser
+import TestScheduling
 import Testing
 
 @testable import Benchmarks
 @testable import ModelStudies
 
-@Suite struct LabArgumentTests {
+@Suite(.computes) struct LabArgumentTests {
   private let groups: [String: any ParsableCommand.Type] = [
     "bench": BenchCommand.self, "model": ModelStudiesCommand.self,
   ]

@@ -1,8 +1,9 @@
+import TestScheduling
 import Testing
 
 @testable import Benchmarks
 
-@Suite struct EndToEndFiguresTests {
+@Suite(.computes) struct EndToEndFiguresTests {
   @Test func resultsHaveStableKeys() {
     var figures = EndToEndFigures()
     figures.images = 10

@@ -3,6 +3,7 @@ import DeepHash
 import Foundation
 import FoundationXML
 import HashTraining
+import TestScheduling
 import TestSupport
 import Testing
 
@@ -11,7 +12,7 @@ import Testing
 @testable import Terminal
 
 /// The tables of `model eval`, with untrained networks.
-@Suite struct EvaluationTablesTests {
+@Suite(.computes) struct EvaluationTablesTests {
   private static func pictures(_ split: SplitProtocol) throws -> PictureFolder {
     let folder = try TemporaryDirectory("tables")
     let sides = (0..<30).map { $0 < 20 ? "train" : "test" }

@@ -2,11 +2,12 @@ import Base
 import DeepHash
 import HashTraining
 import Terminal
+import TestScheduling
 import Testing
 
 @testable import Benchmarks
 
-@Suite struct LearningTheoremTests {
+@Suite(.computes) struct LearningTheoremTests {
   @Test func theSecureSumRevealsTheMeanButAnUploadDoesNotResembleItsUpdate() throws {
     var random = SplitMix64(seed: 1)
     let updates = (0..<3).map { _ in (0..<2000).map { _ in Float(random.normal()) } }

@@ -1,10 +1,11 @@
 import Base
 import Terminal
+import TestScheduling
 import Testing
 
 @testable import Benchmarks
 
-@Suite struct ShadowTheoremTests {
+@Suite(.computes) struct ShadowTheoremTests {
   private static let chance = Frequency(hits: 500, trials: 1000)
 
   @Test func thePlainRemainderLeaksAndTheMaskedOneDoesNot() throws {

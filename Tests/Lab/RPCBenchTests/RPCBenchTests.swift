@@ -1,10 +1,12 @@
+import Base
 import Foundation
 import RPC
+import TestScheduling
 import TestSupport
 import Testing
 
 /// The RPC benchmark program, with results that do not depend on timing.
-@Suite(.timeLimit(.minutes(5))) struct RPCBenchTests {
+@Suite(.calls) struct RPCBenchTests {
   /// Creates a folder with the certificates that the program needs: ca.pem, server.pem, server.key,
   /// client.pem, client.key.
   private func certificates() throws -> TemporaryDirectory {
@@ -39,8 +41,9 @@ import Testing
   /// why.
   @Test func unaryCallsStayBelowTheAllocationLimits() async throws {
     let file = try #require(Bundle.module.url(forResource: "allocations", withExtension: "json"))
-    let thresholds = try #require(
-      try JSONSerialization.jsonObject(with: Data(contentsOf: file)) as? [String: Double])
+    let builds = try JSONDecoder().decode(
+      [String: [String: Double]].self, from: Data(contentsOf: file))
+    let thresholds = try #require(builds[Build.kind])
     #expect(thresholds.count == 2)
     let folder = try certificates()
     let measured = try await run(["allocations", "--calls", "3000"], folder)
@@ -52,7 +55,7 @@ import Testing
     }
   }
 
-  /// A few seconds of `make soak`, which runs for five minutes.
+  /// A few seconds of `make check WHAT=soak`, which runs for five minutes.
   @Test func shortSoaksLeaveNothingBehind() async throws {
     let folder = try certificates()
     let seed = UInt64.random(in: 1...UInt64.max)

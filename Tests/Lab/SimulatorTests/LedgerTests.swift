@@ -1,11 +1,12 @@
 import Base
 import Raft
+import TestScheduling
 import Testing
 
 @testable import Simulator
 
 /// Tests checks that no injected bug triggers.
-@Suite struct LedgerTests {
+@Suite(.computes) struct LedgerTests {
   @Test(arguments: [(9, 0), (0, 9)] as [(Term, Index)])
   func aNodeThatGoesBackIsFound(_ checked: (Term, Index)) throws {
     let simulation = Simulation(seed: 1)

@@ -1,8 +1,9 @@
+import TestScheduling
 import Testing
 
 @testable import Simulator
 
-@Suite struct LinearizabilityTests {
+@Suite(.computes) struct LinearizabilityTests {
   private typealias Call = Operation<RegisterInput, RegisterOutput>
 
   private func call(

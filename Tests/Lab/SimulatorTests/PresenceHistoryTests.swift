@@ -1,8 +1,9 @@
+import TestScheduling
 import Testing
 
 @testable import Simulator
 
-@Suite struct PresenceHistoryTests {
+@Suite(.computes) struct PresenceHistoryTests {
   private typealias Line = PresenceHistory.Line
 
   private func line(

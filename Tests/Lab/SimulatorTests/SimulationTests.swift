@@ -1,9 +1,10 @@
 import Foundation
 import Simulator
+import TestScheduling
 import Testing
 
 /// Serialized because each test uses all processors.
-@Suite(.serialized) struct SimulationTests {
+@Suite(.computes, .serialized) struct SimulationTests {
   @Test func nothingIsFound() async {
     let campaign = await Campaign.run(seeds: 1...200, configuration: .init())
     for violation in campaign.violations {

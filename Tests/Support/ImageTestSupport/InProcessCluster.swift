@@ -1,5 +1,6 @@
 import Base
 import Enrollment
+import Keys
 import MasterCloud
 import RPC
 import RPCTesting
@@ -30,7 +31,7 @@ final class InProcessCluster: Sendable {
       let directory = try TemporaryDirectory(node)
       let service = try SlaveService(
         node: node, directory: directory.path("segments"),
-        configuration: SegmentStoreConfiguration(), logger: logger)
+        configuration: SegmentStoreConfiguration(), workers: Workers(logger: logger))
       var router = Router()
       service.register(on: &router)
       let address = Address(host: node, port: 1)
@@ -49,7 +50,7 @@ final class InProcessCluster: Sendable {
       keys: keys,
       dialer: network.dialer(
         as: TestNetwork.identity(.master, "mcs-1"), group: group, logger: logger),
-      logger: logger)
+      workers: Workers(logger: logger))
     self.slaves = slaves
     self.directories = directories
     await master.start()

@@ -4,6 +4,7 @@ import Enrollment
 import Foundation
 import ImagePipeline
 import Imaging
+import Keys
 import Messages
 import Similarity
 import TestSupport

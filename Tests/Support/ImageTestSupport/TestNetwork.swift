@@ -1,5 +1,6 @@
 import Base
 import Enrollment
+import Keys
 import Logging
 import Messages
 import RPC

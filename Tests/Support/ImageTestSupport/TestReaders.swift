@@ -1,5 +1,6 @@
 import Enrollment
 import ImagePipeline
+import Keys
 import Logging
 import Messages
 import PictureReading

@@ -59,12 +59,18 @@ private enum ExtremeFields {
 
   /// The content of the last inner message with this number; empty if there is none.
   private static func content(of number: UInt32, in bytes: [UInt8]) -> [UInt8] {
-    var reader = WireFieldReader(bytes)
-    var content: [UInt8] = []
-    while let field = try? reader.next() {
-      if field.number == number, case .bytes(let range) = field.value {
-        content = Array(bytes[range])
-      }
+    var (rest, content) = (bytes[...], [UInt8]())
+    func next() -> UInt64 {
+      let length = rest.prefix { $0 >= 0x80 }.count + 1
+      defer { rest = rest.dropFirst(length) }
+      return rest.prefix(length).reversed().reduce(0) { $0 << 7 | UInt64($1 & 0x7F) }
+    }
+    while !rest.isEmpty {
+      let tag = next()
+      if tag & 7 == 0 { _ = next() }
+      let length = tag & 7 == 2 ? Int(next()) : tag & 7 == 1 ? 8 : tag & 7 == 5 ? 4 : 0
+      if tag == UInt64(number) << 3 | 2 { content = Array(rest.prefix(length)) }
+      rest = rest.dropFirst(length)
     }
     return content
   }

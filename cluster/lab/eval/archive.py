@@ -32,7 +32,7 @@ def sfmedir(*words):
 
 def store(folder):
     """Returns the path of each image id."""
-    lines = sfmedir("upload", "--recursive", "--wait", folder)
+    lines = sfmedir("upload", "--wait", folder)
     paths = {line["image_id"]: pathlib.Path(line["path"]) for line in lines if "image_id" in line}
     identical = 0
     for image, path in paths.items():

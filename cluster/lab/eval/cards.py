@@ -1,4 +1,4 @@
-"""Writes the model cards in Models/ from the results of `make eval`: cards.py EVAL MODELS RUNS.
+"""Writes the model cards of cluster/lab/models from an evaluation: cards.py EVAL MODELS RUNS.
 
 EVAL has a file of JSON lines for each data set, MODELS the models, and RUNS the output of
 `cluster/lab/train/models.sh`. Each data set and split gets a card.
@@ -88,7 +88,7 @@ def check_model(path, set_name, split, stage, rows):
         raise SystemExit(f"{path} has the data set, split and stage {found}")
     digest = hashlib.sha256(path.read_bytes()).hexdigest()
     if not rows or any(row["model_sha256"] != digest for row in rows):
-        raise SystemExit(f"{path} is not the file that was evaluated; run 'make eval' again")
+        raise SystemExit(f"{path} has changed since 'make bench WHAT=eval'; run that again")
     lengths = json.loads(about.get("heads", "null")) or [json.loads(about["config"])["bits"]]
     if sorted(row["bits"] for row in rows) != sorted(lengths):
         raise SystemExit(f"{path}: not all code lengths {lengths} were evaluated")
@@ -155,13 +155,13 @@ def trainings(name, models, runs):
     for part, (path, run) in parts.items():
         command = metadata(path)["training"]
         text = f"{part}: {start(command, runs)}, one seed, {hours(run):.1f} hours on one core."
-        yield from (paragraph(text), "", "```", f"sfmedir model train {command}", "```", "")
+        yield from (paragraph(text), "", "```", f"sfmedir admin model train {command}", "```", "")
         initial = initial_model(command)
         if initial is not None and initial.name not in shown and (runs / initial.name).exists():
             shown.add(initial.name)
             first = metadata(runs / initial.name)["training"]
             yield from (f"`{initial.name}`: {start(first, runs)}.", "")
-            yield from ("```", f"sfmedir model train {first}", "```", "")
+            yield from ("```", f"sfmedir admin model train {first}", "```", "")
 
 
 def properties(name, rows, models):
@@ -199,7 +199,7 @@ def figures(rows):
         "training pictures. mAP@100 is divided by the number of hits; the values in brackets are "
         "mAP@100 as in information retrieval. Attacks know the network and change each query by "
         "at most 8/255 in 100 steps, towards the code of another class or away from its own "
-        "code. Measured by `make eval`."
+        "code. Measured by `make bench WHAT=eval`."
     )
     yield ""
     yield (
@@ -291,7 +291,7 @@ def main():
         raise SystemExit("usage: cards.py EVAL MODELS RUNS")
     results, models, runs = (pathlib.Path(argument) for argument in sys.argv[1:])
     if not any((results / f"{set_name}.json").exists() for set_name in SETS):
-        raise SystemExit(f"{results} has no results; run 'make eval'")
+        raise SystemExit(f"{results} has no results; run 'make bench WHAT=eval'")
     for set_name in SETS:
         path = results / f"{set_name}.json"
         if not path.exists():

@@ -3,7 +3,7 @@
 
   encoder_speed.py ENCODER
 
-ENCODER is a file of `sfmedir model fetch`. Needs `pip install onnx onnxruntime safetensors`.
+ENCODER is a file of `sfmedir admin model fetch`. Needs `pip install onnx onnxruntime safetensors`.
 SFMEDIR_BIN names the folder of the programs.
 """
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures heads with real daemons, on a folder with the manifest of `sfmedir bench search`.
+"""Measures heads with real daemons, on a folder with the manifest of `sfmedir admin bench search`.
 
   heads.py labels DIR   one site stores all pictures, and imports the classes of the train part
   heads.py sites DIR    four sites share the train part, and fit a head in a campaign (needs numpy)

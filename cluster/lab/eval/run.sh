@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Evaluates the models in Models/ on the pictures in DATA, for docs/results.md: run.sh DATA [OUT].
+# Evaluates the models in cluster/lab/models on the pictures in DATA, for docs/results.md:
+# run.sh DATA [OUT].
 # DATA has folders tmri, amri and kct with manifest.csv, or tmri.tar, amri.tar and kct.tar. A
 # missing set is skipped with a message. Tables, curves and figures replace those in OUT (default:
 # eval). Takes about 70 minutes on two cores, because every test picture is attacked twice for each
@@ -15,20 +16,20 @@ data=${1:-} out=${2:-eval}
 say() { printf 'eval: %s\n' "$*" >&2; }
 
 if [ -z "$data" ] || [ ! -d "$data" ]; then
-  say "usage: make eval DATA=FOLDER, a folder with tmri, amri and kct"
+  say "usage: make bench WHAT=eval DATA=FOLDER, a folder with tmri, amri and kct"
   exit 64
 fi
 mkdir -p "$out"
 temporary=$(mktemp -d)
 trap 'rm -rf "$temporary"' EXIT
 
-if ! compgen -G "$root/Models/[tak]*-*.safetensors" >/dev/null; then
-  say "Models/ has no models of tmri, amri or kct; use 'sfmedir-lab model eval FILE --data DIR'"
+if ! compgen -G "$root/cluster/lab/models/[tak]*-*.safetensors" >/dev/null; then
+  say "cluster/lab/models is empty; use 'sfmedir-lab model eval FILE --data DIR'"
   exit 64
 fi
 found=0 failed=0
 for set in tmri amri kct; do
-  models=("$root/Models/$set"-*.safetensors)
+  models=("$root/cluster/lab/models/$set"-*.safetensors)
   [ -e "${models[0]}" ] || continue
   folder=$data/$set
   if [ ! -d "$folder" ] && [ -f "$data/$set.tar" ]; then

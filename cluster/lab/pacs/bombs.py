@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures honest work while hostile files arrive: `make check-reader`.
+"""Measures honest work while hostile files arrive: `make check WHAT=reader`.
 
   bombs.py [FILE...]
 
@@ -97,7 +97,7 @@ def measure(hospital):
     def send(*files):
         run("storescu", "-xv", "-aec", "SFMEDIR", HOST, hospital.port, *files)
 
-    run(hospital.programs / "sfmedir", "phantom", "--out", folder / "honest", "--count", 200)
+    run(hospital.programs / "sfmedir", "dev", "phantom", "--out", folder / "honest", "--count", 200)
     pictures, slices = (sorted((folder / "honest").glob(f"*.{end}")) for end in ("png", "dcm"))
     before, start = daemons(hospital), time.monotonic()
     times = {"upload": [], "query": []}

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Tests the gateway with DCMTK, Orthanc and pynetdicom: `make check-pacs DATA=DIR`.
+"""Tests the gateway with DCMTK, Orthanc and pynetdicom: `make check WHAT=pacs DATA=DIR`.
 
   check.py DIR [store forward refill outage similar sync tls load pseudonyms]
 

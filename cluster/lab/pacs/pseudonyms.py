@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Checks with pydicom what another site receives of DICOM files, and what their own site does.
 
-    make check-pacs DATA=DIR STEPS=pseudonyms
+    make check WHAT=pacs DATA=DIR STEPS=pseudonyms
     SFMEDIR_BIN=.build/debug .build-pacs/bin/python cluster/lab/pacs/pseudonyms.py [FOLDER]
 
 It starts a cluster with two sites. It uploads files with markers in all attributes of DICOM PS3.15

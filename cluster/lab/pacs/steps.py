@@ -130,7 +130,7 @@ def forward(hospital, data):
     before = image_ids(hospital)
     hospital.push(hospital.rest("/instances"))
     hospital.drain()
-    hospital.cli("upload", "-r", folder)
+    hospital.cli("upload", folder)
     expect("after sending again and uploading from disk", hospital.instances(study), 41)
     expect("images added or replaced by that", len(image_ids(hospital) - before), 0)
 

@@ -5,7 +5,7 @@
 # on one core, and an interrupted training continues. The result is
 # OUT/fifth/adversarial-16.safetensors. "clean" trains a network without adversarial training, for
 # comparison. It takes 20 minutes; the result is OUT/clean/clean-16.safetensors. Exits with 64 after
-# wrong arguments, otherwise like 'sfmedir model'.
+# wrong arguments, otherwise like 'sfmedir admin model'.
 set -euo pipefail
 
 if [ $# -lt 2 ] || [ $# -gt 3 ] || [ "${3:-clean}" != clean ]; then
@@ -28,8 +28,8 @@ sed -E 's#"tmri/([a-z]+)"#"tmri/\1", "tmri-again/\1"#' "$root/Models/classes.jso
   >"$out/classes.json"
 
 if [ $# -eq 3 ]; then
-  "$program" model compact "$root/Models/tmri-group-clean.safetensors" --bits 16 --single \
-    --data "$data/tmri" --out "$out/begin-clean.safetensors"
+  "$program" model compact "$root/cluster/lab/models/tmri-group-clean.safetensors" \
+    --bits 16 --single --data "$data/tmri" --out "$out/begin-clean.safetensors"
   exec "$program" model train --data "$twice" --classes "$out/classes.json" --split group \
     --bits 16 --out "$out/clean" --init "$out/begin-clean.safetensors" --resume --threads 1 \
     --loss central --class-codes codewords --average-decay 0.998 --epochs 10 \
@@ -37,8 +37,8 @@ if [ $# -eq 3 ]; then
     --contrast 0.15 --brightness 0.03 --seed 1
 fi
 
-"$program" model compact "$root/Models/tmri-group-adversarial.safetensors" --bits 16 --single \
-  --data "$data/tmri" --out "$out/begin.safetensors"
+"$program" model compact "$root/cluster/lab/models/tmri-group-adversarial.safetensors" \
+  --bits 16 --single --data "$data/tmri" --out "$out/begin.safetensors"
 
 # stage NAME MODEL OPTION ...
 stage() {

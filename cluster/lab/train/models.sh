@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Trains the networks in Models/ for three data sets and both splits: models.sh DATA OUT [NAME ...].
-# DATA has folders tmri, amri and kct with manifest.csv. Each training has a folder OUT/NAME and a
-# log OUT/NAME.txt. The networks of a stage for all code lengths are combined into one file in
-# OUT/Models, with half precision if that changes no code. Networks with which only other trainings
-# start are in OUT/NAME.safetensors. Each training uses one thread, and as many run in parallel as
-# there are cores, because that is faster than one training with several threads. An interrupted run
-# continues. Exits with 1 if a training failed, 64 after wrong arguments.
+# Trains the networks in cluster/lab/models/ for three data sets and both splits: models.sh DATA OUT
+# [NAME ...]. DATA has folders tmri, amri and kct with manifest.csv. Each training has a folder
+# OUT/NAME and a log OUT/NAME.txt. The networks of a stage for all code lengths are combined into
+# one file in OUT/Models, with half precision if that changes no code. Networks with which only
+# other trainings start are in OUT/NAME.safetensors. Each training uses one thread, and as many run
+# in parallel as there are cores, because that is faster than one training with several threads. An
+# interrupted run continues. Exits with 1 if a training failed, 64 after wrong arguments.
 set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Upgrades and downgrades a running cluster, as docs/design/membership.md describes.
 
-The next version is this source tree with one more log command, which `sfmedir quota set` uses. It
+The next version is this source tree with one more log command, which `admin quota set` uses. It
 is built in .build-versions. SFMEDIR_BIN is the folder with the programs of this version (default:
 .build/release).
 
@@ -35,7 +35,7 @@ EDITS = [
     (f"{STATE}/ClusterLevel.swift", r"switch command \{", rf"\g<0> case .nextQuota: {LEVEL}"),
     (f"{STATE}/StateMachine.swift", r"\.setQuota\(let quota\)", r"\g<0>, .nextQuota(let quota)"),
     (
-        "Sources/Roles/MasterCloud/Service/MasterService+Operators.swift",
+        "Sources/Roles/MasterCloud/Calls/OperatorCalls.swift",
         r"propose\(\.setQuota",
         "propose(.nextQuota",
     ),
@@ -92,7 +92,7 @@ class Cluster:
         for leader in ("mcs-1", "mcs-2"):
             self.run(f"node transfer {leader}")
             seed = len(self._files) + 1
-            self.run(f"phantom --out pictures-{seed} --count 2 --seed {seed}")
+            self.run(f"dev phantom --out pictures-{seed} --count 2 --seed {seed}")
             lines = self.run(f"upload pictures-{seed}")
             self._files |= {line["image_id"]: line["path"] for line in lines if "path" in line}
         for image, path in self._files.items():
@@ -125,14 +125,14 @@ def upgrade_and_downgrade(cluster):
     cluster.install(NEW, ["witness-1", "mcs-2"])
     cluster.run("node transfer mcs-2")
     cluster.run(new_command, refusal=f"this needs level {LEVEL}")
-    cluster.run("cluster upgrade", refusal="the version of mcs-1 does not support")
+    cluster.run("admin upgrade", refusal="the version of mcs-1 does not support")
     cluster.verify("mixed; new command refused")
     cluster.install(NEW, ["mcs-1"])
     cluster.verify("all voters upgraded")
     cluster.install(OLD, VOTERS)
     cluster.verify("downgraded")
     cluster.install(NEW, VOTERS)
-    cluster.run("cluster upgrade")
+    cluster.run("admin upgrade")
     cluster.run(new_command)
     cluster.verify("raised; new command used")
     cluster.run("dev restart mcs-1", OLD, refusal=f"the cluster is at level {LEVEL}")

@@ -9,7 +9,7 @@ struct LearningOptions: ParsableArguments, Sendable {
     help: ArgumentHelp(
       "The models of --data: PREFIX-{group,random}-{clean,adversarial}.safetensors.",
       valueName: "prefix"))
-  var models = "Models/tmri"
+  var models = "cluster/lab/models/tmri"
 
   static let bits = 16
 

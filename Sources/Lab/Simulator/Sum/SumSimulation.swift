@@ -74,7 +74,9 @@ public final class SumSimulation {
     sites = federation.contexts.map { _ in Site() }
     round = try federation.round(federation.order(parameters: Self.parameters))
     savedRound = round
-    for site in sites.indices { federation.contexts[site].mutant = mutant?.inner }
+    #if FAULT_INJECTION
+      for site in sites.indices { federation.contexts[site].mutant = mutant?.inner }
+    #endif
   }
 
   func run() throws {
@@ -105,7 +107,9 @@ public final class SumSimulation {
   private func begin(round number: Int) throws {
     let order = try federation.order(round: number, parameters: Self.parameters)
     round = try federation.round(order)
-    round.mutant = mutant?.inner
+    #if FAULT_INJECTION
+      round.mutant = mutant?.inner
+    #endif
     (savedRound, acknowledged) = (round, [])
     epoch += 1
     crashesLeft = Int.random(in: 0...12, using: &random)
@@ -205,7 +209,10 @@ public final class SumSimulation {
   private func coordinate(_ event: Round.Event) throws -> [Round.Action]? {
     func restart() throws {
       round = try Round(bytes: savedRound.bytes)
-      (round.cryptography, round.mutant) = (savedRound.cryptography, savedRound.mutant)
+      round.cryptography = savedRound.cryptography
+      #if FAULT_INJECTION
+        round.mutant = savedRound.mutant
+      #endif
       epoch += 1
       if let timer = round.timer { start(timer) }
     }

@@ -1,4 +1,4 @@
-// The load generator for etcd of `make bench-metadata`, on gRPC C++ without TLS.
+// The load generator for etcd of `make bench WHAT=metadata`, on gRPC C++ without TLS.
 //
 //   etcd-load put|range --ports P,P,... --callers N --connections C --seconds S --warmup W
 //                       [--key-bytes K] [--value-bytes V] [--pollers T]

@@ -238,7 +238,7 @@ def restarts(options, folder):
     cluster = Cluster(options.program, f"{folder}/cluster")
     try:
         cluster.up()
-        cluster.run("phantom", "--out", f"{folder}/pictures", "--count", "1")
+        cluster.run("dev", "phantom", "--out", f"{folder}/pictures", "--count", "1")
         configuration = str(next(pathlib.Path(cluster.folder).rglob("cli.toml")))
         picture = str(next((folder / "pictures").iterdir()))
         cluster.run("upload", "--config", configuration, picture)

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs etcd and builds its load generator for `make bench-metadata`.
+# Installs etcd and builds its load generator for `make bench WHAT=metadata`.
 # Exits with 69 if a package cannot be installed, 1 if the load generator cannot be built.
 set -euo pipefail
 

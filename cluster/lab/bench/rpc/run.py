@@ -3,7 +3,7 @@
 
 All servers run at the same time. Each round runs the load generator of each program once, in a
 rotating order. Ratios are computed for each round, because the load of the machine may change.
-Prints a table and, as the last line, a JSON object. `make bench-rpc` builds all programs.
+Prints a table and, as the last line, a JSON object. `make bench WHAT=rpc` builds all programs.
 
 Exit status: 0, or 1 if a selected program failed or is not built.
 """

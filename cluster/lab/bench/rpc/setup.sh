@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Builds the programs that `make bench-rpc` compares: gRPC C++ from Debian's package, gRPC Swift 2
-# and SwiftNIO from their repositories. The first build takes about ten minutes on two cores. If a
-# build fails, the script says so, and the figures of that program are null. Exits with 69 if Python
-# or openssl is missing.
+# Builds the programs that `make bench WHAT=rpc` compares: gRPC C++ from Debian's package, gRPC
+# Swift 2 and SwiftNIO from their repositories. The first build takes about ten minutes on two
+# cores. If a build fails, the script says so, and the figures of that program are null. Exits with
+# 69 if Python or openssl is missing.
 set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)

@@ -1,4 +1,4 @@
-"""Measures the programs that `make bench-shadows` compares, in this process on one core."""
+"""Measures the programs that `make bench WHAT=shadows` compares, in this process on one core."""
 
 import ctypes
 import os

@@ -36,18 +36,18 @@ paper does, so slices of one person are on both sides. The **group** split keeps
 MRI), series (kidney CT) or near duplicates (tumour MRI) on one side. Our sets are parts of the
 paper's: 5,472 of 6,400, 4,589 of 12,446 and 5,604 of 7,023 pictures.
 
-The **released** ConvNeXt is the fully trained one in `Models/`. Its settings were chosen with these
-test pictures, and differ between sets and splits (`cluster/lab/train/models.sh`). On the group
-split, the networks for Alzheimer MRI and kidney CT started from a hardened tumour network. No
-network on this page was trained in a federation."""
+The **released** ConvNeXt is the fully trained one in `cluster/lab/models/`. Its settings were
+chosen with these test pictures, and differ between sets and splits
+(`cluster/lab/train/models.sh`). On the group split, the networks for Alzheimer MRI and kidney CT
+started from a hardened tumour network. No network on this page was trained in a federation."""
 METHOD = """\
 ### How the backbones were trained
 
 All get the same pictures, head (mean, layer normalization, linear layer), losses, optimizer and
 learning rates. These settings were chosen for ConvNeXt, and were not tuned for any other backbone.
 The losses are the product's (`--loss central --adversarial-loss central`). ConvNeXt is trained
-twice, by the peers' code and by `sfmedir model train`, as a check of the peers' code. The two use
-different random numbers, and their mAP@100 differs by up to {twins:.3f}.
+twice, by the peers' code and by `sfmedir admin model train`, as a check of the peers' code. The
+two use different random numbers, and their mAP@100 differs by up to {twins:.3f}.
 
 **What was cut**, so that all trainings fit into {hours:.1f} hours of one core:
 

@@ -25,7 +25,7 @@ class Cluster:
     def __init__(self, run, *options):
         self.folder = run.scratch / "cluster"
         self.schemas = Schemas(ROOT / "Protos")
-        self._program = run.bin / "sfmedir"
+        self.programs, self._program = run.bin, run.bin / "sfmedir"
         self._options = options
         self._environment = {
             "SFMEDIR_MODEL": str(ROOT / "Models/default.safetensors"), "SFMEDIR_ENCODER": "none"}

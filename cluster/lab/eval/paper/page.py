@@ -22,7 +22,7 @@ to 10 from committed trainings unless `TRAIN` is set, and measures the rest.
 
 The *random split* divides pictures into training and test as the paper does. The stricter *group
 split* keeps related pictures on one side. The *released* networks are the fully trained ones in
-`Models/`. The *search by code* is the paper's search, which compares hash codes."""
+`cluster/lab/models/`. The *search by code* is the paper's search, which compares hash codes."""
 VERDICT = re.compile("^(Holds in part|Holds|Does not hold)")
 # The palette of Okabe and Ito. Lines also differ in their dashes, for print.
 COLOURS = ("#0072b2", "#e69f00", "#009e73", "#cc79a7", "#d55e00", "#000000", "#56b4e9")

@@ -16,7 +16,7 @@ from PIL import Image
 from paper.running import Failure, Run
 from peers import manifest, pictures
 
-USAGE = "make paper-data FROM=DOWNLOAD DATA=DIR"
+USAGE = "make paper FROM=DOWNLOAD DATA=DIR"
 SUFFIXES = (".jpg", ".jpeg", ".png")
 TEST_SHARE = 0.2
 THUMBNAIL_SIDE = 32

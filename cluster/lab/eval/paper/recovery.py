@@ -319,6 +319,7 @@ def _repair_blocks(result):
     return [
         Table(f"Seconds from the loss until each picture has {SHADOWS} parts again, measured once",
               ["system", *cases, f"then read with {TOLERANCE} more old servers killed"], rows),
-        "Empty servers stand ready, and the repair is ordered at once: by `sfmedir node replace`, "
+        "Empty servers stand ready, and the repair is ordered at once: "
+        "by `sfmedir admin node replace`, "
         f"and by {PEER}'s check and repair of each file. Without an order, SFMedIR starts after "
         f"`repair_after_seconds` (600 by default), and {PEER} does not repair."]

@@ -28,6 +28,7 @@ class CostMeter:
     def __init__(self, cluster, pictures, scratch):
         self._cluster, self._pictures = cluster, pictures
         self._counters, self._delays = scratch / "counters", scratch / "delays"
+        delays.require_support(cluster.programs)
         self._counters.write_bytes(bytes(COUNTERS.size))
         environment = {
             "LD_PRELOAD": str(compile_library(METER, scratch)),

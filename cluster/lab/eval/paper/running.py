@@ -11,7 +11,7 @@ import time
 from bench import machine
 
 ROOT = pathlib.Path(__file__).resolve().parents[4]
-RELEASED_MODEL = "Models/tmri-group-adversarial.safetensors"
+RELEASED_MODEL = "cluster/lab/models/tmri-group-adversarial.safetensors"
 # The rows in cluster/lab/eval/results, the longest first. A third part of a name is another seed.
 TRAININGS = [
     f"{backbone}-{split}"

@@ -27,7 +27,7 @@ def _finding(run, number):
     name = f"sfmedir-lab bench theorems {number}"
     command = [
         run.bin / "sfmedir-lab", "bench", "theorems", str(number), "--json",
-        "--data", run.data, "--pictures", run.out, "--models", ROOT / "Models/tmri",
+        "--data", run.data, "--pictures", run.out, "--models", ROOT / "cluster/lab/models/tmri",
         "--model", ROOT / "Models/default.safetensors",
     ]
     try:

@@ -1,4 +1,4 @@
-"""Tests of `make paper-data`."""
+"""Tests of `make paper`."""
 
 import pathlib
 import tempfile

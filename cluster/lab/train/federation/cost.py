@@ -56,7 +56,7 @@ def cost(consortium):
         relay.sent.clear()
         relay.received.clear()
     rounds = campaign.run_through(ROUNDS)
-    model_bytes = 4 * campaign.call("status")[0]["parameters"]
+    model_bytes = 4 * campaign.call("status")[0]["parameter_count"]
     yield exactly("rounds with five members", sum(len(one["counted"]) == 5 for one in rounds),
                   ROUNDS)
     for way in ("sent", "received"):

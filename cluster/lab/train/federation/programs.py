@@ -66,7 +66,7 @@ def read_model(path):
 
 def write_tumour_model(path):
     """Writes the committed tumour model with its head of 16 bits alone, as daemons need it."""
-    metadata, tensors = read_model(ROOT / "Models/tmri-random-clean.safetensors")
+    metadata, tensors = read_model(ROOT / "cluster/lab/models/tmri-random-clean.safetensors")
     heads = json.loads(metadata.pop("heads"))
     first = sum(heads[: heads.index(16)])
     metadata["config"] = json.dumps(json.loads(metadata["config"]) | {"bits": 16})

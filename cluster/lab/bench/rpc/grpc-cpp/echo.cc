@@ -1,4 +1,4 @@
-// The C++ program of `make bench-rpc`: a unary echo on gRPC C++ with mutual TLS.
+// The C++ program of `make bench WHAT=rpc`: a unary echo on gRPC C++ with mutual TLS.
 //
 //   grpc-cpp-echo serve --port 0 --certs DIR
 //   grpc-cpp-echo load  --port P --certs DIR --payload N --concurrency C --seconds S --warmup W

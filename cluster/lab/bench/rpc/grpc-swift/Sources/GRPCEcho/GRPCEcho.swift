@@ -1,4 +1,4 @@
-// The Swift program of `make bench-rpc`: a unary echo on gRPC Swift 2 with mutual TLS.
+// The Swift program of `make bench WHAT=rpc`: a unary echo on gRPC Swift 2 with mutual TLS.
 //
 //   grpc-swift-echo serve --port 0 --certs DIR [--tuned 1]
 //   grpc-swift-echo load  --port P --certs DIR --payload N --concurrency C --seconds S --warmup W

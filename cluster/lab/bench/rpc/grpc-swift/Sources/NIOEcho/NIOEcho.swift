@@ -1,6 +1,6 @@
-// The lower bound for `make bench-rpc`: echoes frames on SwiftNIO's event loops over mutual TLS
-// 1.3. There is no HTTP/2, async handler or flow control, so the difference to an RPC library is
-// the cost of its features.
+// The lower bound for `make bench WHAT=rpc`: echoes frames on SwiftNIO's event loops over mutual
+// TLS 1.3. There is no HTTP/2, async handler or flow control, so the difference to an RPC library
+// is the cost of its features.
 //
 //   nio-echo serve --port 0 --certs DIR
 //   nio-echo load  --port P --certs DIR --payload N --concurrency C --seconds S --warmup W

@@ -1,0 +1,49 @@
+# The recipes of 'make bench WHAT=NAME'.
+include cluster/lab/common.mk
+.PHONY: $(shell sed -n 's/^\([a-z0-9-]*\):.*/\1/p' cluster/lab/bench.mk)
+
+list:
+	@$(call list,cluster/lab/bench.mk,WHAT=,22)
+
+build:
+	@$(MAKE) build
+
+e2e: build ## measure cipher and shadows on one core; IMAGES=DIR adds a whole cluster
+	@bin=$$(swift build -c release --show-bin-path) && $$bin/sfmedir-lab bench cipher --json \
+	  && $$bin/sfmedir-lab bench shadows --json \
+	  && if [ -n "$(IMAGES)" ]; then $$bin/sfmedir-lab bench e2e --images "$(IMAGES)" --json; fi
+
+rpc: ## compare the RPC with gRPC C++ and gRPC Swift 2; ARGUMENTS='--rounds 9'
+	@cluster/install-dependencies.sh
+	@cluster/lab/bench/rpc/setup.sh
+	swift build -c release --product sfmedir-rpc-bench
+	@cluster/lab/bench/rpc/run.py $(ARGUMENTS)
+
+shadows: build ## compare both shadow schemes with zfec, ISA-L and numpy; ARGUMENTS='--rounds 5'
+	@cluster/install-dependencies.sh python3-zfec python3-numpy
+	@cluster/lab/bench/shadows/run.py $(ARGUMENTS)
+
+segments: build ## compare segment files with the raw disk; DIR=folder on that disk
+	@bin=$$(swift build -c release --show-bin-path) && $$bin/sfmedir-lab bench segments --dir "$(or $(DIR),$(CURDIR))" --json
+
+repair: build ## measure repair and queries while slaves fail; ARGUMENTS='--images 500'
+	@bin=$$(swift build -c release --show-bin-path) && $$bin/sfmedir-lab bench repair --json $(ARGUMENTS)
+
+metadata: build ## compare the masters' reads and writes with etcd; ARGUMENTS='--rounds 5'
+	@cluster/lab/bench/masters/setup.sh
+	@cluster/lab/bench/masters/metadata.py $(ARGUMENTS)
+
+model: build ## compare the hash network with PyTorch and ONNX; ARGUMENTS='--threads 2'
+	@cluster/python-environment.sh cluster/lab/bench/model/.build-python cluster/lab/bench/model/requirements.txt
+	@cluster/lab/bench/model/run.py $(ARGUMENTS)
+
+failover: build ## measure the failover of masters and of etcd; ARGUMENTS='--kills 50'
+	@cluster/install-dependencies.sh etcd-server python3
+	@cluster/lab/bench/masters/failover.py $(ARGUMENTS)
+
+restart: build ## measure a master's start with a million images; ARGUMENTS='--records 100000'
+	@cluster/install-dependencies.sh python3
+	@cluster/lab/bench/masters/restart.py $(ARGUMENTS)
+
+eval: build ## evaluate the models; DATA=folder with tmri, amri and kct, OUT=folder
+	@cluster/lab/eval/run.sh '$(DATA)' $(OUT)

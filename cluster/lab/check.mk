@@ -1,0 +1,115 @@
+# The recipes of 'make check WHAT=NAME'.
+include cluster/lab/common.mk
+.PHONY: $(shell sed -n 's/^\([a-z0-9-]*\):.*/\1/p' cluster/lab/check.mk)
+
+list:
+	@$(call list,cluster/lab/check.mk,WHAT=,22)
+
+deb:
+	@$(MAKE) deb
+
+SIMULATE = $(or $(SFMEDIR_BIN),.build/release)/sfmedir-lab simulate
+sim: ## simulate faults of consensus and federation; SEEDS=2000 ARGUMENTS='--from 4711'
+	@cluster/install-dependencies.sh
+	@$(FAULTY_PROGRAMS)
+	@$(SIMULATE) --seeds $(or $(SEEDS),2000) $(ARGUMENTS)
+	@$(SIMULATE) --mutants --seeds $(shell echo $$(( $(or $(SEEDS),2000) / 10 > 100 ? $(or $(SEEDS),2000) / 10 : 100 ))) $(ARGUMENTS)
+	@$(SIMULATE) sum --seeds $(or $(SEEDS),10000)
+	@$(SIMULATE) sum --mutants
+	@$(SIMULATE) sum-cost
+
+# Each process needs its own file: merging at exit corrupts the counters of inlined functions.
+coverage: export LLVM_PROFILE_FILE = $(CURDIR)/.build-coverage/profiles/%p-%m.profraw
+coverage: ## run all tests, compare each module with .ci/coverage.txt; ARGUMENTS=--update
+	@cluster/install-dependencies.sh $(TEST_PACKAGES)
+	swift build --build-tests --enable-code-coverage --scratch-path .build-coverage
+	@rm -rf .build-coverage/profiles
+	swift test --skip-build --scratch-path .build-coverage
+	@.ci/coverage.py .build-coverage $(ARGUMENTS)
+
+pacs: ## test the gateway with real DICOM peers; DATA=folder with dicom, STEPS='store tls'
+	@cluster/install-dependencies.sh
+	@$(PROGRAMS)
+	@cluster/lab/pacs/check.py '$(DATA)' $(STEPS)
+
+reader: ## measure uploads while bombs and crashing files arrive; FILES=more such files
+	@cluster/install-dependencies.sh dcmtk
+	@$(PROGRAMS)
+	@cluster/lab/pacs/bombs.py $(FILES)
+
+federation: ## train with five real owners, and attack them; DATA=folder with tmri, STEPS=faults
+	@cluster/lab/train/federation.sh '$(DATA)' '$(or $(OUT),.build-federation)' $(STEPS)
+
+versions: ## upgrade and downgrade a cluster, with a build that has one more log command
+	@cluster/install-dependencies.sh
+	@$(PROGRAMS)
+	@cluster/lab/versions/check.py
+
+trust: ## attack real daemons, rewrap 1,000 images, and print the figures
+	@cluster/install-dependencies.sh
+	@$(PROGRAMS)
+	swift build --build-tests $(BUILD_OPTIONS)
+	SFMEDIR_BIN=$${SFMEDIR_BIN:-$(CURDIR)/.build/release} SFMEDIR_REWRAPPED_IMAGES=1000 \
+	  swift test --skip-build --no-parallel --filter 'ClusterTests.(Attack|Officer)|twentyFiveYears'
+
+soak: ## run random calls, cancellations and disconnects; ARGUMENTS='--seconds 60 --seed 7'
+	@cluster/install-dependencies.sh
+	swift build -c release --product sfmedir-rpc-bench
+	@cluster/lab/bench/rpc/soak.sh $(ARGUMENTS)
+
+fuzz: ## fuzz frames, headers, messages and connections; SECONDS=60
+	@cluster/install-dependencies.sh
+	FUZZ=1 SFMEDIR_PART=rpc swift build --sanitize=fuzzer --sanitize=address --product RPCFuzz --scratch-path .build-fuzz
+	@mkdir -p .build-fuzz/corpus .build-fuzz/found
+	LSAN_OPTIONS=suppressions=$(CURDIR)/Tests/leaks.supp .build-fuzz/debug/RPCFuzz -max_total_time=$(or $(SECONDS),60) -max_len=8192 -timeout=20 -rss_limit_mb=2048 -print_final_stats=1 -artifact_prefix=.build-fuzz/found/ .build-fuzz/corpus Tests/Fuzz/Seeds
+
+# These builds have no programs, so generatedCodeIsFresh, which needs the generator, is skipped.
+sanitize: ## run the RPC's tests with the address and thread sanitizers
+	@cluster/install-dependencies.sh
+	SFMEDIR_PART=rpc swift build --build-tests --sanitize=address --scratch-path .build-asan
+	LSAN_OPTIONS=suppressions=$(CURDIR)/Tests/leaks.supp SFMEDIR_PART=rpc swift test --no-parallel --skip-build --sanitize=address --scratch-path .build-asan --skip generatedCodeIsFresh
+	SFMEDIR_PART=rpc swift build --build-tests --sanitize=thread --scratch-path .build-tsan
+	TSAN_OPTIONS=suppressions=$(CURDIR)/Tests/races.supp SFMEDIR_PART=rpc swift test --no-parallel --skip-build --sanitize=thread --scratch-path .build-tsan --skip generatedCodeIsFresh
+
+monitoring: ## test the alerts, and compare them with the runbooks and the metrics
+	@cluster/install-dependencies.sh prometheus python3-yaml
+	cluster/monitoring/check.py
+
+alerts: ## fire each alert by a real fault; needs root; SCENARIO=name
+	@cluster/install-dependencies.sh prometheus python3-yaml iproute2 nftables
+	@$(FAULTY_PROGRAMS)
+	@cluster/monitoring/alerts.py $(SCENARIO)
+
+ec2: ## check the templates for EC2 in a simulated account
+	@cluster/install-dependencies.sh python3-venv shellcheck
+	@cluster/ec2/check.sh
+
+containers: deb ## build the container image, and store a picture in a cluster of containers; needs root
+	@cluster/install-dependencies.sh podman crun netavark aardvark-dns iptables iproute2 \
+	  catatonit mmdebstrap python3-venv
+	@cluster/containers/check.sh
+
+machines: deb ## install, restart and break a cluster on booted machines, as the guide says; needs root
+	@cluster/install-dependencies.sh systemd-container mmdebstrap iproute2 procps
+	@cluster/machines/run.py $(ARGUMENTS)
+
+guide: ## do the same on six machines with the build of 'make test'; BUILD=its folder
+	@cluster/install-dependencies.sh debhelper
+	@cluster/install-dependencies.sh systemd-container mmdebstrap iproute2 procps \
+	  || echo 'guide: packages are missing; trying without them'
+	@cluster/packaging/build.sh --debug $(or $(BUILD),.build)
+	@cluster/machines/run.py --ci --packages .build-deb-debug $(ARGUMENTS)
+
+machines-ec2: deb ## run the user data for EC2 with cloud-init on booted machines; needs root
+	@cluster/install-dependencies.sh python3-venv shellcheck systemd-container mmdebstrap \
+	  iproute2 procps
+	@cluster/ec2/check.sh $(CURDIR)/.build-deb
+
+paper: export PYTHONPATH = $(CURDIR)/cluster/lab/eval:$(CURDIR)/cluster/lab
+paper: ## test the programs of 'make paper'; installs PyTorch (6 GB)
+	@cluster/python-environment.sh $(PEERS)/.build-python $(PEERS)/requirements.txt
+	@$(PEERS)/.build-python/bin/python -m unittest discover --buffer -s cluster/lab/eval/tests
+
+documentation: ## build the API documentation of RPC, Raft and SegmentStore, in .build-docs
+	@cluster/install-dependencies.sh
+	@cluster/documentation.sh RPC Raft SegmentStore
