@@ -4,6 +4,7 @@ import Raft
 public struct ConsensusStatus: Sendable {
   public struct Peer: Sendable {
     public var member: Member
+    /// The last log entry that the peer is known to have.
     public var match: Index
     public var millisecondsSinceHeard: UInt64
   }

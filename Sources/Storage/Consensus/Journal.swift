@@ -59,6 +59,7 @@ public final class Journal {
   /// All records have the same key, because none is ever looked up.
   private static let key: [UInt8] = Array("journal".utf8)
 
+  /// The settings of the segment files that hold a journal.
   public static func configuration(isStepped: Bool = false) -> SegmentStoreConfiguration {
     var configuration = SegmentStoreConfiguration()
     // Journals are short, and every record matters.

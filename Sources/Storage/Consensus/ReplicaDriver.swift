@@ -94,6 +94,7 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
     node = replica.raft.id
   }
 
+  /// Starts the thread that runs the replica. Call it once.
   public func start(_ transport: any PeerTransport) {
     self.transport = transport
     let failure = startDetachedThread { self.run() }

@@ -41,12 +41,14 @@ struct SnapshotSender {
 
 /// Reads the file of a state in pieces.
 public enum SnapshotFile {
+  /// Returns fewer bytes at the end of the file.
   public static func read(_ file: any DiskFile, at offset: UInt64, count: Int) throws -> [UInt8] {
     var buffer = [UInt8](repeating: 0, count: count)
     let found = try buffer.withUnsafeMutableBytes { try file.read(into: $0, at: offset) }
     return Array(buffer.prefix(found))
   }
 
+  /// The digest is SHA-256.
   public static func digest(of path: String) throws -> (sizeBytes: UInt64, digest: [UInt8]) {
     let file = try SystemDisk().open(path, mode: .readOnly)
     let size = try file.sizeBytes()
