@@ -8,7 +8,7 @@ import subprocess
 import time
 
 from daemons import Daemon
-from delays import VARIABLE, Delays, require_support
+from delays import VARIABLE, Delays
 from disks import Disk
 from network import Network
 
@@ -60,7 +60,6 @@ class Template:
 
     def __init__(self, programs, folder, slaves):
         self.programs = programs
-        require_support(pathlib.Path(programs["sfmedir-scs"]).parent)
         self.folder = pathlib.Path(folder)
         programs.run("sfmedir", "dev", "up", "--dir", self.folder, "--slaves", slaves)
         programs.run("sfmedir", "dev", "down", "--dir", self.folder)

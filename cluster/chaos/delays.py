@@ -10,10 +10,10 @@ import pathlib
 VARIABLE = "SFMEDIR_TRANSPORT_FAULTS"
 
 
-def require_support(programs):
-    """Exits unless the daemons in this folder can delay. Those of a package cannot."""
+def require_support(programs, failure=SystemExit):
+    """Raises unless the daemons in this folder can delay. Those of a package cannot."""
     if VARIABLE.encode() not in (pathlib.Path(programs) / "sfmedir-scs").read_bytes():
-        raise SystemExit(f"the daemons in {programs} cannot delay; run 'make build FAULTS=1'")
+        raise failure(f"the daemons in {programs} cannot delay; run 'make build FAULTS=1'")
 
 
 class Delays:

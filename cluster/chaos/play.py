@@ -6,6 +6,7 @@ import time
 import traceback
 
 from cluster import CLIENTS, VOTERS, Cluster, ClusterFailed
+from delays import require_support
 from history import CheckFailed, History, check
 from isolation import Impossible
 from network import EVERYTHING
@@ -257,6 +258,7 @@ class Play:
     def _delay(self, senders, receivers, milliseconds, more):
         if CLIENTS in senders:
             raise ClusterFailed("clients cannot delay what they send, only daemons can")
+        require_support(self.stage.programs.folder, ClusterFailed)
         links = [(a, b) for a in senders for b in receivers if a != b]
         self.cluster.delays.hold(int(milliseconds), int(more or 0), links)
 
