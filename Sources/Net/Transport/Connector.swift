@@ -58,11 +58,14 @@ package final class SocketConnector: Connector, @unchecked Sendable {
       throw TransportError(
         .unreachable, "cannot connect to \(address): \(systemMessage(descriptor))")
     }
-    guard let tls else { return PlainTransport(loop: loop, descriptor: descriptor) }
-    guard let stream = TLSStream(context: tls, descriptor: descriptor, session: session) else {
+    let stream: SocketStream? =
+      if let tls { TLSStream(context: tls, descriptor: descriptor, session: session) } else {
+        SocketStream(descriptor: descriptor)
+      }
+    guard let stream else {
       sfm_close(descriptor)
       throw TransportError(.unreachable, "cannot connect to \(address): no memory")
     }
-    return SocketTransport(loop: loop, descriptor: descriptor, tls: stream, connecting: true)
+    return SocketTransport(loop: loop, stream: stream, connecting: true)
   }
 }

@@ -24,12 +24,12 @@ package struct AcceptedSocket: Sendable {
       close()
       return nil
     }
-    return SocketTransport(loop: loop, descriptor: descriptor, tls: stream, connecting: false)
+    return SocketTransport(loop: loop, stream: stream, connecting: false)
   }
 
   /// The server's side of a connection without encryption.
   package func plainTransport(on loop: EventLoop) -> ByteTransport {
-    PlainTransport(loop: loop, descriptor: descriptor)
+    SocketTransport(loop: loop, stream: SocketStream(descriptor: descriptor), connecting: false)
   }
 }
 

@@ -2,7 +2,7 @@ import Base
 import CSystem
 import Glibc
 
-/// TLS over a TCP socket.
+/// A TCP socket, with or without TLS.
 final class SocketTransport: ByteTransport, DescriptorHandler {
   private enum State: Equatable {
     /// The socket is not registered with the loop.
@@ -17,8 +17,10 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
     case closed
   }
 
-  private let descriptor: Int32
-  private let tls: TLSStream
+  private let stream: SocketStream
+  /// The same object, unless there is no encryption.
+  private let tls: TLSStream?
+  private var descriptor: Int32 { stream.descriptor }
   private var state: State
   private var wantsWritable = false
   private var isPaused = false
@@ -32,13 +34,12 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
 
   /// The most reads in one turn, so that a fast peer does not block the loop's other connections.
   private static let readsPerTurn = 64
-  /// The most bytes that are passed to TLS at once.
+  /// The most bytes that are passed to the stream at once.
   private static let pieceBytes = 64 << 10
 
   /// - Parameter connecting: whether the TCP handshake is still in progress.
-  init(loop: EventLoop, descriptor: Int32, tls: TLSStream, connecting: Bool) {
-    self.descriptor = descriptor
-    self.tls = tls
+  init(loop: EventLoop, stream: SocketStream, connecting: Bool) {
+    (self.stream, tls) = (stream, stream as? TLSStream)
     state = .created(isConnected: !connecting)
     super.init(loop: loop)
   }
@@ -53,9 +54,9 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
   /// Whether decrypted data can be read and output can be written.
   private var isEstablished: Bool { state == .open || state == .lingering }
 
-  override var pendingBytes: Int { output.count + tls.unsentBytes }
+  override var pendingBytes: Int { output.count + stream.unsentBytes }
   override var peerName: String { name }
-  override var isResumed: Bool { tls.isResumed }
+  override var isResumed: Bool { tls?.isResumed == true }
 
   /// The peer's address and port.
   static func peerName(_ descriptor: Int32) -> String {
@@ -80,7 +81,7 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
     let previous = state
     guard previous != .closed else { return }
     state = .closed
-    if previous == .open || previous == .lingering { tls.shutdown() }
+    if previous == .open || previous == .lingering { tls?.shutdown() }
     if case .created = previous {} else { loop.remove(descriptor) }
     sfm_close(descriptor)
     owner = nil
@@ -101,7 +102,7 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
 
   private func endOutputIfLingering() {
     guard state == .lingering, pendingBytes == 0 else { return }
-    tls.shutdown()
+    tls?.shutdown()
     sfm_shutdown_writing(descriptor)
   }
 
@@ -124,7 +125,7 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
       guard events & (EPOLLOUT.rawValue | EPOLLIN.rawValue) != 0 else { return }
       state = .handshaking
     }
-    tls.socketIsReadable()
+    tls?.socketIsReadable()
     if state == .handshaking {
       handshake()
       return
@@ -137,7 +138,7 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
     recentEvents += 1
     if recentEvents >= Self.busyEvents, !isWarm {
       isWarm = true
-      tls.keepBuffers(true)
+      tls?.keepBuffers(true)
       loop.keepWarm(self)
     }
     // Read first. If the peer has closed the connection, its last frames contain the reason, and a
@@ -161,17 +162,17 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
   func staysWarm() -> Bool {
     let isBusy = state != .closed && recentEvents >= Self.busyEvents
     recentEvents = 0
-    if !isBusy, state != .closed { tls.keepBuffers(false) }
+    if !isBusy, state != .closed { tls?.keepBuffers(false) }
     isWarm = isBusy
     return isBusy
   }
 
   private func handshake() {
-    switch tls.handshake() {
+    switch stream.handshake() {
     case .done:
       state = .open
-      wantWritable(tls.unsentBytes > 0)
-      switch tls.peer() {
+      wantWritable(stream.unsentBytes > 0)
+      switch stream.peer() {
       case .anonymous: owner?.transportIsReady(nil)
       case .uri(let uri): owner?.transportIsReady(uri)
       case .unreadable(let why): fail(TransportError(.handshakeFailed, why))
@@ -184,23 +185,23 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
     case .closed:
       fail(TransportError(.handshakeAborted, "the peer closed during the TLS handshake"))
     case .failed(let why):
-      fail(TransportError(.handshakeFailed, "TLS handshake failed: \(why)"))
+      fail(TransportError(.handshakeFailed, "TLS handshake failed: \(why.message)"))
     }
   }
 
   private func read() {
     for _ in 0..<Self.readsPerTurn {
       if state == .closed || isPaused { return }
-      var outcome = TLSStream.Outcome.wantsRead
+      var outcome = SocketStream.Outcome.wantsRead
       if let owner, owner.transportWantsFilling {
         owner.transportFill { destination in
-          outcome = tls.read(into: destination)
+          outcome = stream.read(into: destination)
           if case .done(let count) = outcome { return count }
           return 0
         }
         if case .done = outcome { continue }
       } else {
-        outcome = tls.read(into: loop.buffers.read)
+        outcome = stream.read(into: loop.buffers.read)
       }
       switch outcome {
       case .done(let count):
@@ -219,7 +220,7 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
         fail(Self.peerClosed)
         return
       case .failed(let why):
-        fail(TransportError(.tlsFailed, "TLS failed: \(why)"))
+        fail(tls == nil ? why : TransportError(.tlsFailed, "TLS failed: \(why.message)"))
         return
       }
     }
@@ -239,7 +240,7 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
 
   /// Sends what TLS answers to received data, such as a key update.
   private func sendAnswersOfTLS() {
-    if state != .closed, tls.unsentBytes > 0 { flush() }
+    if state != .closed, stream.unsentBytes > 0 { flush() }
   }
 
   /// The number of output bytes that may be sent now.
@@ -266,10 +267,10 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
 
   override func flush() {
     guard isEstablished else { return }
-    var failure: TLSStream.Outcome?
+    var failure: SocketStream.Outcome?
     var mayLeave = releasedBytes()
     repeat {
-      let sent = tls.send()
+      let sent = stream.send()
       guard case .done = sent else {
         failure = sent
         break
@@ -278,7 +279,7 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
       && output.takeNext(
         limit: min(Self.pieceBytes, mayLeave),
         { bytes, more in
-          let outcome = tls.encrypt(bytes, more: more && mayLeave > bytes.count)
+          let outcome = stream.write(bytes, more: more && mayLeave > bytes.count)
           mayLeave -= bytes.count
           #if FAULT_INJECTION
             held.took(bytes.count)
@@ -290,7 +291,7 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
     case nil: wantWritable(false)
     case .wantsWrite: wantWritable(true)
     case .failed(let why):
-      fail(TransportError(.tlsFailed, "TLS failed: \(why)"))
+      fail(tls == nil ? why : TransportError(.tlsFailed, "TLS failed: \(why.message)"))
       return
     case .closed, .done, .wantsRead:
       fail(Self.peerClosed)
@@ -319,22 +320,21 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
   }
 
   override func acknowledgeNow() {
-    if state == .open { Self.acknowledgeNow(descriptor) }
-  }
-
-  static func acknowledgeNow(_ descriptor: Int32) {
     var one: Int32 = 1
-    setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_QUICKACK, &one, 4)
+    if state == .open { setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_QUICKACK, &one, 4) }
   }
 
-  override func peerHasName(_ name: String) -> Bool { isEstablished && tls.peerHasName(name) }
+  override func peerHasName(_ name: String) -> Bool {
+    isEstablished && tls?.peerHasName(name) == true
+  }
 
   override var peerKey: PeerKey? {
-    tls.peerExpiresAtMilliseconds.map { PeerKey(digest: tls.peerKey, expiresAtMilliseconds: $0) }
+    guard let tls, let end = tls.peerExpiresAtMilliseconds else { return nil }
+    return PeerKey(digest: tls.peerKey, expiresAtMilliseconds: end)
   }
 
   override func peerRefusal() -> TransportError? {
-    guard isEstablished, tls.peerWasRevoked() else { return nil }
+    guard isEstablished, tls?.peerWasRevoked() == true else { return nil }
     return TransportError(.certificateRevoked, "the peer's key was revoked")
   }
 }

@@ -138,15 +138,7 @@ final class TLSSession {
 }
 
 /// One TLS connection over a nonblocking socket. Confined to its loop.
-final class TLSStream {
-  enum Outcome: Equatable {
-    case done(Int)
-    case wantsRead
-    case wantsWrite
-    case closed
-    case failed(String)
-  }
-
+final class TLSStream: SocketStream {
   private let pointer: OpaquePointer
   // Held because OpenSSL's reference keeps its own context alive, but not this wrapper.
   private let settings: TLSSettings
@@ -164,43 +156,34 @@ final class TLSStream {
     self.pointer = pointer
     self.context = context
     self.session = session
+    super.init(descriptor: descriptor)
   }
 
   deinit { sfm_tls_free(pointer) }
 
   var isResumed: Bool { sfm_tls_is_resumed(pointer) != 0 }
-  /// The number of encrypted bytes that the socket has not accepted.
-  var unsentBytes: Int { sfm_tls_unsent(pointer) }
+  override var unsentBytes: Int { sfm_tls_unsent(pointer) }
 
-  func handshake() -> Outcome { outcome(Int(sfm_tls_handshake(pointer))) }
+  override func handshake() -> Outcome { outcome(Int(sfm_tls_handshake(pointer))) }
 
   func keepBuffers(_ keep: Bool) { sfm_tls_keep_buffers(pointer, keep ? 1 : 0) }
 
   func socketIsReadable() { sfm_tls_socket_is_readable(pointer) }
 
-  func read(into buffer: UnsafeMutableRawBufferPointer) -> Outcome {
+  override func read(into buffer: UnsafeMutableRawBufferPointer) -> Outcome {
     outcome(Int(sfm_tls_read(pointer, buffer.baseAddress!, buffer.count)))
   }
 
-  /// Encrypts all bytes and keeps what the socket does not accept. `more` if others follow at once.
-  func encrypt(_ bytes: UnsafeRawBufferPointer, more: Bool) -> Outcome {
+  override func write(_ bytes: UnsafeRawBufferPointer, more: Bool) -> Outcome {
     outcome(Int(sfm_tls_encrypt(pointer, bytes.baseAddress!, bytes.count, more ? 1 : 0)))
   }
 
-  /// Sends the bytes that were kept.
-  func send() -> Outcome { outcome(Int(sfm_tls_send(pointer))) }
+  override func send() -> Outcome { outcome(Int(sfm_tls_send(pointer))) }
 
   func shutdown() { sfm_tls_shutdown(pointer) }
 
-  enum Peer: Equatable {
-    /// Without a certificate of the cluster.
-    case anonymous
-    case uri(String)
-    case unreadable(String)
-  }
-
-  /// The URI in the peer's verified certificate. Call it after the handshake.
-  func peer() -> Peer {
+  /// The URI in the peer's verified certificate.
+  override func peer() -> Peer {
     if context.isForeign { return .anonymous }
     var buffer = [CChar](repeating: 0, count: 256)
     let length = sfm_tls_peer_uri(pointer, &buffer, buffer.count)
@@ -230,7 +213,7 @@ final class TLSStream {
     default:
       var reason = [CChar](repeating: 0, count: 256)
       sfm_tls_error(pointer, &reason, reason.count)
-      return .failed(text(reason))
+      return .failed(TransportError(.tlsFailed, text(reason)))
     }
   }
 }

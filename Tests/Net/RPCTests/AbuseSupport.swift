@@ -214,7 +214,7 @@ final class NonReadingPeer {
 
   /// False if the server has closed the connection.
   func send(_ bytes: [UInt8]) async -> Bool {
-    guard case .done = bytes.withUnsafeBytes({ stream.encrypt($0, more: false) }) else {
+    guard case .done = bytes.withUnsafeBytes({ stream.write($0, more: false) }) else {
       return false
     }
     var outcome = stream.send()

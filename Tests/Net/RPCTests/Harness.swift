@@ -199,7 +199,7 @@ final class RawPeer: TransportOwner, @unchecked Sendable {
     guard let stream = TLSStream(context: tls, descriptor: descriptor, session: session) else {
       preconditionFailure("no TLS stream")
     }
-    transport = SocketTransport(loop: loop, descriptor: descriptor, tls: stream, connecting: true)
+    transport = SocketTransport(loop: loop, stream: stream, connecting: true)
     loop.execute { [self] in
       transport.owner = self
       transport.start()

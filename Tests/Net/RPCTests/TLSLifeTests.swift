@@ -169,7 +169,7 @@ import Testing
     let record = [UInt8](repeating: 7, count: 16 << 10)
     var largest = 0
     for _ in 0..<1000 {
-      _ = record.withUnsafeBytes { server.encrypt($0, more: true) }
+      _ = record.withUnsafeBytes { server.write($0, more: true) }
       largest = max(largest, server.unsentBytes)
     }
     #expect(largest > 256 << 10 && largest <= 1 << 20)
