@@ -23,13 +23,6 @@ extension Reader {
     return names
   }
 
-  mutating func word<Word: RawRepresentable<String>>() throws(FederationError) -> Word {
-    guard let word = Word(rawValue: try short()) else {
-      throw FederationError(.badState, "the saved state has an unknown \(Word.self)")
-    }
-    return word
-  }
-
   mutating func members(of roster: Roster) throws(FederationError) -> MemberSet {
     let set = MemberSet(bits: try integer(UInt64.self))
     try require(set.bits >> roster.count == 0, .notInRoster, "a set has unknown members")
@@ -70,6 +63,14 @@ extension [UInt8] {
   func part(_ index: Int, of length: Int) -> [UInt8] {
     Array(self[index * length..<(index + 1) * length])
   }
+}
+
+/// Reads a name from a saved state.
+func word<Word: RawRepresentable<String>>(_ text: String) throws(FederationError) -> Word {
+  guard let word = Word(rawValue: text) else {
+    throw FederationError(.badState, "the saved state has an unknown \(Word.self)")
+  }
+  return word
 }
 
 /// Returns a text to sign or hash. No other use of a node key begins with these bytes.

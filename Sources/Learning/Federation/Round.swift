@@ -48,7 +48,7 @@ public struct Round: Sendable {
 
   /// The caller performs actions in their order.
   public enum Action: Equatable, Sendable {
-    /// Write and synchronize ``Round/bytes`` before answering the call or offering a request.
+    /// Write and synchronize a ``SavedRound`` before answering the call or offering a request.
     case save
     case fault(Fault)
     case entered(Phase)

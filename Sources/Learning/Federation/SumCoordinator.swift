@@ -1,4 +1,5 @@
 import Base
+import Messages
 import Shadows
 
 /// The coordinator's side of one session of the secure sum, from the roster to the result.
@@ -219,27 +220,37 @@ extension Order {
 }
 
 extension SumCoordinator {
-  func write(to bytes: inout [UInt8], mutant: SumMutant?) {
-    bytes.append(sized: roster.bytes)
-    bytes.append(table: dealings.mapValues(\.bytes))
-    for table in [uploads, signatures, openings] { bytes.append(table: table) }
-    bytes += MemberSet(dismissed).bytes
-    bytes.reserveCapacity(bytes.count + sum.count + 4)
-    bytes += mutant == .savesWithoutSum ? sum.map { _ in 0 } : sum
+  func save(to saved: inout SavedRound, mutant: SumMutant?) {
+    saved.state.roster = roster.bytes
+    saved.vector = mutant == .savesWithoutSum ? sum.map { _ in 0 } : sum
+    for (index, var turn) in saved.state.turns.enumerated() {
+      guard let member = try? roster.number(of: turn.name) else { continue }
+      (turn.dealing, turn.uploadDigest) = (dealings[member]?.bytes ?? [], uploads[member] ?? [])
+      (turn.signature, turn.opening) = (signatures[member] ?? [], openings[member] ?? [])
+      turn.dismissed = dismissed.contains(member)
+      saved.state.turns[index] = turn
+    }
   }
 
-  init(_ reader: inout Reader, order: Order, phase: Round.Phase) throws(FederationError) {
-    self.init(order: order, roster: try Roster(bytes: reader.sized(), order: order))
-    self.phase = phase
-    for dealer in try reader.members(of: roster).numbers {
-      dealings[dealer] = try Dealing(&reader, dealer: dealer, roster: roster)
+  init(_ saved: SavedRound, order: Order, phase: Round.Phase) throws(FederationError) {
+    self.init(order: order, roster: try Roster(bytes: saved.state.roster, order: order))
+    (self.phase, sum) = (phase, saved.vector)
+    for turn in saved.state.turns {
+      guard let member = try? roster.number(of: turn.name) else { continue }
+      var reader = Reader(turn.dealing)
+      if !turn.dealing.isEmpty {
+        dealings[member] = try Dealing(&reader, dealer: member, roster: roster)
+      }
+      if !turn.uploadDigest.isEmpty { uploads[member] = turn.uploadDigest }
+      if !turn.signature.isEmpty { signatures[member] = turn.signature }
+      if !turn.opening.isEmpty { openings[member] = turn.opening }
+      if turn.dismissed { dismissed.insert(member) }
     }
-    uploads = try reader.table(of: roster, length: 32)
-    signatures = try reader.table(of: roster, length: SumLength.signature)
-    openings = try reader.table(of: roster, length: SumLength.seed * neededPairs.count)
-    dismissed = Set(try reader.members(of: roster).numbers)
-    sum = try reader.bytes(uploads.isEmpty ? 0 : order.vectorBytes)
+    let (isEarly, opened) = (phase == .sharing || phase == .uploading, neededPairs.count)
     try require(
-      phase == .sharing || phase == .uploading || !sum.isEmpty, .badState, "the sum is missing")
+      sum.count == (isEarly && uploads.isEmpty ? 0 : order.vectorBytes)
+        && signatures.values.allSatisfy { $0.count == SumLength.signature }
+        && openings.values.allSatisfy { $0.count == SumLength.seed * opened },
+      .badState, "the sum or an answer has the wrong length")
   }
 }

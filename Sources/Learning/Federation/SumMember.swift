@@ -180,7 +180,7 @@ extension SumMember {
   public init(bytes: [UInt8]) throws(FederationError) {
     self.init()
     var reader = try Reader(state: bytes, magic: Self.magic)
-    let stage: Stage = try reader.word()
+    let stage: Stage = try word(reader.short())
     let orderBytes = try reader.sized()
     if stage != .idle || !orderBytes.isEmpty {
       let order = try Order(bytes: orderBytes)

@@ -1267,6 +1267,141 @@ void   sfmedir__v1__stored_campaign__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__stored_campaign__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   sfmedir__v1__stored_turn__init
+                     (Sfmedir__V1__StoredTurn         *message)
+{
+  static const Sfmedir__V1__StoredTurn init_value = SFMEDIR__V1__STORED_TURN__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__stored_turn__get_packed_size
+                     (const Sfmedir__V1__StoredTurn *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__stored_turn__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__stored_turn__pack
+                     (const Sfmedir__V1__StoredTurn *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__stored_turn__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__stored_turn__pack_to_buffer
+                     (const Sfmedir__V1__StoredTurn *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__stored_turn__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__StoredTurn *
+       sfmedir__v1__stored_turn__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__StoredTurn *)
+     protobuf_c_message_unpack (&sfmedir__v1__stored_turn__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__stored_turn__free_unpacked
+                     (Sfmedir__V1__StoredTurn *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__stored_turn__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__stored_fault__init
+                     (Sfmedir__V1__StoredFault         *message)
+{
+  static const Sfmedir__V1__StoredFault init_value = SFMEDIR__V1__STORED_FAULT__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__stored_fault__get_packed_size
+                     (const Sfmedir__V1__StoredFault *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__stored_fault__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__stored_fault__pack
+                     (const Sfmedir__V1__StoredFault *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__stored_fault__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__stored_fault__pack_to_buffer
+                     (const Sfmedir__V1__StoredFault *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__stored_fault__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__StoredFault *
+       sfmedir__v1__stored_fault__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__StoredFault *)
+     protobuf_c_message_unpack (&sfmedir__v1__stored_fault__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__stored_fault__free_unpacked
+                     (Sfmedir__V1__StoredFault *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__stored_fault__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__stored_round__init
+                     (Sfmedir__V1__StoredRound         *message)
+{
+  static const Sfmedir__V1__StoredRound init_value = SFMEDIR__V1__STORED_ROUND__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__stored_round__get_packed_size
+                     (const Sfmedir__V1__StoredRound *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__stored_round__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__stored_round__pack
+                     (const Sfmedir__V1__StoredRound *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__stored_round__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__stored_round__pack_to_buffer
+                     (const Sfmedir__V1__StoredRound *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__stored_round__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__StoredRound *
+       sfmedir__v1__stored_round__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__StoredRound *)
+     protobuf_c_message_unpack (&sfmedir__v1__stored_round__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__stored_round__free_unpacked
+                     (Sfmedir__V1__StoredRound *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__stored_round__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   sfmedir__v1__stored_part__init
                      (Sfmedir__V1__StoredPart         *message)
 {
@@ -3422,6 +3557,419 @@ const ProtobufCMessageDescriptor sfmedir__v1__stored_campaign__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__stored_campaign__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
+static const ProtobufCFieldDescriptor sfmedir__v1__stored_turn__field_descriptors[12] =
+{
+  {
+    "name",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredTurn, name),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "node_key",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredTurn, node_key),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "in_session",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredTurn, in_session),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "withdrawn",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredTurn, withdrawn),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "judged",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredTurn, judged),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "objects",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredTurn, objects),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "join",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredTurn, join),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "dealing",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredTurn, dealing),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "upload_digest",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredTurn, upload_digest),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "signature",
+    10,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredTurn, signature),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "opening",
+    11,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredTurn, opening),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "dismissed",
+    12,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredTurn, dismissed),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__stored_turn__field_indices_by_name[] = {
+  7,   /* field[7] = dealing */
+  11,   /* field[11] = dismissed */
+  2,   /* field[2] = in_session */
+  6,   /* field[6] = join */
+  4,   /* field[4] = judged */
+  0,   /* field[0] = name */
+  1,   /* field[1] = node_key */
+  5,   /* field[5] = objects */
+  10,   /* field[10] = opening */
+  9,   /* field[9] = signature */
+  8,   /* field[8] = upload_digest */
+  3,   /* field[3] = withdrawn */
+};
+static const ProtobufCIntRange sfmedir__v1__stored_turn__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 12 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__stored_turn__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.StoredTurn",
+  "StoredTurn",
+  "Sfmedir__V1__StoredTurn",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__StoredTurn),
+  12,
+  sfmedir__v1__stored_turn__field_descriptors,
+  sfmedir__v1__stored_turn__field_indices_by_name,
+  1,  sfmedir__v1__stored_turn__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__stored_turn__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__stored_fault__field_descriptors[3] =
+{
+  {
+    "member",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredFault, member),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "reason",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredFault, reason),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "reporter",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredFault, reporter),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__stored_fault__field_indices_by_name[] = {
+  0,   /* field[0] = member */
+  1,   /* field[1] = reason */
+  2,   /* field[2] = reporter */
+};
+static const ProtobufCIntRange sfmedir__v1__stored_fault__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__stored_fault__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.StoredFault",
+  "StoredFault",
+  "Sfmedir__V1__StoredFault",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__StoredFault),
+  3,
+  sfmedir__v1__stored_fault__field_descriptors,
+  sfmedir__v1__stored_fault__field_indices_by_name,
+  1,  sfmedir__v1__stored_fault__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__stored_fault__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__stored_round__field_descriptors[11] =
+{
+  {
+    "order",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredRound, order),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "turns",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__StoredRound, n_turns),
+    offsetof(Sfmedir__V1__StoredRound, turns),
+    &sfmedir__v1__stored_turn__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "trim",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredRound, trim),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "may_roll_back",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredRound, may_roll_back),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "session",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredRound, session),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "faults",
+    6,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__StoredRound, n_faults),
+    offsetof(Sfmedir__V1__StoredRound, faults),
+    &sfmedir__v1__stored_fault__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "phase",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredRound, phase),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "roster",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredRound, roster),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "counted",
+    9,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__StoredRound, n_counted),
+    offsetof(Sfmedir__V1__StoredRound, counted),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "failure_reason",
+    10,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredRound, failure_reason),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "failure_text",
+    11,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredRound, failure_text),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__stored_round__field_indices_by_name[] = {
+  8,   /* field[8] = counted */
+  9,   /* field[9] = failure_reason */
+  10,   /* field[10] = failure_text */
+  5,   /* field[5] = faults */
+  3,   /* field[3] = may_roll_back */
+  0,   /* field[0] = order */
+  6,   /* field[6] = phase */
+  7,   /* field[7] = roster */
+  4,   /* field[4] = session */
+  2,   /* field[2] = trim */
+  1,   /* field[1] = turns */
+};
+static const ProtobufCIntRange sfmedir__v1__stored_round__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 11 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__stored_round__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.StoredRound",
+  "StoredRound",
+  "Sfmedir__V1__StoredRound",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__StoredRound),
+  11,
+  sfmedir__v1__stored_round__field_descriptors,
+  sfmedir__v1__stored_round__field_indices_by_name,
+  1,  sfmedir__v1__stored_round__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__stored_round__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
 static const ProtobufCFieldDescriptor sfmedir__v1__stored_part__field_descriptors[2] =
 {
   {
@@ -3473,7 +4021,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__stored_part__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__stored_part__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__stored_commit__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__stored_commit__field_descriptors[5] =
 {
   {
     "number",
@@ -3511,16 +4059,42 @@ static const ProtobufCFieldDescriptor sfmedir__v1__stored_commit__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "round",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredCommit, round),
+    &sfmedir__v1__stored_round__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "version",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredCommit, version),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__stored_commit__field_indices_by_name[] = {
   1,   /* field[1] = campaign */
   0,   /* field[0] = number */
   2,   /* field[2] = parts */
+  3,   /* field[3] = round */
+  4,   /* field[4] = version */
 };
 static const ProtobufCIntRange sfmedir__v1__stored_commit__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__stored_commit__descriptor =
 {
@@ -3530,7 +4104,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__stored_commit__descriptor =
   "Sfmedir__V1__StoredCommit",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__StoredCommit),
-  3,
+  5,
   sfmedir__v1__stored_commit__field_descriptors,
   sfmedir__v1__stored_commit__field_indices_by_name,
   1,  sfmedir__v1__stored_commit__number_ranges,

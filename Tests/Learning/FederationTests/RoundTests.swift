@@ -131,13 +131,15 @@ import Testing
     let session = try Session(3)
     for phase in [Round.Phase.ordered, .sharing, .uploading, .agreeing, .opening] {
       try session.run(until: phase)
-      let (answer, saved) = (try session.answer(0), session.round.bytes)
+      let (answer, saved) = (try session.answer(0), SavedRound(session.round))
       var damaged = [[], answer.dropLast(), answer + [0]] + [0, 1, 36].map(answer.altered)
       if phase != .uploading && phase != .opening { damaged.append(answer.altered()) }
       for bytes in damaged { #expect(refusal { try session.send(0, bytes) } != nil) }
       #expect(refusal { try session.send(9, answer) } == .unknownMember)
-      #expect(session.round.bytes == saved)
-      #expect(refusal { try Round(bytes: saved.altered(at: -9)) } == .badState)
+      #expect(SavedRound(session.round) == saved)
+      var cut = saved
+      cut.vector.append(0)
+      if phase != .ordered { #expect(refusal { try cut.restored() } == .badState) }
       #expect(refusal { try SumMember(bytes: session.members[0].bytes.dropLast()) } == .badState)
     }
     #expect(refusal { try session.train(0, session.round.order, [0, .nan, 0]) } == .notFinite)
@@ -173,7 +175,7 @@ import Testing
   @Test func plainUpdatesAreCheckedAndNeverSaved() throws {
     let session = try Session(3, .median)
     try session.run(until: .uploading)
-    let (upload, saved) = (try session.answer(1), session.round.bytes)
+    let (upload, saved) = (try session.answer(1), SavedRound(session.round))
     let damages: [Int: Reason] = [
       3: .sumOutOfBounds, 7: .notFinite, 15: .badRiders,
     ]
@@ -182,8 +184,8 @@ import Testing
       #expect(refusal { try session.send(1, damaged) } == reason)
     }
     try session.send(1, upload)
-    #expect(session.round.awaited.count == 2 && session.round.bytes == saved)
-    #expect(try Round(bytes: saved).awaited.count == 3 && session.answer(0).count == upload.count)
+    #expect(session.round.awaited.count == 2 && SavedRound(session.round) == saved)
+    #expect(try saved.restored().awaited.count == 3 && session.answer(0).count == upload.count)
   }
 
   @Test func ridersAreClampedToTheirRange() {

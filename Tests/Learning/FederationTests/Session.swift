@@ -51,7 +51,7 @@ final class Session {
     let new = try round.step(event)
     actions += new
     if restarts && sites.aggregation == .secure {
-      round = try Round(bytes: (new.first == .save ? round : before).bytes)
+      round = try SavedRound(new.first == .save ? round : before).restored()
       round.cryptography = before.cryptography
     }
     return new

@@ -19,7 +19,7 @@ import Testing
     guard let one, let other else { return one == nil && other == nil }
     return one.stored == other.stored && one.members == other.members && one.model == other.model
       && one.previous == other.previous && one.history == other.history
-      && one.round?.bytes == other.round?.bytes
+      && one.round.map(SavedRound.init) == other.round.map(SavedRound.init)
   }
 
   @Test func aRestartAfterEveryCommitGivesTheSameBits() throws {

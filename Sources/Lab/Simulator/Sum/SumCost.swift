@@ -46,7 +46,7 @@ public struct SumCost: Sendable {
       members[site].receivedBytes += request.count
       members[site].sentBytes += answer.count
       try Self.measure(&coordinatorSeconds) {
-        if try round.step(.message(from: name, answer)).contains(.save) { _ = round.bytes }
+        if try round.step(.message(from: name, answer)).contains(.save) { _ = SavedRound(round) }
       }
     }
     if case .failed(let error) = round.outcome { throw error }

@@ -208,7 +208,7 @@ public final class SumSimulation {
   /// Steps the coordinator as its daemon does. Returns nil if it refuses or crashes.
   private func coordinate(_ event: Round.Event) throws -> [Round.Action]? {
     func restart() throws {
-      round = try Round(bytes: savedRound.bytes)
+      round = try SavedRound(savedRound).restored()
       round.cryptography = savedRound.cryptography
       #if FAULT_INJECTION
         round.mutant = savedRound.mutant

@@ -44,6 +44,9 @@ typedef struct Sfmedir__V1__StoredModel Sfmedir__V1__StoredModel;
 typedef struct Sfmedir__V1__StoredDecline Sfmedir__V1__StoredDecline;
 typedef struct Sfmedir__V1__StoredOrder Sfmedir__V1__StoredOrder;
 typedef struct Sfmedir__V1__StoredCampaign Sfmedir__V1__StoredCampaign;
+typedef struct Sfmedir__V1__StoredTurn Sfmedir__V1__StoredTurn;
+typedef struct Sfmedir__V1__StoredFault Sfmedir__V1__StoredFault;
+typedef struct Sfmedir__V1__StoredRound Sfmedir__V1__StoredRound;
 typedef struct Sfmedir__V1__StoredPart Sfmedir__V1__StoredPart;
 typedef struct Sfmedir__V1__StoredCommit Sfmedir__V1__StoredCommit;
 
@@ -661,6 +664,77 @@ struct  Sfmedir__V1__StoredCampaign
 
 
 /*
+ * What an invited member has done in a round.
+ */
+struct  Sfmedir__V1__StoredTurn
+{
+  ProtobufCMessage base;
+  char *name;
+  ProtobufCBinaryData node_key;
+  protobuf_c_boolean in_session;
+  protobuf_c_boolean withdrawn;
+  protobuf_c_boolean judged;
+  protobuf_c_boolean objects;
+  /*
+   * Its answers in this session; empty if it has not given them.
+   */
+  ProtobufCBinaryData join;
+  ProtobufCBinaryData dealing;
+  ProtobufCBinaryData upload_digest;
+  ProtobufCBinaryData signature;
+  ProtobufCBinaryData opening;
+  protobuf_c_boolean dismissed;
+};
+#define SFMEDIR__V1__STORED_TURN__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__stored_turn__descriptor) \
+    , (char *)protobuf_c_empty_string, {0,NULL}, 0, 0, 0, 0, {0,NULL}, {0,NULL}, {0,NULL}, {0,NULL}, {0,NULL}, 0 }
+
+
+struct  Sfmedir__V1__StoredFault
+{
+  ProtobufCMessage base;
+  char *member;
+  char *reason;
+  char *reporter;
+};
+#define SFMEDIR__V1__STORED_FAULT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__stored_fault__descriptor) \
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
+
+
+/*
+ * A round without its vector, which is the masked sum or the result.
+ */
+struct  Sfmedir__V1__StoredRound
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData order;
+  size_t n_turns;
+  Sfmedir__V1__StoredTurn **turns;
+  /*
+   * 1 more than the number of values that the mean leaves out at each end; 0 for no such mean.
+   */
+  uint32_t trim;
+  protobuf_c_boolean may_roll_back;
+  uint32_t session;
+  size_t n_faults;
+  Sfmedir__V1__StoredFault **faults;
+  char *phase;
+  ProtobufCBinaryData roster;
+  /*
+   * Of a round that has ended.
+   */
+  size_t n_counted;
+  char **counted;
+  char *failure_reason;
+  char *failure_text;
+};
+#define SFMEDIR__V1__STORED_ROUND__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__stored_round__descriptor) \
+    , {0,NULL}, 0,NULL, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, {0,NULL}, 0,NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
+
+
+/*
  * A file that never changes.
  */
 struct  Sfmedir__V1__StoredPart
@@ -687,10 +761,15 @@ struct  Sfmedir__V1__StoredCommit
   Sfmedir__V1__StoredCampaign *campaign;
   size_t n_parts;
   Sfmedir__V1__StoredPart **parts;
+  Sfmedir__V1__StoredRound *round;
+  /*
+   * Of the folder's format.
+   */
+  uint32_t version;
 };
 #define SFMEDIR__V1__STORED_COMMIT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__stored_commit__descriptor) \
-    , 0, NULL, 0,NULL }
+    , 0, NULL, 0,NULL, NULL, 0 }
 
 
 /* Sfmedir__V1__HeldOutPrecision methods */
@@ -1225,6 +1304,63 @@ Sfmedir__V1__StoredCampaign *
 void   sfmedir__v1__stored_campaign__free_unpacked
                      (Sfmedir__V1__StoredCampaign *message,
                       ProtobufCAllocator *allocator);
+/* Sfmedir__V1__StoredTurn methods */
+void   sfmedir__v1__stored_turn__init
+                     (Sfmedir__V1__StoredTurn         *message);
+size_t sfmedir__v1__stored_turn__get_packed_size
+                     (const Sfmedir__V1__StoredTurn   *message);
+size_t sfmedir__v1__stored_turn__pack
+                     (const Sfmedir__V1__StoredTurn   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__stored_turn__pack_to_buffer
+                     (const Sfmedir__V1__StoredTurn   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__StoredTurn *
+       sfmedir__v1__stored_turn__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__stored_turn__free_unpacked
+                     (Sfmedir__V1__StoredTurn *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__StoredFault methods */
+void   sfmedir__v1__stored_fault__init
+                     (Sfmedir__V1__StoredFault         *message);
+size_t sfmedir__v1__stored_fault__get_packed_size
+                     (const Sfmedir__V1__StoredFault   *message);
+size_t sfmedir__v1__stored_fault__pack
+                     (const Sfmedir__V1__StoredFault   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__stored_fault__pack_to_buffer
+                     (const Sfmedir__V1__StoredFault   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__StoredFault *
+       sfmedir__v1__stored_fault__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__stored_fault__free_unpacked
+                     (Sfmedir__V1__StoredFault *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__StoredRound methods */
+void   sfmedir__v1__stored_round__init
+                     (Sfmedir__V1__StoredRound         *message);
+size_t sfmedir__v1__stored_round__get_packed_size
+                     (const Sfmedir__V1__StoredRound   *message);
+size_t sfmedir__v1__stored_round__pack
+                     (const Sfmedir__V1__StoredRound   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__stored_round__pack_to_buffer
+                     (const Sfmedir__V1__StoredRound   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__StoredRound *
+       sfmedir__v1__stored_round__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__stored_round__free_unpacked
+                     (Sfmedir__V1__StoredRound *message,
+                      ProtobufCAllocator *allocator);
 /* Sfmedir__V1__StoredPart methods */
 void   sfmedir__v1__stored_part__init
                      (Sfmedir__V1__StoredPart         *message);
@@ -1348,6 +1484,15 @@ typedef void (*Sfmedir__V1__StoredOrder_Closure)
                   void *closure_data);
 typedef void (*Sfmedir__V1__StoredCampaign_Closure)
                  (const Sfmedir__V1__StoredCampaign *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__StoredTurn_Closure)
+                 (const Sfmedir__V1__StoredTurn *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__StoredFault_Closure)
+                 (const Sfmedir__V1__StoredFault *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__StoredRound_Closure)
+                 (const Sfmedir__V1__StoredRound *message,
                   void *closure_data);
 typedef void (*Sfmedir__V1__StoredPart_Closure)
                  (const Sfmedir__V1__StoredPart *message,
@@ -1538,6 +1683,9 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__stored_model__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__stored_decline__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__stored_order__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__stored_campaign__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__stored_turn__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__stored_fault__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__stored_round__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__stored_part__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__stored_commit__descriptor;
 extern const ProtobufCServiceDescriptor sfmedir__v1__federation__descriptor;

@@ -719,6 +719,128 @@ public struct StoredCampaign: WireMessage, Equatable {
   }
 }
 
+public struct StoredTurn: WireMessage, Equatable {
+  public var name: String = ""
+  public var nodeKey: [UInt8] = []
+  public var inSession: Bool = false
+  public var withdrawn: Bool = false
+  public var judged: Bool = false
+  public var objects: Bool = false
+  public var join: [UInt8] = []
+  public var dealing: [UInt8] = []
+  public var uploadDigest: [UInt8] = []
+  public var signature: [UInt8] = []
+  public var opening: [UInt8] = []
+  public var dismissed: Bool = false
+
+  public init() {}
+  public init(
+    name: String = "", nodeKey: [UInt8] = [], inSession: Bool = false, withdrawn: Bool = false,
+    judged: Bool = false, objects: Bool = false, join: [UInt8] = [], dealing: [UInt8] = [],
+    uploadDigest: [UInt8] = [], signature: [UInt8] = [], opening: [UInt8] = [],
+    dismissed: Bool = false
+  ) {
+    self.name = name
+    self.nodeKey = nodeKey
+    self.inSession = inSession
+    self.withdrawn = withdrawn
+    self.judged = judged
+    self.objects = objects
+    self.join = join
+    self.dealing = dealing
+    self.uploadDigest = uploadDigest
+    self.signature = signature
+    self.opening = opening
+    self.dismissed = dismissed
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__StoredTurn>) { sfmedir__v1__stored_turn__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__StoredTurn, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&name, &c.name)
+    try a.copy(&nodeKey, &c.node_key)
+    try a.copy(&inSession, &c.in_session)
+    try a.copy(&withdrawn, &c.withdrawn)
+    try a.copy(&judged, &c.judged)
+    try a.copy(&objects, &c.objects)
+    try a.copy(&join, &c.join)
+    try a.copy(&dealing, &c.dealing)
+    try a.copy(&uploadDigest, &c.upload_digest)
+    try a.copy(&signature, &c.signature)
+    try a.copy(&opening, &c.opening)
+    try a.copy(&dismissed, &c.dismissed)
+  }
+}
+
+public struct StoredFault: WireMessage, Equatable {
+  public var member: String = ""
+  public var reason: String = ""
+  public var reporter: String = ""
+
+  public init() {}
+  public init(
+    member: String = "", reason: String = "", reporter: String = ""
+  ) {
+    self.member = member
+    self.reason = reason
+    self.reporter = reporter
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__StoredFault>) { sfmedir__v1__stored_fault__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__StoredFault, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&member, &c.member)
+    try a.copy(&reason, &c.reason)
+    try a.copy(&reporter, &c.reporter)
+  }
+}
+
+public struct StoredRound: WireMessage, Equatable {
+  public var order: [UInt8] = []
+  public var turns: [StoredTurn] = []
+  public var trim: UInt32 = 0
+  public var mayRollBack: Bool = false
+  public var session: UInt32 = 0
+  public var faults: [StoredFault] = []
+  public var phase: String = ""
+  public var roster: [UInt8] = []
+  public var counted: [String] = []
+  public var failureReason: String = ""
+  public var failureText: String = ""
+
+  public init() {}
+  public init(
+    order: [UInt8] = [], turns: [StoredTurn] = [], trim: UInt32 = 0, mayRollBack: Bool = false,
+    session: UInt32 = 0, faults: [StoredFault] = [], phase: String = "", roster: [UInt8] = [],
+    counted: [String] = [], failureReason: String = "", failureText: String = ""
+  ) {
+    self.order = order
+    self.turns = turns
+    self.trim = trim
+    self.mayRollBack = mayRollBack
+    self.session = session
+    self.faults = faults
+    self.phase = phase
+    self.roster = roster
+    self.counted = counted
+    self.failureReason = failureReason
+    self.failureText = failureText
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__StoredRound>) { sfmedir__v1__stored_round__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__StoredRound, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&order, &c.order)
+    try a.copy(&turns, &c.turns, &c.n_turns)
+    try a.copy(&trim, &c.trim)
+    try a.copy(&mayRollBack, &c.may_roll_back)
+    try a.copy(&session, &c.session)
+    try a.copy(&faults, &c.faults, &c.n_faults)
+    try a.copy(&phase, &c.phase)
+    try a.copy(&roster, &c.roster)
+    try a.copy(&counted, &c.counted, &c.n_counted)
+    try a.copy(&failureReason, &c.failure_reason)
+    try a.copy(&failureText, &c.failure_text)
+  }
+}
+
 public struct StoredPart: WireMessage, Equatable {
   public var name: String = ""
   public var commit: UInt64 = 0
@@ -742,14 +864,19 @@ public struct StoredCommit: WireMessage, Equatable {
   public var number: UInt64 = 0
   public var campaign: StoredCampaign?
   public var parts: [StoredPart] = []
+  public var round: StoredRound?
+  public var version: UInt32 = 0
 
   public init() {}
   public init(
-    number: UInt64 = 0, campaign: StoredCampaign? = nil, parts: [StoredPart] = []
+    number: UInt64 = 0, campaign: StoredCampaign? = nil, parts: [StoredPart] = [],
+    round: StoredRound? = nil, version: UInt32 = 0
   ) {
     self.number = number
     self.campaign = campaign
     self.parts = parts
+    self.round = round
+    self.version = version
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__StoredCommit>) { sfmedir__v1__stored_commit__init(c) }
@@ -757,6 +884,8 @@ public struct StoredCommit: WireMessage, Equatable {
     try a.copy(&number, &c.number)
     try a.copy(&campaign, &c.campaign)
     try a.copy(&parts, &c.parts, &c.n_parts)
+    try a.copy(&round, &c.round)
+    try a.copy(&version, &c.version)
   }
 }
 

@@ -6,19 +6,18 @@ import Messages
 
 /// The files of one campaign. All calls block.
 ///
-/// The file `state` has the round, and names the other files, which never change. One rename
-/// replaces it, so after a crash the folder has all of a commit or nothing of it. Each file ends
+/// The file `state` names the other files, which never change. One rename replaces it,
+/// so after a crash the folder has all of a commit or nothing of it. Each file ends
 /// with its CRC32C.
 final class CampaignFolder {
-  struct Damage: MalformedBytesError, CustomStringConvertible {
+  struct Damage: Error, CustomStringConvertible {
     let description: String
-    init(malformed text: String) { description = text }
   }
 
   /// Left free for the key store and the audit, without which the KCE refuses calls.
   static let reserveBytes = 64 << 20
   private static let maximumFileBytes = 16 * Terms.maximumParameters
-  private static let magic = Array("SFCS".utf8) + [1]
+  private static let version: UInt32 = 2
   private static let stateFile = "state"
 
   private let path: String
@@ -27,7 +26,7 @@ final class CampaignFolder {
   private var lastNumber: UInt64 = 0
   /// For each part, the commit that wrote it.
   private var parts: [String: UInt64] = [:]
-  private var saved: (members: CampaignMembers, history: [RoundRecord])?
+  private var saved: (members: CampaignMembers, history: [RoundRecord], sum: [UInt8])?
 
   init(_ path: String, disk: any Disk) {
     self.path = path
@@ -39,14 +38,13 @@ final class CampaignFolder {
     guard try disk.listDirectory(path).contains(Self.stateFile) else { return nil }
     // A killed process may have renamed the file only in the page cache.
     try disk.synchronizeDirectory(path)
-    var reader = ByteReader<Damage>(try read(Self.stateFile))
-    guard try reader.bytes(Self.magic.count) == Self.magic else { throw damage(Self.stateFile) }
-    let length = Int(try reader.integer(UInt32.self))
-    let commit = try StoredCommit(decoding: reader.bytes(length))
+    let commit = try StoredCommit(
+      decoding: read(Self.stateFile), memoryLimitBytes: Self.maximumFileBytes)
     lastNumber = commit.number
     for part in commit.parts { parts[part.name] = part.commit }
     let terms = try Terms(parsing: read(part: "terms"))
-    guard let stored = commit.campaign, let summary = stored.summary, let facts = stored.model,
+    guard commit.version == Self.version, let stored = commit.campaign,
+      let summary = stored.summary, let facts = stored.model,
       let attendance = stored.order, path.hasSuffix("/\(terms.name)"),
       summary.stage < terms.stages.count || summary.state == .finished
     else { throw damage(Self.stateFile) }
@@ -62,8 +60,9 @@ final class CampaignFolder {
       campaign.model = try checkpoint(facts, count: count)
       campaign.previous = try stored.previous.map { try checkpoint($0, count: count) }
     }
-    if reader.remaining > 0 { campaign.round = try Round(bytes: reader.bytes(reader.remaining)) }
-    saved = (campaign.members, campaign.history)
+    let vector = parts["sum"] == nil ? [] : try read(part: "sum")
+    campaign.round = try commit.round.map { try SavedRound(state: $0, vector: vector).restored() }
+    saved = (campaign.members, campaign.history, vector)
     removeUnusedFiles()
     return campaign
   }
@@ -94,8 +93,12 @@ final class CampaignFolder {
         new[name] = ParameterBytes.encode(values.parameters + values.velocity + values.average)
       }
     }
-    try commit(campaign, keeping: kept, adding: new)
-    saved = (campaign.members, campaign.history)
+    let round = campaign.round.map(SavedRound.init)
+    let sum = round?.vector ?? []
+    if sum.isEmpty { kept["sum"] = nil } else if sum != saved?.sum { new["sum"] = sum }
+    let state = StoredCommit(campaign: campaign.stored, round: round?.state, version: Self.version)
+    try commit(state, keeping: kept, adding: new)
+    saved = (campaign.members, campaign.history, sum)
     removeUnusedFiles()
   }
 
@@ -105,22 +108,20 @@ final class CampaignFolder {
   }
 
   private func commit(
-    _ campaign: Campaign, keeping kept: [String: UInt64], adding new: [String: [UInt8]]
+    _ state: StoredCommit, keeping kept: [String: UInt64], adding new: [String: [UInt8]]
   ) throws {
     lastNumber += 1
     let next = kept.merging(new.mapValues { _ in lastNumber }) { $1 }
-    let list = next.sorted { $0.key < $1.key }.map { StoredPart(name: $0.key, commit: $0.value) }
-    let head = StoredCommit(number: lastNumber, campaign: campaign.stored, parts: list).encoded()
-    var state = Self.magic
-    state.append(bigEndian: UInt32(head.count))
-    var files = new.mapValues { [$0] }
-    files[Self.stateFile] = [state + head, campaign.round?.bytes ?? []]
-    let needed = files.values.joined().reduce(Self.reserveBytes) { $0 + $1.count }
+    var (state, files) = (state, new)
+    state.number = lastNumber
+    state.parts = next.sorted { $0.key < $1.key }.map { StoredPart(name: $0.key, commit: $0.value) }
+    files[Self.stateFile] = state.encoded()
+    let needed = files.values.reduce(Self.reserveBytes) { $0 + $1.count }
     guard try disk.freeSpaceBytes(path) >= needed else {
       throw DiskError(operation: .write, path: path, code: ENOSPC)
     }
     do {
-      for (name, pieces) in files { try write(pieces, to: "\(name).\(lastNumber)") }
+      for (name, bytes) in files { try write(bytes, to: "\(name).\(lastNumber)") }
       if !new.isEmpty { try disk.synchronizeDirectory(path) }
     } catch {
       for name in files.keys { try? disk.remove("\(path)/\(name).\(lastNumber)") }
@@ -151,13 +152,10 @@ final class CampaignFolder {
     return Campaign.Checkpoint(facts: facts, values: values)
   }
 
-  private func write(_ pieces: [[UInt8]], to name: String) throws {
+  private func write(_ bytes: [UInt8], to name: String) throws {
     let file = try disk.open("\(path)/\(name)", mode: .createNew)
-    var offset: UInt64 = 0
-    for piece in pieces + [Self.checksum(of: pieces)] where !piece.isEmpty {
-      try file.write(piece, at: offset)
-      offset += UInt64(piece.count)
-    }
+    if !bytes.isEmpty { try file.write(bytes, at: 0) }
+    try file.write(Self.checksum(of: bytes), at: UInt64(bytes.count))
     try file.synchronize()
   }
 
@@ -171,17 +169,15 @@ final class CampaignFolder {
     let size = try file.sizeBytes()
     guard size >= 4, size <= Self.maximumFileBytes else { throw damage(name) }
     let bytes = try file.read(at: 0, count: Int(size - 4))
-    guard try file.read(at: size - 4, count: 4) == Self.checksum(of: [bytes]) else {
+    guard try file.read(at: size - 4, count: 4) == Self.checksum(of: bytes) else {
       throw damage(name)
     }
     return bytes
   }
 
-  private static func checksum(of pieces: [[UInt8]]) -> [UInt8] {
-    var bytes: [UInt8] = []
-    bytes.append(bigEndian: pieces.reduce(UInt32(0)) { Checksum.crc32c($1, continuing: $0) })
-    return bytes
+  private static func checksum(of bytes: [UInt8]) -> [UInt8] {
+    withUnsafeBytes(of: Checksum.crc32c(bytes).bigEndian) { Array($0) }
   }
 
-  private func damage(_ name: String) -> Damage { Damage(malformed: "\(path)/\(name) is damaged") }
+  private func damage(_ name: String) -> Damage { Damage(description: "\(path)/\(name) is damaged") }
 }

@@ -1,0 +1,88 @@
+import Base
+import Messages
+
+/// The state of a round, which must be saved in one piece (C1). It has no unmasked update of a
+/// single member.
+public struct SavedRound: Equatable, Sendable {
+  public var state: StoredRound
+  /// The masked sum, or the result. It is too large for a message.
+  public var vector: [UInt8]
+
+  public init(state: StoredRound, vector: [UInt8]) { (self.state, self.vector) = (state, vector) }
+
+  public init(_ round: Round) {
+    let turns = round.invited.sorted { $0.key < $1.key }.map { name, key in
+      StoredTurn(
+        name: name, nodeKey: key, inSession: round.members.contains(name),
+        withdrawn: round.withdrawn.contains(name), judged: round.verdicts[name] != nil,
+        objects: round.verdicts[name] == true)
+    }
+    let faults = round.faults.map {
+      StoredFault(member: $0.member, reason: $0.reason.rawValue, reporter: $0.reporter ?? "")
+    }
+    state = StoredRound(
+      order: round.order.bytes, turns: turns, mayRollBack: round.mayRollBack,
+      session: UInt32(round.session), faults: faults, phase: round.phase.rawValue)
+    vector = []
+    if case .trimmed(let trim) = round.aggregation { state.trim = UInt32(trim + 1) }
+    switch round.state {
+    case .joining(let joins):
+      for index in turns.indices { state.turns[index].join = joins[turns[index].name] ?? [] }
+    case .summing(let sum): sum.save(to: &self, mutant: round.mutant)
+    case .collecting, .ended(.rolledBack): break
+    case .ended(.failed(let error)):
+      (state.failureReason, state.failureText) = (error.reason.rawValue, error.text)
+    case .ended(.done(let aggregate)):
+      state.counted = aggregate.counted
+      aggregate.mean.withUnsafeBytes { vector += $0 }
+      aggregate.riderSums.withUnsafeBytes { vector += $0 }
+    }
+  }
+
+  public func restored() throws(FederationError) -> Round {
+    let order = try Order(bytes: state.order)
+    var round = try Round(
+      order: order, invited: table(\.nodeKey) { _ in true },
+      aggregation: state.trim > 0
+        ? .trimmed(Int(state.trim) - 1) : order.mode == .secure ? .secure : .median,
+      mayRollBack: state.mayRollBack)
+    round.session = Int(state.session)
+    round.members = state.turns.filter(\.inSession).map(\.name)
+    round.withdrawn = Set(state.turns.filter(\.withdrawn).map(\.name))
+    round.verdicts = table(\.objects, where: \.judged)
+    for fault in state.faults {
+      let reporter = fault.reporter.isEmpty ? nil : fault.reporter
+      round.faults.append(
+        Fault(member: fault.member, reason: try word(fault.reason), reporter: reporter))
+    }
+    round.state = try restoredState(of: order)
+    return round
+  }
+
+  private func restoredState(of order: Order) throws(FederationError) -> Round.State {
+    let phase: Round.Phase = try word(state.phase)
+    switch phase {
+    case .ordered, .training, .joining:
+      return .joining(table(\.join) { $0.join.count == Roster.Entry.joinBytes })
+    case .sharing, .uploading, .agreeing, .opening:
+      guard order.mode == .secure else { return .collecting(PlainUpdates()) }
+      return .summing(try SumCoordinator(self, order: order, phase: phase))
+    case .rolledBack: return .ended(.rolledBack)
+    case .failed:
+      return .ended(.failed(FederationError(try word(state.failureReason), state.failureText)))
+    case .done:
+      try require(vector.count == order.vectorBytes, .badState, "the result is missing")
+      let mean = vector.withUnsafeBytes { raw in
+        (0..<order.parameters).map { raw.load(fromByteOffset: 4 * $0, as: Float.self) }
+      }
+      let sums = order.riders(in: vector)
+      return .ended(.done(Aggregate(mean: mean, counted: state.counted, riderSums: sums)))
+    }
+  }
+
+  private func table<Value>(_ value: (StoredTurn) -> Value, where isIncluded: (StoredTurn) -> Bool)
+    -> [String: Value]
+  {
+    Dictionary(state.turns.filter(isIncluded).map { ($0.name, value($0)) }) { $1 }
+  }
+}
