@@ -1,4 +1,3 @@
-import ArgumentParser
 import Base
 import Campaigns
 import DeepHash
@@ -8,16 +7,11 @@ import Terminal
 /// The network of a campaign: its recipes, its first parameters and its model file.
 package struct CampaignModel: Sendable {
   package let plan: CampaignPlan
-  private let layerScale: Float
+  private var layerScale: Float { plan.layerScale }
 
   /// Checks the network and the recipes of the terms.
   package init(_ terms: Terms) throws {
-    do {
-      let options = try terms.stages.indices.map { try StageOptions.read(terms, stage: $0) }
-      layerScale = Float(options[0].learning.layerScale)
-      plan = try CampaignPlan(
-        terms: terms, recipes: zip(options, terms.stages).map { $0.recipe(of: $1) })
-    } catch { throw CommandFailure(.badInput, "\(error)") }
+    do { plan = try CampaignPlan(terms) } catch { throw CommandFailure(.badInput, "\(error)") }
   }
 
   package var parameterCount: Int { plan.parameterCount }
@@ -65,49 +59,5 @@ package struct CampaignModel: Sendable {
     do { return try ModelFile(safetensors: parent) } catch {
       throw CommandFailure(.badInput, "the model of begins_with: \(error)")
     }
-  }
-}
-
-/// The options of `model train` that a stage of the terms may have.
-private struct StageOptions: ParsableCommand {
-  static let configuration = CommandConfiguration(helpNames: [])
-
-  @OptionGroup var learning: LearningOptions
-  @OptionGroup var losses: LossOptions
-  @OptionGroup var views: ViewOptions
-  @OptionGroup var proximity: ProximityOption
-
-  static func read(_ terms: Terms, stage number: Int) throws(TermsError) -> Self {
-    let stage = terms.stages[number]
-    // One at a time first, so that an error names its key.
-    for argument in stage.recipeArguments {
-      let name = argument.dropFirst(2).prefix { $0 != "=" }.replacing("-", with: "_")
-      let key = "stages[\(number)].\(name)"
-      _ = try parse([argument], key: key)
-      if ["adversarial_rate", "adversarial_class_codes", "warm_epochs"].contains(name) {
-        throw TermsError(
-          key: key, reason: "has no effect: each stage has its own rate, and class codes are fixed")
-      }
-    }
-    return try parse(stage.recipeArguments, key: "stages[\(number)]")
-  }
-
-  private static func parse(_ arguments: [String], key: String) throws(TermsError) -> Self {
-    do { return try parse(arguments) } catch {
-      // The parser's own options, such as that for a completion script, end with success.
-      let isOwn = exitCode(for: error).isSuccess
-      throw TermsError(
-        key: key, reason: isOwn ? "is unknown" : "is refused: \(printable(message(for: error)))")
-    }
-  }
-
-  func recipe(of stage: Terms.Stage) -> TrainingRecipe {
-    var recipe = TrainingRecipe()
-    learning.apply(to: &recipe)
-    losses.apply(to: &recipe)
-    views.apply(to: &recipe)
-    recipe.proximity = proximity.mu
-    if stage.isAdversarial { recipe.attack = losses.attack }
-    return recipe
   }
 }

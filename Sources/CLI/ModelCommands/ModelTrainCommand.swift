@@ -8,11 +8,6 @@ import Similarity
 import Terminal
 
 extension SplitProtocol: ExpressibleByArgument {}
-extension HashLoss.Original: ExpressibleByArgument {}
-extension HashLoss.Adversarial: ExpressibleByArgument {}
-extension Optimizer.Kind: ExpressibleByArgument {}
-extension LearningRateSchedule.Shape: ExpressibleByArgument {}
-extension TrainingRecipe.ClassCodeRule: ExpressibleByArgument {}
 
 struct ModelTrainCommand: ToolCommand {
   static let configuration = CommandConfiguration(
@@ -29,6 +24,10 @@ struct ModelTrainCommand: ToolCommand {
       for each stage and code length. It must not contain a log or models, unless --resume \
       continues that training. The same options, seed and threads give the same models, also after \
       --resume. With --clients, clients.jsonl has the seed and the pictures of each client.
+
+      RECIPE, with the defaults. Adversarial training has the rate and the class codes of the \
+      first stage unless you give its own. With --classes, the class codes are codewords.
+      \(RecipeSettings.help)
 
       EXAMPLE
         sfmedir admin model train --data tmri/ --split group --bits 16 --epochs 30 \
@@ -97,9 +96,8 @@ struct ModelTrainCommand: ToolCommand {
 
   @Option(help: "Epochs of adversarial training after that.") var adversarialEpochs = 20
 
-  @OptionGroup(title: "Learning") var learning: LearningOptions
-  @OptionGroup(title: "Losses and attacks") var losses: LossOptions
-  @OptionGroup(title: "Pictures") var views: ViewOptions
+  @Argument(parsing: .allUnrecognized, help: "Options of the recipe; see above.")
+  var recipe: [String] = []
   @OptionGroup(title: "Federation") var federation: FederationOptions
 
   @Option(help: "Seed for all random choices.") var seed: UInt64 = 1
@@ -116,11 +114,12 @@ struct ModelTrainCommand: ToolCommand {
         NumberList.numbers(text).map { $0.count == 4 && $0.allSatisfy { $0 > 0 } } ?? false
       })
     else { throw ValidationError("--depths and --dims must be four numbers above 0") }
-    guard
-      classes != nil
-        || (without.isEmpty && losses.classCodes != .codewords
-          && losses.adversarialClassCodes != .codewords)
-    else {
+    let chosen = try settings()
+    guard federation.clients > 1 || chosen.recipe.proximity == 0 else {
+      throw ValidationError("--proximity requires --clients above 1")
+    }
+    let rules = [chosen.recipe.classCodes, chosen.adversarialClassCodes]
+    guard classes != nil || (without.isEmpty && !rules.contains(.codewords)) else {
       throw ValidationError(
         "--without, --class-codes codewords and --adversarial-class-codes codewords require "
           + "--classes"
@@ -145,11 +144,12 @@ struct ModelTrainCommand: ToolCommand {
   // MARK: - The plan
 
   /// Classes of a code space have fixed codewords in all stages.
-  private var lossOptions: LossOptions {
-    guard classes != nil else { return losses }
-    var options = losses
-    (options.classCodes, options.adversarialClassCodes) = (.codewords, nil)
-    return options
+  func settings() throws -> RecipeSettings {
+    var settings = try RecipeSettings(options: recipe)
+    if classes != nil {
+      (settings.recipe.classCodes, settings.adversarialClassCodes) = (.codewords, .codewords)
+    }
+    return settings
   }
 
   private func plan(_ folder: PictureFolder) throws -> TrainingPlan {
@@ -158,41 +158,33 @@ struct ModelTrainCommand: ToolCommand {
     else { throw ValidationError("--bits, --depths and --dims must be lists of numbers") }
     let configuration = try NetworkConfiguration(
       channels: 1, depths: depths, dims: dims, bits: lengths.reduce(0, +))
-    var recipe = TrainingRecipe()
-    recipe.heads = lengths
-    recipe.seed = seed
-    learning.apply(to: &recipe)
-    lossOptions.apply(to: &recipe)
-    views.apply(to: &recipe)
-    recipe.proximity = federation.proximity.mu
-    recipe.codewords = folder.codewords
-    var stages: [TrainingPlan.Stage] = []
-    if epochs > 0 { stages.append(.init(name: "clean", epochs: epochs, recipe: recipe)) }
-    if adversarialEpochs > 0 {
-      recipe.stage = 1
-      recipe.attack = losses.attack
-      recipe.schedule.rate = learning.adversarialRate ?? learning.rate
-      if let rule = lossOptions.adversarialClassCodes { recipe.classCodes = rule }
-      stages.append(.init(name: "adversarial", epochs: adversarialEpochs, recipe: recipe))
-    }
+    var settings = try settings()
+    (settings.recipe.heads, settings.recipe.seed) = (lengths, seed)
+    settings.recipe.codewords = folder.codewords
+    var attacked = settings.adversarialRecipe
+    attacked.stage = 1
+    let stages: [TrainingPlan.Stage] = [
+      .init(name: "clean", epochs: epochs, recipe: settings.recipe),
+      .init(name: "adversarial", epochs: adversarialEpochs, recipe: attacked),
+    ].filter { $0.epochs > 0 }
     var plan = TrainingPlan(configuration: configuration, side: size, stages: stages)
     plan.seed = seed
-    plan.layerScale = Float(learning.layerScale)
+    plan.layerScale = Float(settings.layerScale)
     plan.lanes = NetworkThreads.count(threads)
     federation.apply(to: &plan)
     return plan
   }
 
   /// The options that determine the result.
-  private func description(_ plan: TrainingPlan) -> String {
+  private func description(_ plan: TrainingPlan) throws -> String {
     [
       "--data \(dataset) --split \(split.rawValue) --bits \(bits)",
       "--size \(size) --depths \(depths) --dims \(dims) --epochs \(epochs)",
       "--adversarial-epochs \(adversarialEpochs)",
       `init`.map { "--init \(Files.lastComponent(of: $0))" }.joined(separator: " "),
       classes.map { "--classes \(Files.lastComponent(of: $0))" } ?? "",
-      without.map { "--without '\($0)'" }.joined(separator: " "), learning.description,
-      lossOptions.description, views.description, federation.description,
+      without.map { "--without '\($0)'" }.joined(separator: " "), try settings().options,
+      federation.description,
       "--seed \(seed) --threads \(plan.lanes)",
     ].filter { !$0.isEmpty }.joined(separator: " ")
   }
@@ -320,7 +312,7 @@ struct ModelTrainCommand: ToolCommand {
       ModelFile.Field.split: split.rawValue, ModelFile.Field.splitSeed: "\(seed)",
       ModelFile.Field.splitDigest: folder.splitDigest,
       ModelFile.Field.stage: stage.name,
-      ModelFile.Field.training: description(plan),
+      ModelFile.Field.training: try description(plan),
       ModelFile.Field.preprocessing: ModelFile.preprocessing,
     ]
     metadata[ModelFile.Field.ancestors] = try initial?.descent

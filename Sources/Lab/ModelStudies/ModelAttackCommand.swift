@@ -59,7 +59,7 @@ struct ModelAttackCommand: ToolCommand {
       throw ValidationError("--label and --towards exclude each other")
     }
     guard (1...50).contains(k), (1...10_000).contains(steps),
-      pixelChanges.contains(radius)
+      RecipeSettings.pixelChanges.contains(radius)
     else {
       throw ValidationError("-k must be 1 to 50, --steps 1 to 10000, --radius 0.001 to 255")
     }

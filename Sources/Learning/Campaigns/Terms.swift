@@ -49,9 +49,9 @@ public struct Terms: Sendable, Equatable {
     /// This and ``averageDecay`` are for ``CommonModel``.
     public let serverMomentum: Double
     public let averageDecay: Double
-    /// All other keys, as arguments of `sfmedir admin model train`. The parser of that command
-    /// checks them when the campaign starts, and again in each member's trainer.
-    public let recipeArguments: [String]
+    /// All other keys with their values as text. `RecipeSettings` checks them when the campaign
+    /// starts, and again in each member's trainer.
+    public let recipe: [String: String]
   }
 
   /// A campaign of one round that pools the sums for a head, instead of training a network.
@@ -152,7 +152,7 @@ public struct Terms: Sendable, Equatable {
       stages = [
         Stage(
           name: "sums", rounds: 1, work: .steps(1), isAdversarial: false, serverMomentum: 0,
-          averageDecay: 0, recipeArguments: [])
+          averageDecay: 0, recipe: [:])
       ]
       // Honest sums are never clipped: their norm is at most the root of 3.
       (aggregation, normBound, vetoLoss) = (.secure, 2, 0)
@@ -278,7 +278,7 @@ extension Terms {
         isAdversarial: try keys.optional("adversarial")?.bool() ?? (name == "adversarial"),
         serverMomentum: try keys.optional("server_momentum")?.number(0...0.999) ?? 0,
         averageDecay: try keys.optional("average_decay")?.number(0...0.999999) ?? 0,
-        recipeArguments: try keys.remainingAsArguments())
+        recipe: try keys.remainingAsTexts())
     }
     try field.checkDistinct(stages.map(\.name))
     return stages

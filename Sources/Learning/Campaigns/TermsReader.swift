@@ -60,18 +60,17 @@ struct TermsReader {
     if let key = rest.keys.first { throw TermsError(key: prefix + key, reason: "is unknown") }
   }
 
-  /// Converts `"warm_up": 2` to `--warm-up=2`, and `"no_flip": true` to `--no-flip`.
-  func remainingAsArguments() throws(TermsError) -> [String] {
-    try rest.members.map { member throws(TermsError) in
+  func remainingAsTexts() throws(TermsError) -> [String: String] {
+    var texts: [String: String] = [:]
+    for member in rest.members {
       let field = TermsField(path: prefix + member.key, value: member.value)
-      let option = "--" + String(member.key.map { $0 == "_" ? "-" : $0 })
       switch member.value {
-      case .bool(true): return option
-      case .integer, .number: return "\(option)=\(member.value.text)"
-      case .string: return "\(option)=\(try field.name())"
-      default: throw field.mustBe("a number, a word or true")
+      case .bool, .integer, .number: texts[member.key] = member.value.text
+      case .string: texts[member.key] = try field.name()
+      default: throw field.mustBe("a number, a word, true or false")
       }
     }
+    return texts
   }
 }
 

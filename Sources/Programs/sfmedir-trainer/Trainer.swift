@@ -4,7 +4,6 @@ import CSandbox
 import Campaigns
 import Glibc
 import HashTraining
-import ModelCommands
 
 @main
 struct Trainer: ParsableCommand {
@@ -44,7 +43,7 @@ struct Trainer: ParsableCommand {
       }
     }
     guard code == 0 else { Self.fail("cannot start a thread: \(String(cString: strerror(code)))") }
-    let trainer = SiteTrainer(setup: setup, control: control) { try CampaignModel($0).plan }
+    let trainer = SiteTrainer(setup: setup, control: control)
     while true {
       let job = jobs.wait { $0.isEmpty ? nil : $0.removeFirst() }
       if let (reply, bulk) = trainer.answer(job.message, bulk: job.bulk) {

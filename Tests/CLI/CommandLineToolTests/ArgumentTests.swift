@@ -133,7 +133,21 @@ import Testing
     train.federation.apply(to: &plan)
     #expect(plan.clients == 3 && plan.fraction == 0.5 && plan.localEpochs == 2)
     #expect(!plan.weighted && plan.labelSkew == 0.5)
-    #expect(train.federation.proximity.mu == 0.1)
+    #expect(try train.settings().recipe.proximity == 0.1)
+  }
+
+  @Test func aRecipeCanBeRepeatedFromItsDescription() throws {
+    let line = "model train --rate=0.01 --data d --no-flip --optimizer sgd --out o --batch 8"
+    let chosen = try parse(line, ModelTrainCommand.self).settings()
+    #expect(chosen.adversarialRecipe.schedule.rate == 0.01 && chosen.recipe.optimizer == .sgd)
+    #expect(!chosen.recipe.augmentation.flips && chosen.recipe.batchSize == 8)
+    for settings in [chosen, RecipeSettings()] {
+      let again = try RecipeSettings(options: settings.options.split(separator: " ").map(String.init))
+      #expect(again.options == settings.options)
+    }
+    for wrong in ["--rat 1", "--rate", "--rate nan", "--batch 1", "--loss other", "word"] {
+      #expect(exitCode("model train --data d --out o \(wrong)") == 64)
+    }
   }
 
   @Test func otherCommands() throws {

@@ -63,16 +63,16 @@ final class TestSite {
     HoldOut.contains(Array("patient-\(number)".utf8), share: 0.1)
   }
 
-  static func plan(_ terms: Terms, chi: Double = 0.1) throws -> CampaignPlan {
-    let recipes = terms.stages.map { stage in
-      var recipe = TrainingRecipe()
-      (recipe.batchSize, recipe.schedule.rate, recipe.loss.chi) = (4, 0.01, chi)
-      if stage.isAdversarial { recipe.proximity = 0.01 }
-      recipe.attack = stage.isAdversarial ? HashAttack() : nil
-      recipe.attack?.steps = 1
-      return recipe
-    }
-    return try CampaignPlan(terms: terms, recipes: recipes)
+  private static func settings(chi: Double) -> RecipeSettings {
+    var settings = RecipeSettings()
+    let values = ["batch": "4", "rate": "0.01", "attack_steps": "1", "attack_step_size": "1"]
+    for setting in RecipeSettings.all { _ = setting.write(&settings, values[setting.key] ?? "") }
+    settings.recipe.loss.chi = chi
+    return settings
+  }
+
+  static func plan(_ terms: Terms) throws -> CampaignPlan {
+    try CampaignPlan(terms, defaults: settings(chi: 0.1))
   }
 
   static let configuration = try! plan(Terms(parsing: smallTerms())).configuration
@@ -88,7 +88,7 @@ final class TestSite {
   func ask(_ request: TrainerRequest, _ bulk: [UInt8] = []) throws -> (TrainerReply, [UInt8])? {
     trainer =
       trainer
-      ?? SiteTrainer(setup: setup, control: control) { [chi] in try Self.plan($0, chi: chi) }
+      ?? SiteTrainer(setup: setup, control: control, defaults: Self.settings(chi: chi))
     let answer = trainer?.answer(request, bulk: bulk)
     if case .failed(let reason) = answer?.reply { throw Refusal(reason: reason) }
     return answer

@@ -13,7 +13,7 @@ import Testing
     #expect([0, 6, 7].map(terms.minimumMembers(accepted:)) == [3, 3, 4])
   }
 
-  @Test func otherKeysOfAStageBecomeArguments() throws {
+  @Test func otherKeysOfAStageAreItsRecipe() throws {
     let changes = """
       "members": ["mo-1", "north/mo-2"], "aggregation": "trimmed", "trim": 2, "stages": [{"name":
       "adversarial", "rounds": 9, "local_steps": 8, "warm_up": 0.5, "no_flip": true,
@@ -21,7 +21,7 @@ import Testing
       """
     let terms = try Terms(parsing: smallTerms(changes))
     let stage = terms.stages[0]
-    #expect(stage.recipeArguments == ["--warm-up=0.5", "--no-flip", "--loss=central"])
+    #expect(stage.recipe == ["warm_up": "0.5", "no_flip": "true", "loss": "central"])
     #expect(stage.isAdversarial && stage.work == .steps(8) && stage.serverMomentum == 0.5)
     #expect(terms.members == ["mo-1", "north/mo-2"] && terms.minimumMembers(accepted: 5) == 5)
   }

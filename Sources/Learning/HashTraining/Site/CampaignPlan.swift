@@ -9,10 +9,16 @@ public struct CampaignPlan: Sendable {
   public let parameterCount: Int
   /// One for each stage, without the member's seed.
   public let recipes: [TrainingRecipe]
+  public let layerScale: Float
 
-  /// - Parameter recipes: the options of each stage. The other keys of the terms complete them.
-  public init(terms: Terms, recipes: [TrainingRecipe]) throws(TermsError) {
-    precondition(recipes.count == terms.stages.count, "\(recipes.count) recipes")
+  /// Checks the network and the recipes of the terms.
+  ///
+  /// - Parameter defaults: for the keys that a stage lacks.
+  public init(_ terms: Terms, defaults: RecipeSettings = RecipeSettings()) throws(TermsError) {
+    let settings = try terms.stages.indices.map { number throws(TermsError) in
+      try Self.settings(of: terms.stages[number], named: "stages[\(number)]", defaults)
+    }
+    layerScale = Float(settings[0].layerScale)
     guard
       let configuration = try? NetworkConfiguration(
         channels: 1, depths: terms.depths, dims: terms.dims, bits: terms.bits),
@@ -30,8 +36,8 @@ public struct CampaignPlan: Sendable {
     self.terms = terms
     self.configuration = configuration
     parameterCount = ParameterLayout(configuration).parameterCount
-    self.recipes = recipes.enumerated().map { number, recipe in
-      var recipe = recipe
+    recipes = settings.enumerated().map { number, chosen in
+      var recipe = terms.stages[number].isAdversarial ? chosen.adversarialRecipe : chosen.recipe
       recipe.heads = [terms.bits]
       recipe.classCodes = codewords.isEmpty ? .equidistant : .codewords
       recipe.codewords = codewords
@@ -39,6 +45,23 @@ public struct CampaignPlan: Sendable {
       recipe.stage = number + (terms.stages[0].isAdversarial ? 1 : 0)
       return recipe
     }
+  }
+
+  private static func settings(
+    of stage: Terms.Stage, named name: String, _ defaults: RecipeSettings
+  ) throws(TermsError) -> RecipeSettings {
+    var settings = defaults
+    for (key, value) in stage.recipe.sorted(by: <) {
+      func error(_ reason: String) -> TermsError { .init(key: "\(name).\(key)", reason: reason) }
+      guard let setting = RecipeSettings.all.first(where: { $0.key == key }) else {
+        throw error("is unknown")
+      }
+      guard !["adversarial_rate", "adversarial_class_codes", "warm_epochs"].contains(key) else {
+        throw error("has no effect: each stage has its own rate, and class codes are fixed")
+      }
+      guard setting.write(&settings, value) else { throw error("must be \(setting.allowed)") }
+    }
+    return settings
   }
 
   /// The number of steps in a round of a member that has this many training pictures.

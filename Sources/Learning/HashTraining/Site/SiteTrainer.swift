@@ -8,20 +8,16 @@ import Imaging
 public final class SiteTrainer {
   private let setup: TrainerSetup
   private let control: JobControl
-  private let makePlan: (Terms) throws -> CampaignPlan
+  private let defaults: RecipeSettings
   private var excluded: Set<String> = []
   private var scanned: SiteFolder?
   private var loaded: SitePictures?
   private var planned: CampaignPlan?
   private var lastNetwork: TrainableNetwork?
 
-  /// - Parameter makePlan: reads the recipes of terms.
-  public init(
-    setup: TrainerSetup, control: JobControl, makePlan: @escaping (Terms) throws -> CampaignPlan
-  ) {
-    self.setup = setup
-    self.control = control
-    self.makePlan = makePlan
+  /// - Parameter defaults: for the keys that a stage of the terms lacks.
+  public init(setup: TrainerSetup, control: JobControl, defaults: RecipeSettings = .init()) {
+    (self.setup, self.control, self.defaults) = (setup, control, defaults)
   }
 
   /// Returns nil if the request has no answer.
@@ -53,7 +49,7 @@ public final class SiteTrainer {
 
   private func plan(_ terms: [UInt8]) throws -> CampaignPlan {
     if let planned, planned.terms.bytes == terms { return planned }
-    let plan = try makePlan(Terms(parsing: terms))
+    let plan = try CampaignPlan(Terms(parsing: terms), defaults: defaults)
     planned = plan
     return plan
   }

@@ -1,0 +1,113 @@
+/// The settings of a training that a person chooses: as options of `sfmedir admin model train`, or
+/// as keys of a stage in the terms of a campaign.
+public struct RecipeSettings: Sendable {
+  /// One setting, with its name in terms: `warm_up` for the option `--warm-up`.
+  public struct Setting: Sendable {
+    public let key: String
+    public let help: String
+    /// The values that it takes, for messages.
+    public let allowed: String
+    public let read: @Sendable (RecipeSettings) -> String
+    /// Returns false if the text is no allowed value.
+    public let write: @Sendable (inout RecipeSettings, String) -> Bool
+  }
+
+  /// Without an attack.
+  public var recipe = TrainingRecipe()
+  public var layerScale = 0.5
+  private var attackSteps = 3
+  private var (attackStepSize, attackRadius) = (4.0, 8.0)
+  private var ownAdversarialRate: Double?
+  private var ownAdversarialCodes: TrainingRecipe.ClassCodeRule?
+
+  /// The steps and radii that an attack accepts, in 255ths.
+  public static let pixelChanges = 0.001...255.0
+
+  public init() {}
+
+  public var adversarialRate: Double {
+    get { ownAdversarialRate ?? recipe.schedule.rate }
+    set { ownAdversarialRate = newValue }
+  }
+
+  public var adversarialClassCodes: TrainingRecipe.ClassCodeRule {
+    get { ownAdversarialCodes ?? recipe.classCodes }
+    set { ownAdversarialCodes = newValue }
+  }
+
+  private var isUnflipped: Bool {
+    get { !recipe.augmentation.flips }
+    set { recipe.augmentation.flips = !newValue }
+  }
+
+  /// The recipe of a stage with attacks.
+  public var adversarialRecipe: TrainingRecipe {
+    var (recipe, attack) = (recipe, HashAttack())
+    attack.steps = attackSteps
+    (attack.stepSize, attack.radius) = (Float(attackStepSize / 255), Float(attackRadius / 255))
+    (recipe.attack, recipe.schedule.rate) = (attack, adversarialRate)
+    recipe.classCodes = adversarialClassCodes
+    return recipe
+  }
+
+  public static let all: [Setting] = [
+    .init("batch", \.recipe.batchSize, 2...4096, "Pictures in a batch"),
+    .init("optimizer", \.recipe.optimizer, "Optimizer"),
+    .init("rate", \.recipe.schedule.rate, 1e-12...10, "Highest learning rate"),
+    .init("adversarial_rate", \.adversarialRate, 1e-12...10, "That of adversarial training"),
+    .init("schedule", \.recipe.schedule.shape, "Learning rate schedule"),
+    .init("warm_up", \.recipe.schedule.warmUpEpochs, 0...1e6, "Epochs until the highest rate"),
+    .init("weight_decay", \.recipe.weightDecay, 0...1, "Weight decay of kernels and matrices"),
+    .init("clip", \.recipe.clipNorm, 1e-6...1e6, "Largest gradient norm"),
+    .init("drop_path", \.recipe.dropPath, 0...0.999, "Probability of skipping the last block"),
+    .init("average_decay", \.recipe.averageDecay, 0...0.999999, "Decay of the moving average"),
+    .init("layer_scale", \.layerScale, 1e-9...10, "Initial layer scale"),
+    .init("loss", \.recipe.loss.original, "Loss L_ori"),
+    .init("adversarial_loss", \.recipe.loss.adversarial, "Loss L_adl"),
+    .init("lambda", \.recipe.loss.lambda, 0...1e6, "Weight of L_adl"),
+    .init("phi", \.recipe.loss.phi, 0...1e6, "Weight of L_quant"),
+    .init("chi", \.recipe.loss.chi, 0...1e6, "Weight of L_bit"),
+    .init("class_codes", \.recipe.classCodes, "Codes of the classes"),
+    .init("adversarial_class_codes", \.adversarialClassCodes, "Those of adversarial training"),
+    .init("warm_epochs", \.recipe.warmEpochs, 0...1_000_000, "Epochs with equidistant codes"),
+    .init("attack_steps", \.attackSteps, 1...1000, "Steps of each attack"),
+    .init("attack_step_size", \.attackStepSize, pixelChanges, "Size of a step, in 255ths"),
+    .init("attack_radius", \.attackRadius, pixelChanges, "Largest change of a pixel, in 255ths"),
+    .init("no_flip", \.isUnflipped, "Do not mirror pictures", "true or false") { Bool($0) },
+    .init("rotation", \.recipe.augmentation.rotationDegrees, 0...180, "Largest turn, in degrees"),
+    .init("shift", \.recipe.augmentation.shift, 0...1, "Largest shift, as a share of the side"),
+    .init("zoom", \.recipe.augmentation.scale, 0...0.999, "Largest change of size"),
+    .init("contrast", \.recipe.augmentation.contrast, 0...1, "Largest change of contrast"),
+    .init("brightness", \.recipe.augmentation.brightness, 0...1, "Largest change of brightness"),
+    .init("proximity", \.recipe.proximity, 0...1e6, "FedProx: penalty for leaving a round's model"),
+  ]
+}
+
+extension RecipeSettings.Setting {
+  fileprivate typealias Path<Value> = any WritableKeyPath<RecipeSettings, Value> & Sendable
+
+  fileprivate init<Value: SendableMetatype>(
+    _ key: String, _ path: Path<Value>, _ help: String, _ allowed: String,
+    parse: @escaping @Sendable (String) -> Value?
+  ) {
+    (self.key, self.help, self.allowed) = (key, help, allowed)
+    read = { "\($0[keyPath: path])".lowercased() }
+    write = { settings, text in parse(text).map { settings[keyPath: path] = $0 } != nil }
+  }
+
+  fileprivate init<Number: Comparable & LosslessStringConvertible & Sendable>(
+    _ key: String, _ path: Path<Number>, _ range: ClosedRange<Number>, _ help: String
+  ) {
+    self.init(key, path, help, "\(range.lowerBound) to \(range.upperBound)") {
+      Number($0).flatMap { range.contains($0) ? $0 : nil }
+    }
+  }
+
+  fileprivate init<Word: RawRepresentable<String> & CaseIterable & Sendable>(
+    _ key: String, _ path: Path<Word>, _ help: String
+  ) {
+    self.init(key, path, help, Word.allCases.map(\.rawValue).joined(separator: " or ")) {
+      Word(rawValue: $0)
+    }
+  }
+}
