@@ -40,8 +40,8 @@ public struct ConnectionOptions: ParsableArguments, Sendable {
     let trace = CommandTrace(verbose: verbose)
     if let trace { output.remark("trace \(trace.id)") }
     let interceptors: [(any ClientInterceptor)?] = [trace, purpose.map(CommandPurpose.init)]
-    return try await ClusterConnection.open(
-      configuration, logger: WarningLog.logger(output: output, verbose: verbose),
+    return try await ClusterConnection(
+      configuration, timeouts: timeouts, logger: WarningLog.logger(output: output, verbose: verbose),
       interceptors: interceptors.compactMap { $0 })
   }
 }
@@ -74,20 +74,11 @@ struct AgeOptions: ParsableArguments, Sendable {
 }
 
 extension ConnectionOptions {
+  func remote(_ role: Role, _ output: Output) async throws -> Remote {
+    try await connect(output).remote(role)
+  }
+
   func trustCalls(_ output: Output) async throws -> TrustCalls {
-    TrustCalls(try await connect(output), timeouts, patience: .seconds(timeout ?? 600), output)
-  }
-
-  func masterCalls(_ output: Output) async throws -> MasterCalls {
-    MasterCalls(try await connect(output), timeouts)
-  }
-
-  /// Calls the owner's daemon, and waits for it if it restarts.
-  func callOwner<Request, Reply>(
-    _ owner: Channel, _ method: Method<Request, Reply>, _ request: Request, timeout: Duration? = nil
-  ) async throws -> Reply {
-    try await RestartPatience.run(timeouts) {
-      try await owner.unary(method, request, CallOptions(timeout: timeout ?? timeouts.small))
-    }
+    TrustCalls(try await connect(output), output)
   }
 }

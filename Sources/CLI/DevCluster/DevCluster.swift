@@ -277,7 +277,7 @@ package struct DevCluster: Sendable {
   /// Connects with this cluster's own configuration.
   package func connect() async throws -> ClusterConnection {
     let configuration = try ClientConfiguration.load(option: folder.client(1))
-    return try await ClusterConnection.open(configuration, logger: logger)
+    return try await ClusterConnection(configuration, logger: logger)
   }
 
   package func readiness() async throws -> DevReadiness {

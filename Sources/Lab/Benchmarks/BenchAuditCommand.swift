@@ -86,7 +86,7 @@ struct BenchAuditCommand: ToolCommand {
     }
     try await cluster.start(cluster.plan.nodes, waitSeconds: 60) { _ in }
     let connection = try await cluster.connect()
-    let target = ImageOwnerTarget(channel: try connection.imageOwner(), timeouts: CallTimeouts())
+    let target = ImageOwnerTarget(try connection.remote(.imageOwner))
     let stored = await Uploader(target: target, concurrency: Self.clients).run(items).compactMap {
       outcome -> UploadItem? in
       guard case .stored = outcome.result else { return nil }
@@ -105,7 +105,7 @@ struct BenchAuditCommand: ToolCommand {
       for client in 0..<Self.clients {
         group.addTask {
           let query = SimilarityQuery(
-            channel: try connection.imageUser(), timeouts: CallTimeouts(),
+            try connection.remote(.imageUser),
             QueryImagesHeader(count: 10, withImages: originals, everySeries: true))
           for number in 0..<Self.queriesOfClient {
             let item = items[(client * Self.queriesOfClient + number) % items.count]

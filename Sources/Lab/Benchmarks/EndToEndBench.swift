@@ -81,7 +81,7 @@ struct EndToEndBench: Sendable {
     let stored = try await upload(over: connection, &figures)
     output.remark("querying with \(min(stored.count, Self.maximumQueries)) of them")
     for item in stored.prefix(Self.maximumQueries) {
-      try await query(item, over: try connection.imageUser(), &figures)
+      try await query(item, over: try connection.remote(.imageUser), &figures)
     }
     for slave in cluster.plan.nodes(.slave) {
       let status = try await connection.channel(to: slave.address, role: .slave).unary(
@@ -97,8 +97,7 @@ struct EndToEndBench: Sendable {
   ) async throws -> [UploadItem] {
     output.remark("uploading \(Units.count(items.count, "image"))")
     let uploader = Uploader(
-      target: ImageOwnerTarget(
-        channel: try connection.imageOwner(), timeouts: CallTimeouts()),
+      target: ImageOwnerTarget(try connection.remote(.imageOwner)),
       concurrency: Self.concurrency, retryPauses: [])
     let before = processorSeconds()
     let start = SystemClock().monotonicNanoseconds()
@@ -137,9 +136,9 @@ struct EndToEndBench: Sendable {
   }
 
   private func query(
-    _ item: UploadItem, over channel: Channel, _ figures: inout EndToEndFigures
+    _ item: UploadItem, over user: Remote, _ figures: inout EndToEndFigures
   ) async throws {
-    let query = try await TimedQuery(item, over: channel, count: Self.resultCount)
+    let query = try await TimedQuery(item, over: user, count: Self.resultCount)
     figures.queryTimes.record(query.nanoseconds / 1000)
     figures.firstResultTimes.record(query.firstNanoseconds / 1000)
     figures.results += query.results

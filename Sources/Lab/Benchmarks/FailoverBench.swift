@@ -167,8 +167,8 @@ struct FailoverBench: Sendable {
   }
 
   /// Uses a new connection each time, so that it finds the current leader.
-  private func leader() async throws -> LeaderCalls {
-    try await LeaderCalls(try await cluster.connect(), CallTimeouts())
+  private func leader() async throws -> Leader {
+    try await Leader.find(in: cluster.connect())
   }
 
   /// Milliseconds from the kill to the first acknowledgement of a write that began after it.
@@ -193,7 +193,7 @@ struct FailoverBench: Sendable {
     try await waitUntilAllFollow()
     let leader = try await leader()
     let pause = try await writers.longestPause {
-      _ = try await leader.call(
+      _ = try await leader.remote.call(
         ConsensusMethods.transferLeadership, TransferLeadershipRequest(),
         during: "transferring the leadership")
       try await Task.sleep(for: .milliseconds(300))
@@ -256,7 +256,7 @@ struct FailoverBench: Sendable {
 
   /// The number of writers whose last acknowledged number is missing on the masters.
   private func lost(_ acknowledged: [UInt64], _ connection: ClusterConnection) async throws -> Int {
-    let owners = try await MasterCalls(connection, CallTimeouts()).call(
+    let owners = try await connection.remote(.master).call(
       MasterCloudMethods.listOwners, Empty(), during: "reading the written quotas")
     let stored = Dictionary(
       owners.owners.map { ($0.owner, $0.maximumBytes) }, uniquingKeysWith: { first, _ in first })

@@ -98,7 +98,7 @@ struct RepairBench: Sendable {
 
   func run() async throws -> RepairFigures {
     let connection = try await cluster.connect()
-    let master = MasterCalls(connection, CallTimeouts())
+    let master = try connection.remote(.master)
     var figures = RepairFigures()
     figures.slaves = cluster.plan.nodes(.slave).count
     figures.sharing = "random per image, s - r at least 3, s at most \(figures.slaves - 4)"
@@ -106,7 +106,7 @@ struct RepairBench: Sendable {
     figures.images = ids.count
     let before = try await shadowCounts(ids, master, verify: false)
     output.remark("querying before the failures")
-    let user = try connection.imageUser()
+    let user = try connection.remote(.imageUser)
     for number in 0..<quietQueries {
       await query(items[number % items.count], over: user, &figures.quiet)
     }
@@ -129,7 +129,7 @@ struct RepairBench: Sendable {
       try await breakSlaves(connection, master)
       var detection = 0.0
       while true {
-        let status = try await master.status()
+        let status = try await master.clusterStatus()
         if detection == 0,
           status.slaves.prefix(2).allSatisfy({ $0.givenUp })
         {
@@ -140,9 +140,9 @@ struct RepairBench: Sendable {
           throw CommandFailure(
             .temporary,
             "not repaired after \(Int(Self.patienceSeconds)) s: "
-              + RepairProgress.text(of: status.repair ?? RepairStatus()))
+              + (status.repair ?? RepairStatus()).text)
         }
-        output.remark("repair: " + RepairProgress.text(of: status.repair ?? RepairStatus()))
+        output.remark("repair: " + (status.repair ?? RepairStatus()).text)
         try await Task.sleep(for: .seconds(1))
       }
       let end = seconds()
@@ -152,7 +152,7 @@ struct RepairBench: Sendable {
     }
     figures.detectionSeconds = detection
     figures.repairSeconds = end
-    figures.totals = try await master.status().repair ?? RepairStatus()
+    figures.totals = try await master.clusterStatus().repair ?? RepairStatus()
     // Use the totals: the other counters restart with each change of the work.
     figures.totals.doneShadows = figures.totals.rebuiltShadows + figures.totals.copiedShadows
     figures.totals.doneBytes = figures.totals.madeBytes
@@ -170,7 +170,7 @@ struct RepairBench: Sendable {
   ) async throws -> [[UInt8]] {
     output.remark("uploading \(Units.count(items.count, "image"))")
     let uploader = Uploader(
-      target: ImageOwnerTarget(channel: try connection.imageOwner(), timeouts: CallTimeouts()),
+      target: ImageOwnerTarget(try connection.remote(.imageOwner)),
       concurrency: Self.concurrency)
     var ids: [[UInt8]] = []
     for outcome in await uploader.run(items) {
@@ -185,7 +185,7 @@ struct RepairBench: Sendable {
   }
 
   /// Kills the first two slaves, damages the third, and drains the fourth.
-  private func breakSlaves(_ connection: ClusterConnection, _ master: MasterCalls) async throws {
+  private func breakSlaves(_ connection: ClusterConnection, _ master: Remote) async throws {
     let slaves = cluster.plan.nodes(.slave)
     for slave in slaves[0...1] {
       _ = try cluster.processes.kill(slave)
@@ -229,14 +229,14 @@ struct RepairBench: Sendable {
 
   /// The number of good shadows of each image.
   private func shadowCounts(
-    _ ids: [[UInt8]], _ master: MasterCalls, verify: Bool
+    _ ids: [[UInt8]], _ master: Remote, verify: Bool
   ) async throws -> [[UInt8]: UInt32] {
     var counts: [[UInt8]: UInt32] = [:]
     for id in ids {
       let request = ExplainImageRequest(imageID: id, verify: verify)
       let reply = try await master.call(
         MasterCloudMethods.explainImage, request, during: "explaining an image",
-        timeout: .seconds(120))
+        seconds: 120)
       counts[id] = UInt32(reply.shadows.count { $0.state == .good })
     }
     return counts
@@ -252,10 +252,10 @@ struct RepairBench: Sendable {
   }
 
   private func query(
-    _ item: UploadItem, over channel: Channel, _ queries: inout RepairFigures.Queries
+    _ item: UploadItem, over user: Remote, _ queries: inout RepairFigures.Queries
   ) async {
     do {
-      let query = try await TimedQuery(item, over: channel, count: Self.resultCount)
+      let query = try await TimedQuery(item, over: user, count: Self.resultCount)
       queries.times.record(query.nanoseconds / 1000)
     } catch {
       // A query that was cancelled at the end of the measurement has not failed.

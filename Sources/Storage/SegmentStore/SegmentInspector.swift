@@ -119,12 +119,6 @@ public final class SegmentInspector: Sendable {
   public func read(
     segment identifier: UInt64, _ body: (Item) -> Void = { _ in }
   ) throws(SegmentStoreError) -> SegmentSummary {
-    try summary(of: identifier, body).summary
-  }
-
-  private func summary(
-    of identifier: UInt64, _ body: (Item) -> Void
-  ) throws(SegmentStoreError) -> (summary: SegmentSummary, hints: HintFile?) {
     guard let segment = segments.first(where: { $0.identifier == identifier }) else {
       throw .invalidConfiguration("there is no segment \(identifier)")
     }
@@ -165,11 +159,11 @@ public final class SegmentInspector: Sendable {
     }
     guard segment.identifier != segments.last?.identifier else {
       summary.hints = .notDue
-      return (summary, nil)
+      return summary
     }
     let due = due(segment, hints, order.next, isGood: summary.damages.isEmpty)
     summary.hints = state(of: segment, due)
-    return (summary, due)
+    return summary
   }
 
   /// Returns the correct hint file of a segment without damage.
@@ -203,20 +197,6 @@ public final class SegmentInspector: Sendable {
     case .commit: return .commit(offsetBytes: offset, nextSequence: header.sequence)
     case .void: return .void(offsetBytes: offset, sizeBytes: header.recordSizeBytes)
     }
-  }
-
-  /// Writes the hint file of a rolled segment again.
-  ///
-  /// Returns false if it needs none: it is the last segment, has damage or too many records, or its
-  /// hint file is good.
-  public func rebuildHints(of identifier: UInt64) throws(SegmentStoreError) -> Bool {
-    let (summary, due) = try summary(of: identifier) { _ in }
-    guard let due, summary.hints != .good else { return false }
-    do throws(DiskError) {
-      try files.writeHint(due)
-      try files.disk.synchronizeDirectory(files.directory)
-    } catch { throw .disk(error) }
-    return true
   }
 }
 

@@ -166,10 +166,10 @@ import Testing
     (repair.doneShadows, repair.pendingShadows) = (12, 68)
     (repair.bytesPerSecond, repair.secondsLeft, repair.waitingShadows) = (4 << 20, 125, 3)
     #expect(
-      RepairProgress.text(of: repair)
+      repair.text
         == "12 of 80 shadows, 15%, 4.0 MiB/s, about 2 min 05 s left, 3 wait for a slave")
     (repair.doneShadows, repair.pendingShadows) = (0, 0)
-    #expect(RepairProgress.text(of: repair) == "3 shadows wait for a slave")
+    #expect(repair.text == "3 shadows wait for a slave")
   }
 
   @Test func clustersAreHealthyIfAllPartsAre() {

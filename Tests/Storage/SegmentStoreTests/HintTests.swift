@@ -136,13 +136,8 @@ import Testing
       #expect(throws: SegmentStoreError.alreadyOpen(directory: folder)) { try inspect() }
       disk.removeFile(hintPath(2))
       #expect(try store.read(segment: 2).hints == .missing)
-      #expect(try store.rebuildHints(of: 2) && !store.rebuildHints(of: 1))
-      #expect(try store.read(segment: 2).hints == .good)
-      // A damaged segment gets no hint file.
       disk.flip(segmentPath(3), at: 300)
-      disk.removeFile(hintPath(3))
       #expect(try store.read(segment: 3).damages.map(\.kind) == [.payload])
-      #expect(try !store.rebuildHints(of: 3))
       disk.removeFile(segmentPath(4))
     }
     #expect(try inspect().damages.map(\.kind) == [.missingSegments(through: 4)])

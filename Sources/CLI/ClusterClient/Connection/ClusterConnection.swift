@@ -10,6 +10,7 @@ import Terminal
 package final class ClusterConnection: Sendable {
   package let configuration: ClientConfiguration
   package let enrollment: Enrollment
+  package let timeouts: CallTimeouts
   private let certificates: CertificateKeeper
   private let group: EventLoopGroup
   private let tls: TLSContext
@@ -23,19 +24,6 @@ package final class ClusterConnection: Sendable {
   private let channels = Locked<[Key: Channel]>([:])
   private let masterClient = Locked<ServiceClient?>(nil)
 
-  private init(
-    configuration: ClientConfiguration, enrollment: Enrollment, certificates: CertificateKeeper,
-    tls: TLSContext, group: EventLoopGroup, workers: Workers, interceptors: [any ClientInterceptor]
-  ) {
-    self.configuration = configuration
-    self.enrollment = enrollment
-    self.certificates = certificates
-    self.tls = tls
-    self.group = group
-    self.workers = workers
-    self.interceptors = interceptors
-  }
-
   deinit { close() }
 
   package var person: Identity { certificates.identity.identity }
@@ -44,29 +32,26 @@ package final class ClusterConnection: Sendable {
   /// Loads the person's identity, or joins the cluster with the token in `join_file`.
   ///
   /// - Parameter interceptors: Observe every call to a daemon, except for joining.
-  package static func open(
-    _ configuration: ClientConfiguration, logger: Logger,
+  package init(
+    _ configuration: ClientConfiguration, timeouts: CallTimeouts = CallTimeouts(), logger: Logger,
     interceptors: [any ClientInterceptor] = []
-  ) async throws -> ClusterConnection {
-    let group = EventLoopGroup(count: 1)
+  ) async throws {
+    (self.configuration, self.timeouts, self.interceptors) = (configuration, timeouts, interceptors)
+    (group, workers) = (EventLoopGroup(count: 1), Workers(logger: logger))
+    enrollment = configuration.enrollment(on: group, logger: logger)
     do {
-      let enrollment = configuration.enrollment(on: group, logger: logger)
       _ = try await enrollment.loadOrJoin(joinFile: configuration.joinFile)
       await enrollment.refreshBulletin()
       let emergency = enrollment.emergencyIdentity
-      let workers = Workers(logger: logger)
-      let certificates = CertificateKeeper(
+      certificates = CertificateKeeper(
         try emergency ?? enrollment.load(), from: enrollment, workers: workers)
+      tls = try certificates.clientContext()
       // An upload may take longer than a certificate is valid.
       if emergency == nil { certificates.start(after: .seconds(60)) }
-      return ClusterConnection(
-        configuration: configuration, enrollment: enrollment, certificates: certificates,
-        tls: try certificates.clientContext(), group: group, workers: workers,
-        interceptors: interceptors)
     } catch let error as TLSError {
-      throw CommandFailure(.notPermitted, "\(error)", advice: joiningAdvice)
+      throw CommandFailure(.notPermitted, "\(error)", advice: Self.joiningAdvice)
     } catch let error as EnrollmentError {
-      throw failure(error)
+      throw Self.failure(error)
     }
   }
 
@@ -93,6 +78,21 @@ package final class ClusterConnection: Sendable {
 
   /// The event loop of the connections. Tasks that mostly make calls are fastest there.
   package var executor: any TaskExecutor { group.nextLoop() }
+
+  /// The daemon of this role that the configuration names, or the leading master.
+  package func remote(_ role: Role) throws -> Remote {
+    switch role {
+    case .master: Remote(cluster: self, role: role, route: .leader(try master()))
+    case .imageOwner: remote(role, at: try imageOwner())
+    case .imageUser: remote(role, at: try imageUser())
+    case .gateway: remote(role, at: try gateway())
+    default: remote(.keyControl, at: keyControl())
+    }
+  }
+
+  package func remote(_ role: Role, at channel: Channel) -> Remote {
+    Remote(cluster: self, role: role, route: .channel(channel))
+  }
 
   package func imageOwner() throws -> Channel {
     try channel(

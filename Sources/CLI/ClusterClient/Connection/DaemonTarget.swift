@@ -66,9 +66,8 @@ package struct DaemonDirectory: Sendable {
   /// the result for long.
   package let timeout: Duration
 
-  package init(cluster: ClusterConnection, timeout: Duration) {
-    self.cluster = cluster
-    self.timeout = min(timeout, .seconds(10))
+  package init(_ cluster: ClusterConnection) {
+    (self.cluster, timeout) = (cluster, min(cluster.timeouts.small, .seconds(10)))
   }
 
   var configured: [DaemonTarget] {
@@ -85,7 +84,7 @@ package struct DaemonDirectory: Sendable {
   }
 
   /// The slaves that the master knows; empty if the configuration has no master.
-  package func slaves() async throws(RPCError) -> [DaemonTarget] {
+  private func slaves() async throws(RPCError) -> [DaemonTarget] {
     guard let master = try? cluster.master() else { return [] }
     let state = try await master.unary(
       MasterCloudMethods.clusterStatus, Empty(), CallOptions(timeout: timeout))

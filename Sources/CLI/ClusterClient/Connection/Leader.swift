@@ -1,114 +1,42 @@
-import Base
 import Messages
 import RPC
 import Terminal
 
-/// Calls to the leading master on its own channel, because each node answers consensus calls for
-/// itself.
-package struct LeaderCalls: Sendable {
+/// The leading master on its own channel, because each node answers consensus calls for itself.
+package struct Leader: Sendable {
   package let status: ConsensusStatusReply
-  private let channel: Channel
-  /// Keeps the connection open.
-  private let cluster: ClusterConnection
-  private let timeouts: CallTimeouts
+  package let remote: Remote
 
   /// Finds the leader, even if only the other masters know it.
-  package init(_ cluster: ClusterConnection, _ timeouts: CallTimeouts) async throws {
-    self.timeouts = timeouts
-    self.cluster = cluster
+  package static func find(in cluster: ClusterConnection) async throws -> Leader {
     // Only a leader answers this call. The client waits for an election if there is one.
-    _ = try await MasterCalls(cluster, timeouts).call(
+    let listed = try await cluster.remote(.master).call(
       MasterCloudMethods.listMasters, Empty(), during: "finding the leader")
-    let answers = await Self.ask(
-      cluster.configuration.masters.map { ($0.address, $0.node) }, cluster, timeouts)
-    let known = answers.compactMap { try? $0.get() }
-    if let found = known.first(where: Self.leads) {
-      (status, channel) = found
-      cluster.remember(status.members)
-      return
+    var masters = cluster.configuration.masters
+    for master in listed.masters.prefix(16) where Identity.isNodeName(master.node) {
+      let endpoint = Address(master.address).map { ServiceClient.Endpoint($0, node: master.node) }
+      if let endpoint, !masters.contains(endpoint) { masters.append(endpoint) }
     }
-    let members = known.max { $0.status.commitIndex < $1.status.commitIndex }?.status.members ?? []
-    let others = members.filter { !$0.witness }.compactMap { member in
-      Address(member.address).map { ($0, Optional(member.node)) }
-    }
-    let more = await Self.ask(others, cluster, timeouts)
-    guard let found = more.compactMap({ try? $0.get() }).first(where: Self.leads) else {
-      let problems = (answers + more).compactMap { answer in
-        if case .failure(let error) = answer { error.message } else { nil }
-      }
-      throw CommandFailure(
-        .unavailable,
-        problems.isEmpty
-          ? "no master leads" : "no master leads: \(problems.joined(separator: "; "))",
-        advice: "'sfmedir status' shows which masters answer")
-    }
-    (status, channel) = found
-    cluster.remember(status.members)
-  }
-
-  private typealias Answer = (status: ConsensusStatusReply, channel: Channel)
-
-  private static func leads(_ answer: Answer) -> Bool {
-    answer.status.leader == answer.status.node
-  }
-
-  /// Queries all masters concurrently, so that a silent one does not delay the others.
-  private static func ask(
-    _ masters: [(Address, String?)], _ cluster: ClusterConnection, _ timeouts: CallTimeouts
-  ) async -> [Result<Answer, RPCError>] {
-    await masters.concurrentMap { address, node in
-      let channel = cluster.channel(to: address, role: .master, node: node)
+    let options = CallOptions(timeout: min(cluster.timeouts.small, .seconds(3)))
+    let answers = await masters.concurrentMap { master -> Result<Leader, RPCError> in
+      let channel = cluster.channel(to: master.address, role: .master, node: master.node)
       do throws(RPCError) {
-        let status = try await channel.unary(
-          ConsensusMethods.consensusStatus, Empty(),
-          CallOptions(timeout: min(timeouts.small, queryTimeout)))
-        return .success((status, channel))
-      } catch {
-        return .failure(error)
+        let status = try await channel.unary(ConsensusMethods.consensusStatus, Empty(), options)
+        return .success(Leader(status: status, remote: cluster.remote(.master, at: channel)))
+      } catch { return .failure(error) }
+    }
+    var problems: [String] = []
+    for answer in answers {
+      switch answer {
+      case .success(let found) where found.status.leader == found.status.node:
+        cluster.remember(found.status.members)
+        return found
+      case .success: break
+      case .failure(let error): problems.append(error.message)
       }
     }
-  }
-
-  private static let queryTimeout = Duration.seconds(3)
-
-  /// Writes a copy of the masters' state as a part of a backup, and verifies its digest.
-  package func copyState(to writer: BackupWriter) async throws -> StateCopyHeader {
-    let action = "copying the masters' state"
-    do {
-      let call = try await channel.open(
-        MasterCloudMethods.copyState,
-        CallOptions(timeout: timeouts.transfer(sizeBytes: .max)))
-      try await call.sendLast(Empty())
-      guard let header = try await call.receiveMessage() else {
-        throw RPCError(.dataLoss, "the leader sent no header")
-      }
-      try writer.begin("state.sqlite", sizeBytes: header.sizeBytes)
-      let digest = RunningDigest()
-      var size: UInt64 = 0
-      while let part = try await call.receive() {
-        guard case .bulk(let bytes) = part else {
-          throw RPCError(.dataLoss, "the leader sent a second header")
-        }
-        digest.update(bytes)
-        size += UInt64(bytes.count)
-        try writer.write(bytes)
-      }
-      guard size == header.sizeBytes, digest.finish() == header.digest else {
-        throw RPCError(.dataLoss, "the copy does not match its announced size and digest")
-      }
-      return header
-    } catch let error as RPCError {
-      throw CommandFailure(error, during: action)
-    }
-  }
-
-  package func call<Request, Reply>(
-    _ method: Method<Request, Reply>, _ request: Request, during action: String
-  ) async throws -> Reply {
-    do {
-      return try await channel.unary(method, request, CallOptions(timeout: timeouts.small))
-    } catch {
-      throw CommandFailure(error, during: action)
-    }
+    throw CommandFailure(
+      .unavailable, (["no master leads"] + problems).joined(separator: "; "),
+      advice: "'sfmedir status' shows which masters answer")
   }
 }

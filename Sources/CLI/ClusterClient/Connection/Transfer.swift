@@ -7,7 +7,7 @@ package struct CallTimeouts: Sendable, Equatable {
   /// The user's `--timeout`, which applies to every call.
   let chosenSeconds: Int?
 
-  static let smallSeconds = 30
+  package static let smallSeconds = 30
   static let transferBaseSeconds = 120
   /// The lowest transfer rate, in bytes each second, that does not time out.
   static let slowestBytesPerSecond: UInt64 = 128 << 10
@@ -50,6 +50,14 @@ extension ClientCall {
         code: "FILE_CHANGED")
     }
     try await finishSending()
+  }
+
+  /// Receives the message that comes before raw bytes.
+  package func receiveHeader() async throws -> Reply {
+    guard let header = try await receiveMessage() else {
+      throw RPCError(.internalError, "the reply is empty")
+    }
+    return header
   }
 
   /// Receives `count` bytes in pieces, so that a file need not fit into memory.

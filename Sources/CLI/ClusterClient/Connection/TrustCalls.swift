@@ -6,23 +6,17 @@ import Terminal
 
 /// Calls to the key control entity.
 package struct TrustCalls: Sendable {
-  package let cluster: ClusterConnection
-  private let options: CallOptions
-  private let patience: Duration
+  package let remote: Remote
   private let output: Output
 
   private static let pause = Duration.milliseconds(200)
   private static let maximumListed = 100_000
 
-  /// - Parameter patience: how long to wait for daemons that make no progress.
-  package init(
-    _ cluster: ClusterConnection, _ timeouts: CallTimeouts, patience: Duration, _ output: Output
-  ) {
-    self.cluster = cluster
-    options = CallOptions(timeout: timeouts.small)
-    self.patience = patience
-    self.output = output
+  package init(_ cluster: ClusterConnection, _ output: Output) {
+    (remote, self.output) = (cluster.remote(.keyControl, at: cluster.keyControl()), output)
   }
+
+  package var cluster: ClusterConnection { remote.cluster }
 
   /// If the call takes the signatures of officers, adds this person's. Throws while others are
   /// missing.
@@ -30,8 +24,8 @@ package struct TrustCalls: Sendable {
     _ method: Method<Request, Reply>, _ request: Request, during action: String
   ) async throws -> Reply {
     let id: [UInt8]
-    do { return try await cluster.keyControl().unary(method, request, options) } catch {
-      guard let pending = error.detail(Decision.self) else {
+    do { return try await remote.call(method, request) } catch {
+      guard let pending = (error as? RPCError)?.detail(Decision.self) else {
         throw CommandFailure(error, during: action)
       }
       id = pending.id
@@ -47,29 +41,19 @@ package struct TrustCalls: Sendable {
       failure.reason = .signaturesNeeded
       throw failure
     }
-    return try await once(method, request, action)
-  }
-
-  private func once<Request, Reply>(
-    _ method: Method<Request, Reply>, _ request: Request, _ action: String
-  ) async throws -> Reply {
-    do { return try await cluster.keyControl().unary(method, request, options) } catch {
-      throw CommandFailure(error, during: action)
-    }
+    return try await remote.call(method, request, during: action)
   }
 
   package func list<Request, Reply>(
     _ method: Method<Request, Reply>, _ request: Request, during action: String
   ) async throws -> [Reply] {
-    do {
-      let call = try await cluster.keyControl().open(method, options)
-      try await call.sendLast(request)
+    try await remote.stream(method, request, during: action) { call in
       var replies: [Reply] = []
       while replies.count < Self.maximumListed, let reply = try await call.receiveMessage() {
         replies.append(reply)
       }
       return replies
-    } catch { throw CommandFailure(error, during: action) }
+    }
   }
 
   package func decision(_ id: [UInt8]) async throws -> Decision {
@@ -85,11 +69,11 @@ package struct TrustCalls: Sendable {
   package func sign(_ decision: Decision) async throws -> Decision {
     let request = SignDecisionRequest(
       id: decision.id, signature: try cluster.enrollment.signature(for: decision))
-    return try await once(TrustMethods.signDecision, request, "signing decision \(decision.id.hex)")
+    return try await remote.call(TrustMethods.signDecision, request, during: "signing decision \(decision.id.hex)")
   }
 
   package func progress() async throws -> ProgressReply {
-    try await once(TrustMethods.progress, Empty(), "asking for the daemons' progress")
+    try await remote.call(TrustMethods.progress, Empty(), during: "asking for the daemons' progress")
   }
 
   /// Waits up to ten seconds until the running daemons have applied the last change, and warns of
@@ -116,19 +100,15 @@ package struct TrustCalls: Sendable {
 
   /// Shows what `step` returns until that is nil. Throws if it stays the same for too long.
   package func wait(advice: String, _ step: () async throws -> String?) async throws {
-    defer { if output.errorIsTerminal { output.eraseProgress() } }
-    var (last, since, shown) = ("", ContinuousClock.now, ContinuousClock.now)
+    let (line, patience) = (ProgressLine(output), remote.timeouts.chosenSeconds ?? 600)
+    defer { line.end() }
+    var (last, since) = ("", ContinuousClock.now)
     while let state = try await step().map(printable) {
       if state != last { (last, since) = (state, .now) }
-      guard .now < since + patience else {
+      guard .now < since + .seconds(patience) else {
         throw CommandFailure(.temporary, "no progress: \(state)", advice: advice)
       }
-      if output.errorIsTerminal {
-        output.drawProgress(state)
-      } else if .now > shown + .seconds(5) {
-        output.remark(state)
-        shown = .now
-      }
+      line.show(state)
       try await Task.sleep(for: Self.pause)
     }
   }

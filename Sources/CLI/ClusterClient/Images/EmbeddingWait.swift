@@ -1,41 +1,31 @@
 import Messages
-import RPC
 import Terminal
 
 /// Waits until an owner's daemon has embedded all its images.
 package struct EmbeddingWait {
-  let owner: Channel
+  let owner: Remote
   let output: Output
 
   /// The slowest image has 32 key slices, and waits for uploads.
   private static let patience = Duration.seconds(300)
 
-  package init(owner: Channel, output: Output) { (self.owner, self.output) = (owner, output) }
+  package init(owner: Remote, output: Output) { (self.owner, self.output) = (owner, output) }
 
   package func run() async throws {
-    let drawsProgress = output.errorIsTerminal && !output.json
-    defer { if drawsProgress { output.eraseProgress() } }
-    var nextRemark = ContinuousClock.now
+    let line = ProgressLine(output)
+    defer { line.end() }
     var (last, changedAt): (UInt64?, ContinuousClock.Instant) = (nil, .now)
     while .now < changedAt + Self.patience {
       // The daemon or its master may be restarting.
-      let status = try? await owner.unary(
-        ImageOwnerMethods.ownerStatus, Empty(), CallOptions(timeout: .seconds(10)))
+      let status = try? await owner.call(ImageOwnerMethods.ownerStatus, Empty(), seconds: 10)
       if let status, !status.master.isEmpty {
         guard !status.encoderName.isEmpty else {
           return output.remark(
             "\(printable(status.node)) has no encoder, so there is nothing to wait for")
         }
         if status.imagesToEmbed == 0 { return }
-        let text = "\(Units.count(Int(clamping: status.imagesToEmbed), "image")) to embed"
-
         if status.imagesToEmbed < last ?? .max { (last, changedAt) = (status.imagesToEmbed, .now) }
-        if drawsProgress {
-          output.drawProgress(text)
-        } else if .now >= nextRemark {
-          output.remark("waiting: \(text)")
-          nextRemark = .now + .seconds(5)
-        }
+        line.show("\(Units.count(status.imagesToEmbed, "image")) to embed")
       }
       try await Task.sleep(for: .milliseconds(300))
     }

@@ -24,31 +24,17 @@ package struct IDCompletion: Sendable {
     self.ask = ask
   }
 
-  /// Among the owner's images, removed ones too.
-  package init(owner: Channel, _ timeouts: CallTimeouts) {
-    self.init(owner, ImageOwnerMethods.completeID, timeouts)
-  }
-
-  /// Among the images that this site may open.
-  package init(user: Channel, _ timeouts: CallTimeouts, maximumAgeMilliseconds: UInt64) {
-    self.init(user, ImageUserMethods.completeID, timeouts)
-    self.maximumAgeMilliseconds = maximumAgeMilliseconds
-  }
-
-  /// Among all images, for operators.
-  package init(_ calls: MasterCalls) {
-    ask = { try await calls.call(MasterCloudMethods.completeID, $0, during: "looking up the id") }
-  }
-
-  private init(
-    _ channel: Channel, _ method: Method<CompletionRequest, CompletionReply>,
-    _ timeouts: CallTimeouts
-  ) {
-    ask = { request in
-      try await RestartPatience.run(timeouts) {
-        try await channel.unary(method, request, CallOptions(timeout: timeouts.small))
+  /// An owner knows its images, removed ones too; a user those that its site may open; a master
+  /// all.
+  package init(_ remote: Remote, maximumAgeMilliseconds: UInt64 = 0) {
+    let method =
+      switch remote.role {
+      case .imageOwner: ImageOwnerMethods.completeID
+      case .imageUser: ImageUserMethods.completeID
+      default: MasterCloudMethods.completeID
       }
-    }
+    ask = { try await remote.call(method, $0) }
+    self.maximumAgeMilliseconds = maximumAgeMilliseconds
   }
 
   /// Throws NOT_FOUND if no id begins with the digits, and a usage error if several do.

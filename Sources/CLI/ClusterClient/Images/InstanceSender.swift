@@ -8,17 +8,17 @@ package struct InstanceSender: Sendable {
   private let cluster: ClusterConnection
   private let gateway: Channel
   private let pacs: String
-  private let timeouts: CallTimeouts
+  private var timeouts: CallTimeouts { cluster.timeouts }
 
-  package init(_ cluster: ClusterConnection, to pacs: String, timeouts: CallTimeouts) throws {
-    (self.cluster, self.pacs, self.timeouts) = (cluster, pacs, timeouts)
+  package init(_ cluster: ClusterConnection, to pacs: String) throws {
+    (self.cluster, self.pacs) = (cluster, pacs)
     gateway = try cluster.gateway()
   }
 
   /// Returns when the PACS has returned an identical copy.
   package func send(_ id: [UInt8]) async throws -> SendInstanceReply {
     var call: ClientCall<SendInstanceHeader, SendInstanceReply>?
-    _ = try await cluster.download(GetImageRequest(imageID: id), to: .nowhere, timeouts: timeouts) {
+    _ = try await cluster.remote(.imageUser).download(GetImageRequest(imageID: id), to: .nowhere) {
       header, piece in
       if call == nil {
         guard header.tags?.pseudonymised == false else {

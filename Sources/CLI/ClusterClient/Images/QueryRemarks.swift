@@ -50,7 +50,7 @@ package enum QueryRemarks {
     }
     if summary.imagesToEmbed > 0 {
       lines.append(
-        "\(Units.count(Int(clamping: summary.imagesToEmbed), "image")) without an embedding so far;"
+        "\(Units.count(summary.imagesToEmbed, "image")) without an embedding so far;"
           + " the ranking improves when they have one")
     }
     if summary.unreadablePictures > 0 {

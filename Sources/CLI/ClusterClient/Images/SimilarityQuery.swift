@@ -7,15 +7,12 @@ import Terminal
 
 /// A search through the image user's daemon.
 package struct SimilarityQuery {
-  package let channel: Channel
-  package let timeouts: CallTimeouts
+  private let user: Remote
   /// The request, without the size of the picture.
-  let header: QueryImagesHeader
+  private let header: QueryImagesHeader
 
-  package init(channel: Channel, timeouts: CallTimeouts, _ header: QueryImagesHeader) {
-    self.channel = channel
-    self.timeouts = timeouts
-    self.header = header
+  package init(_ user: Remote, _ header: QueryImagesHeader) {
+    (self.user, self.header) = (user, header)
   }
 
   package typealias Call = ClientCall<QueryImagesHeader, QueryReply>
@@ -27,25 +24,17 @@ package struct SimilarityQuery {
   @discardableResult package func run(
     _ source: QuerySource, _ handle: (QueryResult, Call) async throws -> Void
   ) async throws -> QuerySummary {
-    do {
-      return try await RestartPatience.run(timeouts) {
-        try await attempt(source, handle)
-      }
-    } catch let error as RPCError {
-      throw CommandFailure(error, during: "querying with \(printable(source.name))")
+    try await user.run(during: "querying with \(printable(source.name))") {
+      try await attempt(source, handle)
     }
   }
 
   /// Sends the picture, and returns a link to its cases on the daemon's page.
   package func openPage(_ source: QuerySource) async throws -> OpenPageReply {
-    do {
-      return try await RestartPatience.run(timeouts) {
-        // The daemon checks the originals of the cases.
-        try await start(ImageUserMethods.openPage, source, originals: CaseSheet.maximumCases)
-          .receiveOnly()
-      }
-    } catch let error as RPCError {
-      throw CommandFailure(error, during: "querying with \(printable(source.name))")
+    try await user.run(during: "querying with \(printable(source.name))") {
+      // The daemon checks the originals of the cases.
+      try await start(ImageUserMethods.openPage, source, originals: CaseSheet.maximumCases)
+        .receiveOnly()
     }
   }
 
@@ -59,8 +48,7 @@ package struct SimilarityQuery {
     }
     // The sizes of the originals are not known yet: allow 16 MiB for each.
     let expected = request.fileBytes + UInt64(originals) << 24
-    let call = try await channel.open(
-      method, CallOptions(timeout: timeouts.transfer(sizeBytes: expected)))
+    let call = try await user.open(method, timeout: user.timeouts.transfer(sizeBytes: expected))
     if case .file(let path, let sizeBytes) = source {
       try await call.send(request)
       try await call.sendFile(path, sizeBytes: sizeBytes)
@@ -84,38 +72,6 @@ package struct SimilarityQuery {
       }
     }
     return summary
-  }
-}
-
-/// Measures a query whose originals are received, verified and discarded.
-package struct TimedQuery {
-  package private(set) var results = 0
-  /// Until the first original had arrived, and until the last had.
-  package private(set) var firstNanoseconds: UInt64 = 0
-  package private(set) var nanoseconds: UInt64 = 0
-
-  /// Throws if there are no results, or if an original is missing.
-  package init(_ item: UploadItem, over channel: Channel, count: Int) async throws {
-    let clock = SystemClock()
-    let query = SimilarityQuery(
-      channel: channel, timeouts: CallTimeouts(),
-      QueryImagesHeader(count: UInt32(count), withImages: true))
-    let start = clock.monotonicNanoseconds()
-    try await query.run(.file(item.path, sizeBytes: item.sizeBytes)) { result, call in
-      guard result.imageStatus == 0, result.fileBytes > 0 else {
-        throw CommandFailure(.unavailable, "an original is missing: \(result.problem)")
-      }
-      let sink = try OriginalSink(
-        .nowhere, tags: result.tags ?? ImageTags(), imageID: result.imageID)
-      try await call.receiveFile(count: result.fileBytes) { try sink.take($0) }
-      try sink.finish()
-      if results == 0 { firstNanoseconds = clock.monotonicNanoseconds() - start }
-      results += 1
-    }
-    nanoseconds = clock.monotonicNanoseconds() - start
-    guard results > 0 else {
-      throw CommandFailure(.internalError, "a query with \(item.path) has no results")
-    }
   }
 }
 

@@ -14,21 +14,19 @@ package protocol UploadTarget: Sendable {
 }
 
 package struct ImageOwnerTarget: UploadTarget {
-  package let channel: Channel
-  package let timeouts: CallTimeouts
+  private let owner: Remote
   private let collection: String
 
   /// - Parameter collection: empty lets the owner's rules decide.
-  package init(channel: Channel, timeouts: CallTimeouts, collection: String = "") {
-    self.collection = collection
-    self.channel = channel
-    self.timeouts = timeouts
+  package init(_ owner: Remote, collection: String = "") {
+    (self.owner, self.collection) = (owner, collection)
   }
 
   package func check(_ digests: [[UInt8]]) async throws -> [[UInt8]?] {
     let request = CheckImagesRequest(fileDigests: digests)
-    let reply = try await channel.unary(
-      ImageOwnerMethods.checkImages, request, CallOptions(timeout: timeouts.small))
+    // The uploader has its own retries.
+    let reply = try await owner.cluster.imageOwner().unary(
+      ImageOwnerMethods.checkImages, request, CallOptions(timeout: owner.timeouts.small))
     guard reply.stored.count == digests.count, reply.imageIDs.count == digests.count else {
       throw RPCError(
         .internalError, "expected \(digests.count) results, got \(reply.stored.count)")
@@ -39,9 +37,8 @@ package struct ImageOwnerTarget: UploadTarget {
   package func store(
     _ item: UploadItem, labels: [Label], progress: @escaping @Sendable (Int) -> Void
   ) async throws -> StoreImageReply {
-    let call = try await channel.open(
-      ImageOwnerMethods.storeImage,
-      CallOptions(timeout: timeouts.transfer(sizeBytes: item.sizeBytes)))
+    let call = try await owner.open(
+      ImageOwnerMethods.storeImage, timeout: owner.timeouts.transfer(sizeBytes: item.sizeBytes))
     let header = StoreImageHeader(
       fileName: Files.lastComponent(of: item.path), fileBytes: item.sizeBytes, labels: labels,
       collection: collection)

@@ -5,12 +5,9 @@ import Terminal
 
 /// Sends labels to the owner's daemon.
 package struct Labeller: Sendable {
-  private let owner: Channel
-  private let timeouts: CallTimeouts
+  private let owner: Remote
 
-  package init(owner: Channel, timeouts: CallTimeouts) {
-    (self.owner, self.timeouts) = (owner, timeouts)
-  }
+  package init(_ owner: Remote) { self.owner = owner }
 
   /// Returns the numbers of matching and of changed images. Throws a `CommandFailure` with the
   /// status `notFound` if none matches.
@@ -74,10 +71,7 @@ package struct Labeller: Sendable {
   {
     let request = LabelImagesRequest(target: target, labels: row.labels, patientIDs: row.patientIDs)
     // A study can have thousands of files.
-    let options = CallOptions(timeout: .seconds(timeouts.chosenSeconds ?? 600))
-    return try await RestartPatience.run(timeouts) {
-      try await owner.unary(ImageOwnerMethods.labelImages, request, options)
-    }
+    return try await owner.call(ImageOwnerMethods.labelImages, request, seconds: 600)
   }
 }
 

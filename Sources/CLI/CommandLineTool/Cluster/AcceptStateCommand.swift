@@ -34,8 +34,8 @@ struct NodeAcceptStateCommand: ClusterCommand {
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let calls = try await connection.masterCalls(output)
-    _ = try await calls.call(
+    let master = try await connection.remote(.master, output)
+    _ = try await master.call(
       MasterCloudMethods.acceptState, Empty(), during: "accepting the restored state")
     output.emit(["type": "accepted"])
     output.print("the masters serve again with the restored state")

@@ -63,21 +63,11 @@ struct BackupCommand: ClusterCommand {
     guard !Files.exists(out) else { throw CommandFailure.taken(out) }
     let cluster = try await connection.connect(output)
     let writer = try BackupWriter(out, for: keys)
-    let leader = try await LeaderCalls(cluster, connection.timeouts)
-    let header = try await leader.copyState(to: writer)
+    let header = try await copyState(of: Leader.find(in: cluster).remote, to: writer)
     // Copy the key store last, so that it has the keys of all images in the state.
-    let store: [UInt8]
-    do {
-      let call = try await cluster.keyControl().open(
-        KeyControlMethods.copyKeyStore, CallOptions(timeout: connection.timeouts.small))
-      try await call.sendLast(Empty())
-      guard let header = try await call.receiveMessage() else {
-        throw RPCError(.dataLoss, "the reply is empty")
-      }
-      store = try await call.receiveBulk(count: header.sizeBytes, maximum: 64 << 20)
-    } catch {
-      throw CommandFailure(error, during: "copying the key store")
-    }
+    let store = try await cluster.remote(.keyControl).stream(
+      KeyControlMethods.copyKeyStore, Empty(), during: "copying the key store"
+    ) { try await $0.receiveBulk(count: $0.receiveHeader().sizeBytes, maximum: 64 << 20) }
     try writer.begin("key-store", sizeBytes: UInt64(store.count))
     try writer.write(store)
     try writer.finish()
@@ -87,6 +77,24 @@ struct BackupCommand: ClusterCommand {
     ])
     output.print("\(out): \(header.images) images, \(Units.bytes(header.sizeBytes))")
     return .success
+  }
+
+  private func copyState(of leader: Remote, to writer: BackupWriter) async throws -> StateCopyHeader {
+    try await leader.stream(
+      MasterCloudMethods.copyState, Empty(), during: "copying the masters' state",
+      timeout: leader.timeouts.transfer(sizeBytes: .max)
+    ) { call in
+      let (header, digest) = (try await call.receiveHeader(), RunningDigest())
+      try writer.begin("state.sqlite", sizeBytes: header.sizeBytes)
+      try await call.receiveFile(count: header.sizeBytes) {
+        digest.update($0)
+        try writer.write($0)
+      }
+      guard try await call.receive() == nil, digest.finish() == header.digest else {
+        throw RPCError(.dataLoss, "the copy does not match its announced size and digest")
+      }
+      return header
+    }
   }
 }
 

@@ -300,18 +300,18 @@ struct ClusterReport: Sendable {
       output.print(output.styled("repair is disabled in the masters' configuration", .yellow))
     } else if repair.pendingShadows > 0 {
       let what = repair.balancingShadows == repair.pendingShadows ? "balancing" : "repair"
-      output.print("\(what): \(RepairProgress.text(of: repair))")
+      output.print("\(what): \(repair.text)")
       if repair.pendingImages > repair.lostImages, repair.fewestLossesSurvived == 0 {
         output.print(output.styled("some images will be lost if another slave fails", .yellow))
       }
     } else if repair.waitingShadows > 0 {
       output.print(
-        "repair: \(Units.count(Int(clamping: repair.waitingShadows), "shadow")) wait for a "
+        "repair: \(Units.count(repair.waitingShadows, "shadow")) wait for a "
           + "slave that has no shadow of"
           + " their image; 'sfmedir admin endangered' lists them")
     } else if repair.doneShadows > 0 {
       output.print(
-        "repair: done, \(Units.count(Int(clamping: repair.doneShadows), "shadow"))"
+        "repair: done, \(Units.count(repair.doneShadows, "shadow"))"
           + " (\(Units.bytes(repair.doneBytes))) rebuilt or moved")
     }
     if !repair.lastProblem.isEmpty, repair.pendingShadows > 0 || repair.failedAttempts > 0 {
@@ -320,7 +320,7 @@ struct ClusterReport: Sendable {
     if repair.lostImages > 0 {
       output.print(
         output.styled(
-          "\(Units.count(Int(clamping: repair.lostImages), "image")) cannot be restored now;"
+          "\(Units.count(repair.lostImages, "image")) cannot be restored now;"
             + " 'sfmedir admin endangered --lost' lists them", .red))
     }
   }
@@ -331,7 +331,7 @@ struct ClusterReport: Sendable {
       let (sum, overflow) = $0.addingReportingOverflow($1.storedBytes)
       return overflow ? .max : sum
     }
-    var text = "\(Units.count(Int(clamping: state.images), "image"))"
+    var text = "\(Units.count(state.images, "image"))"
     text += ", \(Units.bytes(state.imageBytes)) encrypted, \(Units.bytes(stored)) on the slaves"
     if state.removedImages > 0 { text += ", \(state.removedImages) removed and not yet erased" }
     if state.pendingUploads > 0 { text += ", \(state.pendingUploads) uploads in progress" }

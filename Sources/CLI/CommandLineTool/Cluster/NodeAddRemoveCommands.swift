@@ -60,16 +60,16 @@ struct NodeAddCommand: ClusterCommand {
   func execute(_ output: Output) async throws -> ExitStatus {
     let cluster = try await connection.connect(output)
     if role == .scs {
-      let calls = MasterCalls(cluster, connection.timeouts)
+      let master = try cluster.remote(.master)
       let entry = SlaveEntry(
         node: node, address: address, host: host ?? "", rack: rack ?? "", zone: zone ?? "")
-      _ = try await calls.call(MasterCloudMethods.addSlave, entry, during: "adding \(node)")
-      let slave = try await calls.slave(node)
+      _ = try await master.call(MasterCloudMethods.addSlave, entry, during: "adding \(node)")
+      let slave = try await master.slave(node)
       output.emit(ClusterReport.line(of: slave))
     } else {
       try await VoterReport.change(
         ChangeVotersRequest(newNode: node, address: address, witness: role == .witness),
-        during: "adding \(node)", cluster, connection.timeouts, output)
+        during: "adding \(node)", cluster, output)
     }
     output.print("\(node) is a member of the cluster, at \(address)")
     return .success
@@ -102,27 +102,26 @@ struct NodeRemoveCommand: ClusterCommand {
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let cluster = try await connection.connect(output)
-    let calls = MasterCalls(cluster, connection.timeouts)
-    if try await findRole(cluster, calls) == .scs {
-      _ = try await calls.call(
+    let master = try cluster.remote(.master)
+    if try await findRole(cluster, master) == .scs {
+      _ = try await master.call(
         MasterCloudMethods.removeSlave, RemoveSlaveRequest(slave: node), during: "removing \(node)")
       output.emit(["type": "slave", "node": .string(node)])
       output.print("an officer should run 'sfmedir admin member revoke \(node)'")
     } else {
       try await VoterReport.change(
-        ChangeVotersRequest(oldNode: node), during: "removing \(node)", cluster,
-        connection.timeouts, output)
+        ChangeVotersRequest(oldNode: node), during: "removing \(node)", cluster, output)
     }
     output.print("\(node) was removed; stop its daemon and wipe its state folder")
     return .success
   }
 
-  private func findRole(_ cluster: ClusterConnection, _ calls: MasterCalls) async throws
+  private func findRole(_ cluster: ClusterConnection, _ master: Remote) async throws
     -> MemberRole
   {
-    let voters = try await LeaderCalls(cluster, connection.timeouts).status.members
+    let voters = try await Leader.find(in: cluster).status.members
     var roles: [MemberRole] = voters.filter { $0.node == node }.map { $0.witness ? .witness : .mcs }
-    if try await calls.status().slaves.contains(where: { $0.node == node }) { roles.append(.scs) }
+    if try await master.clusterStatus().slaves.contains(where: { $0.node == node }) { roles.append(.scs) }
     if let role { roles.removeAll { $0 != role } }
     guard let found = roles.first else {
       throw CommandFailure(

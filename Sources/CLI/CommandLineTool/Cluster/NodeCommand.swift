@@ -46,8 +46,7 @@ struct NodeListCommand: ClusterCommand {
   @OptionGroup var connection: ConnectionOptions
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let cluster = try await connection.connect(output)
-    let state = try await MasterCalls(cluster, connection.timeouts).status()
+    let state = try await connection.remote(.master, output).clusterStatus()
     var table = Table([
       .init("slave"), .init("zone"), .init("rack"), .init("host"), .init("condition"),
       .init("shadows", .right), .init("stored", .right), .init("free", .right),
@@ -145,7 +144,7 @@ struct NodeReplaceCommand: ClusterCommand {
     let cluster = try await connection.connect(output)
     try await VoterReport.change(
       ChangeVotersRequest(oldNode: node, newNode: new, address: address),
-      during: "replacing \(node) with \(new)", cluster, connection.timeouts, output)
+      during: "replacing \(node) with \(new)", cluster, output)
     output.print("\(new) has replaced \(node)")
     return .success
   }
@@ -169,9 +168,9 @@ struct NodeActivateCommand: ClusterCommand {
   @Argument(help: "The slave's node name.") var slave: String
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let calls = try await connection.masterCalls(output)
-    try await calls.set(slave, .active, replacement: "")
-    let state = try await calls.slave(slave)
+    let master = try await connection.remote(.master, output)
+    try await master.set(slave, .active, replacement: "")
+    let state = try await master.slave(slave)
     output.emit(ClusterReport.line(of: state))
     output.print("\(slave) is active")
     return .success
@@ -198,19 +197,11 @@ struct NodeScrubCommand: ClusterCommand {
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let cluster = try await connection.connect(output)
-    let timeout = connection.timeouts.small
-    let directory = DaemonDirectory(cluster: cluster, timeout: timeout)
-    guard let target = try await directory.slaves().first(where: { $0.node == slave }) else {
-      throw CommandFailure(
-        .notFound, "the master knows no slave '\(slave)'",
-        advice: "'sfmedir admin node list' lists the slaves")
+    guard let address = Address(try await cluster.remote(.master).slave(slave).address) else {
+      throw CommandFailure(.unavailable, "\(slave) has no valid address")
     }
-    do {
-      _ = try await target.channel.unary(
-        SlaveCloudMethods.startScrub, Empty(), CallOptions(timeout: timeout))
-    } catch {
-      throw CommandFailure(error, during: "starting the scrub of \(slave)")
-    }
+    _ = try await cluster.remote(.slave, at: cluster.channel(to: address, role: .slave, node: slave))
+      .call(SlaveCloudMethods.startScrub, Empty(), during: "starting the scrub of \(slave)")
     output.emit(["type": "slave", "node": .string(slave)])
     output.print("\(slave): scrub started; see 'sfmedir admin node list'")
     return .success
@@ -230,17 +221,17 @@ struct DrainOptions: ParsableArguments, Sendable {
     _ slave: String, _ condition: SlaveCondition, _ connection: ConnectionOptions,
     _ output: Output
   ) async throws -> ExitStatus {
-    let calls = try await connection.masterCalls(output)
-    try await calls.set(slave, condition, replacement: replacement ?? "")
-    var state = try await calls.slave(slave)
+    let master = try await connection.remote(.master, output)
+    try await master.set(slave, condition, replacement: replacement ?? "")
+    var state = try await master.slave(slave)
     if wait {
-      state = try await waitUntilEmpty(slave, condition, calls, output)
+      state = try await waitUntilEmpty(slave, condition, master, output)
       output.emit(ClusterReport.line(of: state))
       output.print("\(slave) is empty")
       return .success
     }
     output.emit(ClusterReport.line(of: state))
-    let left = Units.count(Int(clamping: state.placedShadows), "shadow")
+    let left = Units.count(state.placedShadows, "shadow")
     output.print(
       "\(slave) is \(SlaveText.name(of: condition)), \(left) left; see 'sfmedir status'")
     return .success
@@ -252,14 +243,14 @@ struct DrainOptions: ParsableArguments, Sendable {
   /// Waits until no image has a shadow there and the slave, if it is reachable, has deleted its
   /// data.
   private func waitUntilEmpty(
-    _ slave: String, _ condition: SlaveCondition, _ calls: MasterCalls, _ output: Output
+    _ slave: String, _ condition: SlaveCondition, _ master: Remote, _ output: Output
   ) async throws -> SlaveHealth {
-    let line = RepairProgress(output: output)
-    defer { line.finish() }
+    let line = ProgressLine(output)
+    defer { line.end() }
     var least = UInt64.max
     var passesAtLeast: UInt64 = 0
     while true {
-      let status = try await calls.status()
+      let status = try await master.clusterStatus()
       guard let state = status.slaves.first(where: { $0.node == slave }),
         state.condition == condition
       else {
@@ -275,7 +266,7 @@ struct DrainOptions: ParsableArguments, Sendable {
           .temporary, "repair is disabled, so the shadows stay on \(slave)",
           advice: "enable it with 'repair = true' in the masters' configuration")
       }
-      line.show(repair)
+      line.show(repair.text)
       let left = state.placedShadows.addingClamped(garbage)
       if left < least { (least, passesAtLeast) = (left, repair.passes) }
       if state.placedShadows > 0,
@@ -283,7 +274,7 @@ struct DrainOptions: ParsableArguments, Sendable {
       {
         throw CommandFailure(
           .temporary,
-          "\(Units.count(Int(clamping: state.placedShadows), "shadow")) of \(slave) cannot be moved"
+          "\(Units.count(state.placedShadows, "shadow")) of \(slave) cannot be moved"
             + (repair.lastProblem.isEmpty ? "" : ": \(repair.lastProblem)"),
           advice:
             "'sfmedir admin endangered' lists the images; 'sfmedir admin why ID' shows what "

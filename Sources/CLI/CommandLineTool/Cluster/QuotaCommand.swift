@@ -47,8 +47,8 @@ struct QuotaListCommand: ClusterCommand {
   @OptionGroup var connection: ConnectionOptions
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let calls = try await connection.masterCalls(output)
-    let reply = try await calls.call(
+    let master = try await connection.remote(.master, output)
+    let reply = try await master.call(
       MasterCloudMethods.listOwners, Empty(), during: "listing the owners")
     var table = Table([
       .init("owner"), .init("images", .right), .init("of", .right), .init("encrypted", .right),
@@ -110,13 +110,13 @@ struct QuotaSetCommand: ClusterCommand {
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let calls = try await connection.masterCalls(output)
-    let reply = try await calls.call(
+    let master = try await connection.remote(.master, output)
+    let reply = try await master.call(
       MasterCloudMethods.listOwners, Empty(), during: "reading the quota of \(owner)")
     let usage = reply.owners.first { $0.owner == owner }
     let images = images ?? usage?.maximumImages ?? 0
     let request = SetQuotaRequest(owner: owner, maximumBytes: size.bytes, maximumImages: images)
-    _ = try await calls.call(
+    _ = try await master.call(
       MasterCloudMethods.setQuota, request, during: "setting the quota of \(owner)")
     var line: JSONObject = [
       "type": "owner", "owner": .string(owner), "maximum_bytes": JSONValue(size.bytes),
@@ -126,7 +126,7 @@ struct QuotaSetCommand: ClusterCommand {
     if let remark { line["remark"] = .string(remark) }
     output.emit(line)
     let bounds =
-      (images > 0 ? [Units.count(Int(clamping: images), "image")] : [])
+      (images > 0 ? [Units.count(images, "image")] : [])
       + (size.bytes > 0 ? [Units.bytes(size.bytes)] : [])
     output.print(
       "\(owner) may store \(bounds.isEmpty ? "any amount" : bounds.joined(separator: ", "))")

@@ -114,8 +114,7 @@ struct RPCCallCommand: ClusterCommand {
     let cluster = try await connection.connect(output)
     defer { cluster.close() }
     let timeouts = connection.timeouts
-    let channel = try await DaemonDirectory(cluster: cluster, timeout: timeouts.small)
-      .channel(to: daemon)
+    let channel = try await DaemonDirectory(cluster).channel(to: daemon)
     var (replies, bulkBytes) = (0, 0)
     do throws(any Error) {
       let streams = method.clientStreams || method.serverStreams

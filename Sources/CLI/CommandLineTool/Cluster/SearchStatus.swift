@@ -19,7 +19,7 @@ extension NodeStatusReply {
     }
     let backlog =
       imagesToEmbed == 0
-      ? "all images are embedded" : "\(Units.count(Int(clamping: imagesToEmbed), "image")) to embed"
+      ? "all images are embedded" : "\(Units.count(imagesToEmbed, "image")) to embed"
     return ["encoder of \(node): \(encoderName) (\(encoderVersion.prefix(16))); \(backlog)"]
       + heads.map { "head \($0.key) of \(node): \($0.text)" }
   }

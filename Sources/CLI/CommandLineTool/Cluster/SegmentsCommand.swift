@@ -14,9 +14,7 @@ struct SegmentsCommand: AsyncParsableCommand {
       EXAMPLE
         sfmedir admin segments verify /var/lib/sfmedir/scs-1/segments
       """,
-    subcommands: [
-      SegmentsVerifyCommand.self, SegmentsDumpCommand.self, SegmentsRebuildHintsCommand.self,
-    ])
+    subcommands: [SegmentsVerifyCommand.self, SegmentsDumpCommand.self])
 }
 
 struct SegmentFolder: ParsableArguments, Sendable {
@@ -209,42 +207,5 @@ struct SegmentsDumpCommand: ToolCommand {
   private func padded(_ number: UInt64?) -> String {
     let text = number.map { "\($0)" } ?? ""
     return String(repeating: " ", count: max(0, 10 - text.count)) + text
-  }
-}
-
-struct SegmentsRebuildHintsCommand: ToolCommand {
-  static let configuration = CommandConfiguration(
-    commandName: "rebuild-hints",
-    abstract: "Rebuild missing, stale and damaged hint files.",
-    discussion: """
-      With hint files, a daemon starts without reading its segments. It also rebuilds them itself; \
-      this command does so in advance. Damaged segments get no hint file.
-
-      EXAMPLE
-        sfmedir admin segments rebuild-hints /var/lib/sfmedir/scs-1/segments
-
-      JSON: one line with segments, rebuilt (a list of segments).
-
-      Exit codes: 0; 65 no segment store; 74 disk error; 75 a daemon uses the folder.
-      """)
-
-  @OptionGroup var outputOptions: OutputOptions
-  @OptionGroup var folder: SegmentFolder
-
-  func execute(_ output: Output) async throws -> ExitStatus {
-    try folder.inspect { try inspect($0, output) }
-  }
-
-  private func inspect(_ store: SegmentInspector, _ output: Output) throws -> ExitStatus {
-    let rebuilt = try store.segmentIdentifiers.filter { try store.rebuildHints(of: $0) }
-    output.emit([
-      "segments": JSONValue(store.segmentIdentifiers.count),
-      "rebuilt": .array(rebuilt.map { JSONValue($0) }),
-    ])
-    output.print(
-      "\(Units.count(store.segmentIdentifiers.count, "segment")), "
-        + "\(Units.count(rebuilt.count, "hint file")) rebuilt"
-    )
-    return .success
   }
 }

@@ -25,8 +25,8 @@ struct UpgradeCommand: ClusterCommand {
   @OptionGroup var connection: ConnectionOptions
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let calls = try await connection.masterCalls(output)
-    let reply = try await calls.call(
+    let master = try await connection.remote(.master, output)
+    let reply = try await master.call(
       MasterCloudMethods.upgradeCluster, Empty(), during: "raising the cluster's level")
     output.emit("upgrade", reply)
     output.print(

@@ -23,7 +23,7 @@ struct NodeMastersCommand: ClusterCommand {
   @OptionGroup var connection: ConnectionOptions
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let leader = try await LeaderCalls(try await connection.connect(output), connection.timeouts)
+    let leader = try await Leader.find(in: connection.connect(output))
     VoterReport.show(leader.status, to: output)
     return .success
   }
@@ -50,7 +50,7 @@ struct NodeTransferCommand: ClusterCommand {
   @Argument(help: "The new leader (default: any other master).") var master: String?
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let leader = try await LeaderCalls(try await connection.connect(output), connection.timeouts)
+    let leader = try await Leader.find(in: connection.connect(output))
     if let master, leader.status.leader == master {
       output.emit(VoterReport.line(of: leader.status))
       output.print("\(master) is already the leader")
@@ -58,7 +58,7 @@ struct NodeTransferCommand: ClusterCommand {
     }
     let request = TransferLeadershipRequest(to: master ?? "")
     let began = SystemClock().monotonicNanoseconds()
-    let status = try await leader.call(
+    let status = try await leader.remote.call(
       ConsensusMethods.transferLeadership, request, during: "transferring the leadership")
     let milliseconds = (SystemClock().monotonicNanoseconds() - began) / 1_000_000
     output.emit(VoterReport.line(of: status))
@@ -72,12 +72,12 @@ enum VoterReport {
   /// Changes the voters and shows the result.
   static func change(
     _ request: ChangeVotersRequest, during action: String, _ cluster: ClusterConnection,
-    _ timeouts: CallTimeouts, _ output: Output
+    _ output: Output
   ) async throws {
-    _ = try await MasterCalls(cluster, timeouts).call(
+    _ = try await cluster.remote(.master).call(
       ConsensusMethods.changeVoters, request, during: action)
     // The change is done, even if the masters cannot be queried right now.
-    if let after = try? await LeaderCalls(cluster, timeouts) { show(after.status, to: output) }
+    if let after = try? await Leader.find(in: cluster) { show(after.status, to: output) }
   }
 
   /// Warns of an even number of voters, which survives no more failures than one voter less.

@@ -29,12 +29,12 @@ struct WhyCommand: ClusterCommand {
   @Argument(help: ImageID.Prefix.help) var id: ImageID.Prefix
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let calls = try await connection.masterCalls(output)
-    let id = try await IDCompletion(calls)(id)
+    let master = try await connection.remote(.master, output)
+    let id = try await IDCompletion(master)(id)
     let request = ExplainImageRequest(imageID: id.bytes, verify: verify)
-    let reply = try await calls.call(
+    let reply = try await master.call(
       MasterCloudMethods.explainImage, request, during: "explaining \(id.bytes.hex)",
-      timeout: verify ? connection.timeouts.transfer(sizeBytes: 0) : nil)
+      seconds: verify ? 120 : CallTimeouts.smallSeconds)
     for shadow in reply.shadows { output.emit("shadow", shadow) }
     output.emit(Self.line(of: reply))
     print(reply, output)
@@ -72,7 +72,7 @@ struct WhyCommand: ClusterCommand {
     } else {
       output.print(
         "\(good); the image survives "
-          + "\(Units.count(Int(reply.lossesSurvived), "more loss", "more losses"))"
+          + "\(Units.count(reply.lossesSurvived, "more loss", "more losses"))"
       )
       for (what, most) in [
         ("host", reply.mostOnAHost), ("rack", reply.mostInARack), ("zone", reply.mostInAZone),
@@ -118,11 +118,11 @@ struct EndangeredCommand: ClusterCommand {
   @Flag(help: "List only images that cannot be restored now.") var lost = false
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let calls = try await connection.masterCalls(output)
+    let master = try await connection.remote(.master, output)
     var request = ListEndangeredRequest(lostOnly: lost)
     var images: [EndangeredImage] = []
     while true {
-      let reply = try await calls.call(
+      let reply = try await master.call(
         MasterCloudMethods.listEndangered, request, during: "listing endangered images")
       images += reply.images
       // Avoid an endless loop if a reply claims more images but makes no progress.
@@ -143,7 +143,7 @@ struct EndangeredCommand: ClusterCommand {
           ? image.problem
           : image.missing > 0
             ? "lost: \(image.missing) too few"
-            : Units.count(Int(image.lossesSurvived), "loss", "losses"),
+            : Units.count(image.lossesSurvived, "loss", "losses"),
       ])
     }
     let lostCount = images.filter { $0.missing > 0 || !$0.problem.isEmpty }.count

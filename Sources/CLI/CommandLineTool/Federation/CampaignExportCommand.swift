@@ -90,19 +90,17 @@ struct CampaignExportCommand: ClusterCommand {
   private func parameters(
     of stage: Int, count: Int, _ cluster: ClusterConnection
   ) async throws -> [UInt8] {
-    do {
-      let call = try await cluster.keyControl().open(
-        FederationMethods.exportCampaign,
-        CallOptions(timeout: connection.timeouts.transfer(sizeBytes: UInt64(4 * count))))
-      try await call.sendLast(ExportCampaignRequest(name: name, stage: UInt32(stage)))
-      let header = try await call.receiveMessage() ?? ParametersHeader()
+    try await cluster.remote(.keyControl).stream(
+      FederationMethods.exportCampaign, ExportCampaignRequest(name: name, stage: UInt32(stage)),
+      during: "exporting \(printable(name))",
+      timeout: cluster.timeouts.transfer(sizeBytes: UInt64(4 * count))
+    ) { call in
+      let header = try await call.receiveHeader()
       let bytes = try await call.receiveBulk(count: header.sizeBytes, maximum: 4 * count)
       guard try await call.receive() == nil, sha256(bytes) == header.digest else {
         throw RPCError(.dataLoss, "the parameters have another digest")
       }
       return bytes
-    } catch {
-      throw CommandFailure(error, during: "exporting \(printable(name))")
     }
   }
 }

@@ -31,11 +31,9 @@ extension ConnectionOptions {
     _ method: Method<Request, Reply>, _ request: Request, seconds: Int = 60, during action: String,
     _ output: Output
   ) async throws -> Reply {
-    let cluster = try await connect(output)
-    defer { cluster.close() }
+    let owner = try await remote(.imageOwner, output)
     do {
-      return try await callOwner(
-        cluster.imageOwner(), method, request, timeout: .seconds(timeout ?? seconds))
+      return try await owner.call(method, request, seconds: seconds)
     } catch {
       var failure = CommandFailure(error, during: action)
       // These refusals say what to do; the general advice is about images and daemons.

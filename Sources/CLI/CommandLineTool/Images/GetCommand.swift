@@ -49,15 +49,12 @@ struct GetCommand: ClusterCommand {
       }
       try OutputPaths.check([path])
     }
-    let cluster = try await connection.connect(output)
+    let user = try await connection.remote(.imageUser, output)
     do {
-      let id = try await IDCompletion(
-        user: cluster.imageUser(), connection.timeouts, maximumAgeMilliseconds: age.milliseconds)(
-          id)
+      let id = try await IDCompletion(user, maximumAgeMilliseconds: age.milliseconds)(id)
       let request = GetImageRequest(imageID: id.bytes, maximumAgeMilliseconds: age.milliseconds)
-      let header = try await cluster.download(
-        request, to: path == "-" ? .standardOutput : .file(path, replacing: force),
-        timeouts: connection.timeouts)
+      let header = try await user.download(
+        request, to: path == "-" ? .standardOutput : .file(path, replacing: force))
       var line: JSONObject = [
         "type": "image", "image_id": .string(id.bytes.hex), "owner": .string(header.owner),
         "path": .string(path),

@@ -146,10 +146,8 @@ struct LabelCommand: ClusterCommand {
         .badInput, "\(printable(imported.joined(separator: ", "))): no row has a label",
         advice: "add a column such as diagnosis; HL7 results must be final or corrected")
     }
-    let cluster = try await connection.connect(output)
-    defer { cluster.close() }
-    let labeller = Labeller(owner: try cluster.imageOwner(), timeouts: connection.timeouts)
-    let complete = try IDCompletion(owner: cluster.imageOwner(), connection.timeouts)
+    let owner = try await connection.remote(.imageOwner, output)
+    let (labeller, complete) = (Labeller(owner), IDCompletion(owner))
     var (counts, failures) = ([Status: Int](), [CommandFailure]())
     var sum = LabelImagesReply()
     for row in rows {
@@ -188,7 +186,7 @@ struct LabelCommand: ClusterCommand {
     if rows.count == 1, let failure = failures.first { return failure.status }
     let noun = imported.isEmpty ? "target" : "row"
     output.print(
-      "\(Units.count(Int(clamping: sum.changed), "file")) changed, "
+      "\(Units.count(sum.changed, "file")) changed, "
         + "\(sum.images - min(sum.images, sum.changed)) unchanged"
         + (failures.isEmpty ? "" : "; \(failures.count) of \(Units.count(rows.count, noun)) failed")
     )
@@ -202,11 +200,9 @@ struct LabelCommand: ClusterCommand {
 
   private func write(_ path: String, _ output: Output) async throws -> ExitStatus {
     try OutputPaths.check([path])
-    let cluster = try await connection.connect(output)
-    defer { cluster.close() }
     var sheet = LabelSheet()
     var unreadable: [OwnImage] = []
-    try await ImageLister(cluster.imageOwner(), timeouts: connection.timeouts).pages { page in
+    try await connection.remote(.imageOwner, output).listImages { page in
       unreadable += page.filter { !$0.problem.isEmpty }
       for image in page { sheet.add(image) }
     }

@@ -60,7 +60,6 @@ struct ListCommand: ClusterCommand {
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let cluster = try await connection.connect(output)
-    defer { cluster.close() }
     // A site that only stores has no catalogue.
     let asksOwner = removed || (filters.isEmpty && cluster.configuration.imageUser == nil)
     let listed = try await asksOwner ? listFiles(cluster, output) : listSeries(cluster, output)
@@ -88,7 +87,7 @@ struct ListCommand: ClusterCommand {
   private func listFiles(_ cluster: ClusterConnection, _ output: Output) async throws -> Listed {
     var listed = Listed()
     let request = ListOwnImagesRequest(maximumAgeMilliseconds: age.milliseconds, removed: removed)
-    try await ImageLister(cluster.imageOwner(), timeouts: connection.timeouts).pages(request) {
+    try await cluster.remote(.imageOwner).listImages(request) {
       for image in $0 {
         add(image, to: &listed, output)
         listed.fileCount += 1
@@ -102,25 +101,23 @@ struct ListCommand: ClusterCommand {
     let request = ListSeriesRequest(
       filter: try filters.filter(), limit: all || outputOptions.json ? 0 : Self.shownSeries,
       withFiles: files || outputOptions.json, maximumAgeMilliseconds: age.milliseconds)
-    let (user, timeouts) = (try cluster.imageUser(), connection.timeouts)
+    let (user, timeouts) = (try cluster.remote(.imageUser), cluster.timeouts)
     // A complete list of a large archive takes minutes.
     let timeout = request.limit == 0 ? timeouts.transfer(sizeBytes: .max) : timeouts.small
     var listed = Listed()
-    do {
-      try await RestartPatience.run(timeouts) {
-        let call = try await user.open(ImageUserMethods.listSeries, CallOptions(timeout: timeout))
-        try await call.sendLast(request)
-        while let reply = try await call.receiveMessage() {
-          listed.hasMore = reply.more
-          for item in reply.items.compactMap(\.item) {
-            switch item {
-            case .file(let image): add(image, to: &listed, output)
-            case .series(let series): add(series, hasFiles: request.withFiles, to: &listed, output)
-            }
+    try await user.stream(
+      ImageUserMethods.listSeries, request, during: "listing the series", timeout: timeout
+    ) { call in
+      while let reply = try await call.receiveMessage() {
+        listed.hasMore = reply.more
+        for item in reply.items.compactMap(\.item) {
+          switch item {
+          case .file(let image): add(image, to: &listed, output)
+          case .series(let series): add(series, hasFiles: request.withFiles, to: &listed, output)
           }
         }
       }
-    } catch let error as RPCError { throw CommandFailure(error, during: "listing the series") }
+    }
     return listed
   }
 

@@ -142,10 +142,9 @@ struct QueryCommand: ClusterCommand {
     var source = try QuerySource(query)
     if let out { try OutputPaths.makeImageFolder(out) }
     try OutputPaths.check([montage], inputs: [source.name])
-    let cluster = try await connection.connect(output)
+    let user = try await connection.remote(.imageUser, output)
     if case .stored(.imageID) = source, let prefix = ImageID.Prefix(query) {
-      let complete = try IDCompletion(
-        user: cluster.imageUser(), connection.timeouts, maximumAgeMilliseconds: age.milliseconds)
+      let complete = IDCompletion(user, maximumAgeMilliseconds: age.milliseconds)
       source = .stored(.imageID(try await complete(prefix).bytes))
     }
     let header = QueryImagesHeader(
@@ -154,8 +153,7 @@ struct QueryCommand: ClusterCommand {
       filter: filters.isEmpty ? nil : try filters.filter(), anyKind: anyKind,
       frameNumber: UInt32(frame ?? 0), withPreviews: montage != nil, robust: robust,
       withoutHead: noHead, head: head.map(Label.key) ?? "")
-    let search = SimilarityQuery(
-      channel: try cluster.imageUser(), timeouts: connection.timeouts, header)
+    let search = SimilarityQuery(user, header)
     if open { return report(try await search.openPage(source), to: output) }
     var results: [QueryAnswer] = []
     let summary = try await search.run(source) { result, call async throws -> Void in

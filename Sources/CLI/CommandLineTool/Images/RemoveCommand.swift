@@ -67,14 +67,12 @@ struct RemoveCommand: ClusterCommand {
       }
       return try await receipt.show(order.number, calls, output)
     }
-    let cluster = try await connection.connect(output)
-    defer { cluster.close() }
-    let channel = try cluster.imageOwner()
+    let daemon = try await connection.remote(.imageOwner, output)
     var days: UInt32 = 0
-    let complete = IDCompletion(owner: channel, connection.timeouts)
+    let complete = IDCompletion(daemon)
     let status = try await (undo ? ImageBatch.restore : .remove).run(ids, complete, output) { id in
-      let reply = try await connection.callOwner(
-        channel, undo ? ImageOwnerMethods.restoreImage : ImageOwnerMethods.removeImage,
+      let reply = try await daemon.call(
+        undo ? ImageOwnerMethods.restoreImage : ImageOwnerMethods.removeImage,
         RemoveImageRequest(imageID: id))
       guard reply.existed else {
         throw RPCError(.notRemovable, "this owner has no such \(undo ? "removed " : "")image")
@@ -82,7 +80,7 @@ struct RemoveCommand: ClusterCommand {
       days = reply.undoDays
     }
     if !undo, days > 0 {
-      output.print("'sfmedir rm --undo' restores an image within \(Units.count(Int(days), "day"))")
+      output.print("'sfmedir rm --undo' restores an image within \(Units.count(days, "day"))")
     }
     return status
   }

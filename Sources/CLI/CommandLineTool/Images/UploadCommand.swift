@@ -65,13 +65,11 @@ struct UploadCommand: ClusterCommand {
         .notFound, "no files in \(paths.joined(separator: ", "))",
         advice: "check the paths")
     }
-    let cluster = try await connection.connect(output)
+    let owner = try await connection.remote(.imageOwner, output)
     let progress = ProgressReporter(output: output)
     progress.start()
     let uploader = Uploader(
-      target: ImageOwnerTarget(
-        channel: try cluster.imageOwner(), timeouts: connection.timeouts,
-        collection: collection ?? ""),
+      target: ImageOwnerTarget(owner, collection: collection ?? ""),
       concurrency: parallel, labels: labels, progress: { progress.update($0) })
     let outcomes = await uploader.run(collector.items) { output.emit(UploadReport.line(of: $0)) }
     await progress.finish()
@@ -79,12 +77,11 @@ struct UploadCommand: ClusterCommand {
       outcomes: outcomes, unreadable: collector.failures, skipped: collector.skipped,
       seconds: progress.current.elapsedSeconds)
     report.print(to: output)
-    let labeller = Labeller(owner: try cluster.imageOwner(), timeouts: connection.timeouts)
     for outcome in outcomes where !labels.isEmpty {
       guard case .alreadyStored(let bytes) = outcome.result, let id = ImageID(bytes) else {
         continue
       }
-      _ = try await labeller.apply(LabelRow(target: .id(id), labels: labels))
+      _ = try await Labeller(owner).apply(LabelRow(target: .id(id), labels: labels))
     }
     if !labels.isEmpty, report.alreadyStored > 0 {
       output.remark("files that were already stored have the labels too")
@@ -99,7 +96,7 @@ struct UploadCommand: ClusterCommand {
         "nothing was stored: \(printable(paths.joined(separator: ", "))) has no image to store",
         advice: "supported are \(ImageFormat.list) files; --json says why each file was skipped")
     }
-    if wait { try await EmbeddingWait(owner: try cluster.imageOwner(), output: output).run() }
+    if wait { try await EmbeddingWait(owner: owner, output: output).run() }
     return report.allStored ? .success : report.onlyFailure?.status ?? .someFailed
   }
 }

@@ -42,14 +42,11 @@ struct ModelAcceptCommand: ClusterCommand {
 
   var waitsForEvents: Bool { true }
 
-  private typealias Daemon = (role: Role, channel: Channel)
-
   func execute(_ output: Output) async throws -> ExitStatus {
     let cluster = try await connection.connect(output)
-    defer { cluster.close() }
-    var daemons: [Daemon] = (try? cluster.imageOwner()).map { [(.imageOwner, $0)] } ?? []
+    var daemons = (try? cluster.remote(.imageOwner)).map { [$0] } ?? []
     if daemons.isEmpty || cluster.configuration.imageUser != nil {
-      daemons.append((.imageUser, try cluster.imageUser()))
+      daemons.append(try cluster.remote(.imageUser))
     }
     // All daemons check the model before one accepts it.
     var offers: [ModelOffer] = []
@@ -66,7 +63,7 @@ struct ModelAcceptCommand: ClusterCommand {
       output.print(printable("\(version.shortVersion): \(seen)"))
     }
     // Only users' daemons rank.
-    if offers[0].searchModel?.kind == .head { daemons = [(.imageUser, try cluster.imageUser())] }
+    if offers[0].searchModel?.kind == .head { daemons = [try cluster.remote(.imageUser)] }
     try confirm(output)
     for daemon in daemons {
       let report = try await call(
@@ -86,7 +83,7 @@ struct ModelAcceptCommand: ClusterCommand {
 
   /// Shows the figures of both models, and returns a summary.
   private func compare(
-    _ record: ModelRecord, with inUse: String, at daemon: Daemon, _ output: Output
+    _ record: ModelRecord, with inUse: String, at daemon: Remote, _ output: Output
   ) async throws -> String {
     output.print(
       printable(
@@ -95,8 +92,9 @@ struct ModelAcceptCommand: ClusterCommand {
           + (record.origin.map { ", campaign \($0.campaign)" } ?? "")
       ))
     var models: [CandidateModel] = []
+    let channel = try daemon.role == .imageOwner ? daemon.cluster.imageOwner() : daemon.cluster.imageUser()
     for version in [inUse, record.model] {
-      let bytes = try await daemon.channel.modelFile(version, with: SiteModelsMethods.copyModel)
+      let bytes = try await channel.modelFile(version, with: SiteModelsMethods.copyModel)
       models.append(try await compute { try CandidateModel(bytes, name: version.shortVersion) })
     }
     let measured = try await measure(models, at: daemon, output)
@@ -114,7 +112,7 @@ struct ModelAcceptCommand: ClusterCommand {
       + " \(FiguresTable.text(measured[0].clean)), \(lost.count) classes lost"
   }
 
-  private func measure(_ models: [CandidateModel], at daemon: Daemon, _ output: Output)
+  private func measure(_ models: [CandidateModel], at daemon: Remote, _ output: Output)
     async throws -> [ModelRecord.Figures]
   {
     if let data {
@@ -147,11 +145,9 @@ struct ModelAcceptCommand: ClusterCommand {
   }
 
   private func call<Request, Reply>(
-    _ daemon: Daemon, _ method: Method<Request, Reply>, _ request: Request, seconds: Int = 360
+    _ daemon: Remote, _ method: Method<Request, Reply>, _ request: Request, seconds: Int = 360
   ) async throws -> Reply {
-    let options = CallOptions(timeout: .seconds(connection.timeout ?? seconds))
-    do { return try await daemon.channel.unary(method, request, options) } catch {
-      throw CommandFailure(error, during: "the \(daemon.role.profile.title)")
-    }
+    let action = "the \(daemon.role.profile.title)"
+    return try await daemon.call(method, request, during: action, seconds: seconds)
   }
 }

@@ -15,16 +15,6 @@ struct PacsCommand: AsyncParsableCommand {
     ])
 }
 
-extension ConnectionOptions {
-  fileprivate func callGateway<Request, Reply>(
-    _ method: Method<Request, Reply>, _ request: Request, _ output: Output
-  ) async throws -> Reply {
-    let cluster = try await connect(output)
-    defer { cluster.close() }
-    return try await cluster.gateway().unary(method, request, CallOptions(timeout: timeouts.small))
-  }
-}
-
 struct PacsStatusCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "status",
@@ -45,7 +35,7 @@ struct PacsStatusCommand: ClusterCommand {
   @OptionGroup var connection: ConnectionOptions
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let status = try await connection.callGateway(PacsGatewayMethods.gatewayStatus, Empty(), output)
+    let status = try await connection.remote(.gateway, output).call(PacsGatewayMethods.gatewayStatus, Empty())
     let oldest = Units.duration(seconds: Double(status.oldestWaitingSeconds))
     let lines = [
       "gateway      \(status.node), title \(status.title), \(status.associations) associations",
@@ -111,9 +101,9 @@ struct RefusedOptions: ParsableArguments, Sendable {
   func apply(
     _ method: Method<RefusedSelection, RefusedCount>, done: String, _ output: Output
   ) async throws -> ExitStatus {
-    let reply = try await connection.callGateway(method, RefusedSelection(numbers: numbers), output)
+    let reply = try await connection.remote(.gateway, output).call(method, RefusedSelection(numbers: numbers))
     output.emit(["type": "summary", done: JSONValue(reply.objects)])
-    output.print("\(Units.count(Int(clamping: reply.objects), "object")) \(done)")
+    output.print("\(Units.count(reply.objects, "object")) \(done)")
     return reply.objects < Set(numbers).count ? .notFound : .success
   }
 }
@@ -214,23 +204,23 @@ struct PacsSyncCommand: ClusterCommand {
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let cluster = try await connection.connect(output)
-    defer { cluster.close() }
-    let (gateway, days) = (try cluster.gateway(), try days())
+    let (gateway, days) = (try cluster.remote(.gateway), try days())
     let stored = compare ? try await instances(on: days, cluster) : [:]
     var total = Difference()
     for day in days {
       let date = CalendarDay(number: day).text
       var (studies, unseen) = ([String: Difference](), stored[day] ?? [:])
-      do {
-        let call = try await gateway.open(
-          PacsGatewayMethods.syncDay, CallOptions(timeout: .seconds(connection.timeout ?? 3600)))
-        try await call.sendLast(SyncDayRequest(pacs: from ?? "", date: date, compare: compare))
+      try await gateway.stream(
+        PacsGatewayMethods.syncDay, SyncDayRequest(pacs: from ?? "", date: date, compare: compare),
+        during: "stopped; continue with --since \(date)",
+        timeout: .seconds(connection.timeout ?? 3600)
+      ) { call in
         while let part = try await call.receiveMessage() {
           studies[part.studyUid, default: Difference()].add(part)
           total.add(part)
           for uid in part.instanceUids { unseen[uid] = nil }
         }
-      } catch { throw CommandFailure(error, during: "stopped; continue with --since \(date)") }
+      }
       for (study, id) in unseen.values {
         studies[study, default: Difference()].notInPacs.append(id)
       }
@@ -255,7 +245,7 @@ struct PacsSyncCommand: ClusterCommand {
     on days: ClosedRange<Int>, _ cluster: ClusterConnection
   ) async throws -> [Int: Instances] {
     var found: [Int: Instances] = [:]
-    try await ImageLister(cluster.imageOwner(), timeouts: connection.timeouts).pages { page in
+    try await cluster.remote(.imageOwner).listImages { page in
       for image in page {
         guard let tags = image.tags?.dicom, let day = CalendarDay(tags.studyDate)?.number,
           days.contains(day)

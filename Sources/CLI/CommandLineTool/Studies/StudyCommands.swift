@@ -8,7 +8,7 @@ import Terminal
 struct StudyCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "study",
-    abstract: "List, download, send and remove studies; withhold patients.",
+    abstract: "Download, send and remove studies; withhold patients.",
     subcommands: [
       StudyGetCommand.self, StudySendCommand.self, StudyRemoveCommand.self,
       StudyWithholdCommand.self, StudyReleaseCommand.self,
@@ -31,17 +31,11 @@ struct StudySelection: ParsableArguments, Sendable {
     }
   }
 
-  func pages(_ owner: Channel, _ timeouts: CallTimeouts, _ take: ([OwnImage]) -> Void) async throws
-  {
-    try await ImageLister(owner, timeouts: timeouts).pages(
-      ListOwnImagesRequest(studyUid: study ?? "", patient: patient ?? ""), take)
-  }
-
-  func ids(_ owner: Channel, _ timeouts: CallTimeouts, each visit: (OwnImage) -> Void = { _ in })
-    async throws -> [ImageID.Prefix]
+  func ids(_ owner: Remote, each visit: (OwnImage) -> Void = { _ in }) async throws
+    -> [ImageID.Prefix]
   {
     var ids: [ImageID.Prefix] = []
-    try await pages(owner, timeouts) { page in
+    try await owner.listImages(ListOwnImagesRequest(studyUid: study ?? "", patient: patient ?? "")) { page in
       page.forEach(visit)
       ids += page.compactMap { ImageID.Prefix($0.imageID.hex) }
     }
@@ -76,19 +70,16 @@ struct StudyGetCommand: ClusterCommand {
   func validate() throws { try selection.check(isRequired: true) }
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let cluster = try await connection.connect(output)
-    defer { cluster.close() }
+    let owner = try await connection.remote(.imageOwner, output)
     var endings: [[UInt8]: String] = [:]
-    let ids = try await selection.ids(cluster.imageOwner(), connection.timeouts) { image in
+    let ids = try await selection.ids(owner) { image in
       endings[image.imageID] = ["png", "jpeg"].first { $0 == image.tags?.format }
     }
     try Files.createDirectories(out, mode: 0o700)
-    let complete = try IDCompletion(owner: cluster.imageOwner(), connection.timeouts)
-    return try await ImageBatch.download.run(ids, complete, output) { id in
-      _ = try await cluster.download(
+    return try await ImageBatch.download.run(ids, IDCompletion(owner), output) { id in
+      _ = try await owner.cluster.remote(.imageUser).download(
         GetImageRequest(imageID: id),
-        to: .file("\(out)/\(id.hex).\(endings[id] ?? "dcm")", replacing: false),
-        timeouts: connection.timeouts)
+        to: .file("\(out)/\(id.hex).\(endings[id] ?? "dcm")", replacing: false))
     }
   }
 }
@@ -112,14 +103,9 @@ struct StudyRemoveCommand: ClusterCommand {
   func validate() throws { try selection.check(isRequired: true) }
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let cluster = try await connection.connect(output)
-    defer { cluster.close() }
-    let owner = try cluster.imageOwner()
-    let ids = try await selection.ids(owner, connection.timeouts)
-    let complete = IDCompletion(owner: owner, connection.timeouts)
-    return try await ImageBatch.remove.run(ids, complete, output) {
-      _ = try await connection.callOwner(
-        owner, ImageOwnerMethods.removeImage, RemoveImageRequest(imageID: $0))
+    let owner = try await connection.remote(.imageOwner, output)
+    return try await ImageBatch.remove.run(selection.ids(owner), IDCompletion(owner), output) {
+      _ = try await owner.call(ImageOwnerMethods.removeImage, RemoveImageRequest(imageID: $0))
     }
   }
 }
@@ -127,26 +113,17 @@ struct StudyRemoveCommand: ClusterCommand {
 struct PatientOption: ParsableArguments, Sendable {
   @Option(
     help: ArgumentHelp(
-      "The DICOM patient id, or the value of the tag 'patient'.", valueName: "id"))
+      "The DICOM patient id, or the value of the label 'patient'.", valueName: "id"))
   var patient: String
 
   func set(withheld: Bool, _ connection: ConnectionOptions, _ output: Output) async throws
     -> ExitStatus
   {
-    let cluster = try await connection.connect(output)
-    defer { cluster.close() }
-    let reply: WithholdReply
-    do {
-      reply = try await connection.callOwner(
-        cluster.imageOwner(), ImageOwnerMethods.withholdPatient,
-        WithholdRequest(patient: patient, withheld: withheld),
-        timeout: .seconds(connection.timeout ?? 600))
-    } catch {
-      throw CommandFailure(
-        error, during: withheld ? "withholding the patient" : "releasing the patient")
-    }
+    let reply = try await connection.remote(.imageOwner, output).call(
+      ImageOwnerMethods.withholdPatient, WithholdRequest(patient: patient, withheld: withheld),
+      during: withheld ? "withholding the patient" : "releasing the patient", seconds: 600)
     output.emit(["type": "patient", "withheld": .bool(withheld), "images": JSONValue(reply.images)])
-    let count = Units.count(Int(clamping: reply.images), "image")
+    let count = Units.count(reply.images, "image")
     output.print(
       withheld
         ? "\(count) withheld, and later ones of this patient"

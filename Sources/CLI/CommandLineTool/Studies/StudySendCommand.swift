@@ -38,12 +38,10 @@ struct StudySendCommand: ClusterCommand {
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let cluster = try await connection.connect(output)
-    defer { cluster.close() }
     try cluster.require(.reader)
-    let sender = try InstanceSender(cluster, to: to, timeouts: connection.timeouts)
+    let sender = try InstanceSender(cluster, to: to)
     var sizes: [[UInt8]: UInt64] = [:]
-    try await ImageLister(cluster.imageOwner(), timeouts: connection.timeouts)
-      .pages(ListOwnImagesRequest(studyUid: study ?? "")) { page in
+    try await cluster.remote(.imageOwner).listImages(ListOwnImagesRequest(studyUid: study ?? "")) { page in
         // An image with unreadable tags may be an instance, so it must count as a failure.
         for image in page where image.tags?.dicom != nil || !image.problem.isEmpty {
           sizes[image.imageID] = min(image.tags?.fileBytes ?? 0, 1 << 32)

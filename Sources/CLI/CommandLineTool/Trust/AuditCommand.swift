@@ -92,7 +92,7 @@ struct AuditShowCommand: ClusterCommand {
   func execute(_ output: Output) async throws -> ExitStatus {
     let cluster = try await connection.connect(output)
     try cluster.require(.auditor)
-    await AuditCommand.remarkOnGaps(cluster, connection, person: person, output)
+    await AuditCommand.remarkOnGaps(cluster, person: person, output)
     let (daemons, unlisted) = await cluster.auditedDaemons(timeout: connection.timeouts.small)
     let answers = await daemons.concurrentMap { await search($0, cluster) }
     let entries = answers.flatMap(\.entries).sorted {
@@ -180,9 +180,9 @@ struct AuditShowCommand: ClusterCommand {
 extension AuditCommand {
   /// Names the journals that this auditor cannot ask, and the other names of a person.
   static func remarkOnGaps(
-    _ cluster: ClusterConnection, _ connection: ConnectionOptions, person: String?, _ output: Output
+    _ cluster: ClusterConnection, person: String?, _ output: Output
   ) async {
-    let calls = TrustCalls(cluster, connection.timeouts, patience: .zero, output)
+    let calls = TrustCalls(cluster, output)
     let members =
       (try? await calls.list(
         TrustMethods.listMembers, MemberRequest(), during: "listing the members")) ?? []

@@ -11,8 +11,7 @@ struct CollectionCommand: AsyncParsableCommand {
     abstract: "Group images that share a key and its grants.",
     discussion: """
       New images go to the collection 'default', which no other site can open, unless 'upload \
-      --collection' or a rule in the owner's configuration names another. 'sfmedir admin grant \
-      list' lists the collections.
+      --collection' or a rule in the owner's configuration names another.
 
       EXAMPLE
         sfmedir admin collection add research
@@ -66,13 +65,10 @@ struct CollectionMoveCommand: ClusterCommand {
   @Argument(help: "The images' ids.") var ids: [ImageID.Prefix]
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let cluster = try await connection.connect(output)
-    defer { cluster.close() }
-    let owner = try cluster.imageOwner()
-    let complete = IDCompletion(owner: owner, connection.timeouts)
-    return try await ImageBatch.move.run(ids, complete, output) {
-      _ = try await connection.callOwner(
-        owner, ImageOwnerMethods.moveImage, MoveImageRequest(imageID: $0, collection: collection))
+    let owner = try await connection.remote(.imageOwner, output)
+    return try await ImageBatch.move.run(ids, IDCompletion(owner), output) {
+      _ = try await owner.call(
+        ImageOwnerMethods.moveImage, MoveImageRequest(imageID: $0, collection: collection))
     }
   }
 }

@@ -1,7 +1,6 @@
 import Base
-import Terminal
 
-/// The progress of a computation: on a terminal as an updating line, elsewhere as a message at an
+/// The progress of a computation or a wait: on a terminal as an updating line, elsewhere as a message at an
 /// interval.
 package final class ProgressLine: Sendable {
   private struct State {
@@ -16,7 +15,7 @@ package final class ProgressLine: Sendable {
   private let state = Locked(State())
 
   /// - Parameter messageSeconds: time between messages if there is no terminal. Nil for none.
-  package init(_ output: Output, messageSeconds: UInt64?) {
+  package init(_ output: Output, messageSeconds: UInt64? = 5) {
     self.output = output
     interval =
       output.errorIsTerminal ? 200_000_000 : messageSeconds.map { $0 * 1_000_000_000 } ?? .max

@@ -66,7 +66,9 @@ package enum Units {
   }
 
   /// "3 images", "1 image".
-  package static func count(_ number: Int, _ singular: String, _ plural: String? = nil) -> String {
+  package static func count(
+    _ number: some BinaryInteger, _ singular: String, _ plural: String? = nil
+  ) -> String {
     "\(number) \(number == 1 ? singular : plural ?? singular + "s")"
   }
 

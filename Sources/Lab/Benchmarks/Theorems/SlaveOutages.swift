@@ -15,7 +15,7 @@ struct SlaveOutages {
   private static let timeoutSeconds: UInt64 = 60
 
   private let cluster: DevCluster
-  private let master: MasterCalls
+  private let master: Remote
 
   /// All sets of up to five slaves. More slaves fail one by one, in a few random orders.
   static func sets(slaveCount: Int, using random: inout SplitMix64) -> [Int] {
@@ -44,8 +44,8 @@ struct SlaveOutages {
     let settings = DevSettings(slaves: fixed.shadows, masters: 1, sharing: fixed, repair: repair)
     return try await options.run(settings, output) { cluster in
       let connection = try await cluster.connect()
-      let user = try connection.imageUser()
-      let outages = SlaveOutages(cluster: cluster, master: MasterCalls(connection, CallTimeouts()))
+      let user = try connection.remote(.imageUser)
+      let outages = try SlaveOutages(cluster: cluster, master: connection.remote(.master))
       let items = try RepairBench.pictures(
         imageCount, seed: seed, in: cluster.folder.path + "/pictures")
       let ids = try await RepairBench.upload(items, over: connection, output)
@@ -68,7 +68,7 @@ struct SlaveOutages {
 
   /// Throws if the bytes are wrong, or if the read fails for another reason than missing shadows.
   private static func isReadable(
-    _ id: [UInt8], as item: UploadItem, over user: Channel
+    _ id: [UInt8], as item: UploadItem, over user: Remote
   ) async throws -> Bool {
     let original = try RegularFile.contents(of: item.path, maximumBytes: 1 << 30)
     do {
@@ -95,7 +95,7 @@ struct SlaveOutages {
   private func wait(for slaves: [DevNode], reachable: Bool) async throws {
     let deadline = SystemClock().monotonicNanoseconds() + Self.timeoutSeconds * 1_000_000_000
     for slave in slaves {
-      while try await master.status().slaves.contains(where: {
+      while try await master.clusterStatus().slaves.contains(where: {
         $0.node == slave.name && $0.reachable != reachable
       }) {
         guard SystemClock().monotonicNanoseconds() < deadline else {

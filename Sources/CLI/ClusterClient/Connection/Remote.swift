@@ -1,0 +1,100 @@
+import Messages
+import RPC
+import Terminal
+
+/// A daemon, or the leading master, as a command calls it: with the person's timeouts, and with
+/// errors that say what has failed.
+package struct Remote: Sendable {
+  enum Route {
+    case channel(Channel)
+    case leader(ServiceClient)
+  }
+
+  /// It stays open as long as this value exists.
+  package let cluster: ClusterConnection
+  package let role: Role
+  let route: Route
+
+  package var timeouts: CallTimeouts { cluster.timeouts }
+
+  /// - Parameters:
+  ///   - action: turns errors into a `CommandFailure`: "listing the keys". Nil keeps them.
+  ///   - seconds: the timeout unless the person has chosen one.
+  package func call<Request, Reply>(
+    _ method: Method<Request, Reply>, _ request: Request, during action: String? = nil,
+    seconds: Int = CallTimeouts.smallSeconds
+  ) async throws -> Reply {
+    let options = CallOptions(timeout: .seconds(timeouts.chosenSeconds ?? seconds))
+    return try await run(during: action) {
+      switch route {
+      case .channel(let channel): try await channel.unary(method, request, options)
+      case .leader(let client): try await client.unary(method, request, options)
+      }
+    }
+  }
+
+  /// Sends one request, and lets `receive` read the replies.
+  package func stream<Request, Reply, Value>(
+    _ method: Method<Request, Reply>, _ request: Request, during action: String? = nil,
+    timeout: Duration? = nil, _ receive: (ClientCall<Request, Reply>) async throws -> Value
+  ) async throws -> Value {
+    try await run(during: action) {
+      let call = try await open(method, timeout: timeout ?? timeouts.small)
+      defer { call.cancel() }
+      try await call.sendLast(request)
+      return try await receive(call)
+    }
+  }
+
+  package func open<Request, Reply>(
+    _ method: Method<Request, Reply>, timeout: Duration
+  ) async throws(RPCError) -> ClientCall<Request, Reply> {
+    switch route {
+    case .channel(let channel): try await channel.open(method, CallOptions(timeout: timeout))
+    case .leader(let client): try await client.open(method, CallOptions(timeout: timeout))
+    }
+  }
+
+  /// Runs `body` again as long as no daemon has begun its call, so nothing happens twice.
+  package func run<Value>(during action: String?, _ body: () async throws -> Value) async throws
+    -> Value
+  {
+    // The daemons of owners and users have no stand-in while they restart.
+    let patience = Duration.seconds(role == .imageOwner || role == .imageUser ? 10 : 0)
+    let deadline = ContinuousClock.now + min(patience, timeouts.small)
+    while true {
+      do { return try await body() } catch let error as RPCError {
+        guard error.code == .unavailable, error.wasNotStarted,
+          !error.isAnswer || error.reason == .draining, ContinuousClock.now < deadline
+        else {
+          guard let action else { throw error }
+          throw CommandFailure(error, during: action)
+        }
+        try await Task.sleep(for: .milliseconds(100))
+      }
+    }
+  }
+}
+
+/// Calls to the leading master that several commands make.
+extension Remote {
+  package func clusterStatus() async throws -> ClusterStatusReply {
+    try await call(MasterCloudMethods.clusterStatus, Empty(), during: "getting the cluster's state")
+  }
+
+  package func slave(_ node: String) async throws -> SlaveHealth {
+    guard let slave = try await clusterStatus().slaves.first(where: { $0.node == node }) else {
+      throw CommandFailure(
+        .notFound, "the master knows no slave '\(node)'",
+        advice: "'sfmedir admin node list' lists the slaves")
+    }
+    return slave
+  }
+
+  package func set(_ slave: String, _ condition: SlaveCondition, replacement: String) async throws {
+    let request = SetSlaveConditionRequest(
+      slave: slave, condition: condition, replacement: replacement)
+    _ = try await call(
+      MasterCloudMethods.setSlaveCondition, request, during: "changing the condition of \(slave)")
+  }
+}

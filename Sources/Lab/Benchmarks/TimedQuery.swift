@@ -1,0 +1,34 @@
+import Base
+import ClusterClient
+import Messages
+import Terminal
+
+/// Measures a query whose originals are received, verified and discarded.
+struct TimedQuery {
+  private(set) var results = 0
+  /// Until the first original had arrived, and until the last had.
+  private(set) var firstNanoseconds: UInt64 = 0
+  private(set) var nanoseconds: UInt64 = 0
+
+  /// Throws if there are no results, or if an original is missing.
+  init(_ item: UploadItem, over user: Remote, count: Int) async throws {
+    let clock = SystemClock()
+    let query = SimilarityQuery(user, QueryImagesHeader(count: UInt32(count), withImages: true))
+    let start = clock.monotonicNanoseconds()
+    try await query.run(.file(item.path, sizeBytes: item.sizeBytes)) { result, call in
+      guard result.imageStatus == 0, result.fileBytes > 0 else {
+        throw CommandFailure(.unavailable, "an original is missing: \(result.problem)")
+      }
+      let sink = try OriginalSink(
+        .nowhere, tags: result.tags ?? ImageTags(), imageID: result.imageID)
+      try await call.receiveFile(count: result.fileBytes) { try sink.take($0) }
+      try sink.finish()
+      if results == 0 { firstNanoseconds = clock.monotonicNanoseconds() - start }
+      results += 1
+    }
+    nanoseconds = clock.monotonicNanoseconds() - start
+    guard results > 0 else {
+      throw CommandFailure(.internalError, "a query with \(item.path) has no results")
+    }
+  }
+}
