@@ -41,7 +41,8 @@ public struct ConnectionOptions: ParsableArguments, Sendable {
     if let trace { output.remark("trace \(trace.id)") }
     let interceptors: [(any ClientInterceptor)?] = [trace, purpose.map(CommandPurpose.init)]
     return try await ClusterConnection(
-      configuration, timeouts: timeouts, logger: WarningLog.logger(output: output, verbose: verbose),
+      configuration, timeouts: timeouts,
+      logger: WarningLog.logger(output: output, verbose: verbose),
       interceptors: interceptors.compactMap { $0 })
   }
 }

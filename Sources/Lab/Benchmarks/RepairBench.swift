@@ -242,13 +242,10 @@ struct RepairBench: Sendable {
     return counts
   }
 
-  static func original(of id: [UInt8], over user: Channel) async throws(RPCError) -> [UInt8] {
-    let call = try await user.open(ImageUserMethods.getImage, CallOptions(timeout: .seconds(120)))
-    try await call.sendLast(GetImageRequest(imageID: id))
-    guard let header = try await call.receiveMessage() else {
-      throw RPCError(.dataLoss, "the user's daemon sent no header")
-    }
-    return try await call.receiveBulk(count: header.fileBytes, maximum: 1 << 30)
+  static func original(of id: [UInt8], over user: Remote) async throws -> [UInt8] {
+    try await user.stream(
+      ImageUserMethods.getImage, GetImageRequest(imageID: id), timeout: .seconds(120)
+    ) { try await $0.receiveBulk(count: $0.receiveHeader().fileBytes, maximum: 1 << 30) }
   }
 
   private func query(

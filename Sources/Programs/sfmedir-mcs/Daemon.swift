@@ -15,12 +15,11 @@ struct MasterCommand: AsyncParsableCommand {
     abstract:
       "Run a master cloud server: it places shadows, searches masked codes and rebuilds images.",
     discussion: """
-      Two masters need a witness, which stores their log but serves no clients. Initialize each
-      node once, before its first start, with --initialize. If a node's disk is lost, never
+      Two masters need a witness, which stores their log but serves no clients. Initialize each \
+      node once, before its first start, with --initialize. If a node's disk is lost, never \
       initialize that node again. Replace it ('sfmedir admin node replace') with a node that has \
-      another
-      name, and initialize the new one with --initialize --join. If most voters are lost, --recover
-      continues with what one master has.
+      another name, and initialize the new one with --initialize --join. If most voters are lost, \
+      --recover continues with what one master has.
 
       Example:
         sfmedir-mcs --config /etc/sfmedir/mcs.toml --initialize
@@ -107,7 +106,7 @@ struct MasterCommand: AsyncParsableCommand {
         return nil
       }
       if recover {
-        try await settings.recover(RecoveryRequest(state: from, log: log, isConfirmed: yes))
+        try await settings.recover(from: from, log: log, isConfirmed: yes)
         return nil
       }
       if let setTerm {

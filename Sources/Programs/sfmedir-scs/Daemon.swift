@@ -1,10 +1,6 @@
 import ArgumentParser
 import Base
 import DaemonSupport
-import Logging
-import Messages
-import RPC
-import SegmentStore
 import SlaveCloud
 
 @main
@@ -32,66 +28,7 @@ struct SlaveCommand: AsyncParsableCommand {
   var check = false
 
   func run() async throws {
-    let status = await NodeDaemon.main(config, check: check) {
-      let settings = try SlaveSettings(path: config)
-      return NodeDaemon(.slave, settings.common) { node, router in
-        // Opening may read every segment, which must not block an event loop.
-        let service = try await offload {
-          try SlaveService(
-            node: settings.common.node, directory: settings.dataDirectory,
-            configuration: settings.segments, maintenance: settings.maintenance,
-            deletionsPerSecond: settings.deletionsPerSecond, workers: node.workers)
-        }
-        service.register(on: &router)
-        return service
-      }
-    }
+    let status = await NodeDaemon.main(config, check: check) { try .slave(config) }
     throw ExitCode(status.rawValue)
-  }
-}
-
-extension SlaveService: NodeService {
-  public var interceptors: [any ServerInterceptor] { [masters, deletions] }
-  public var facts: Logger.Metadata { ["data": "\(directory)"] }
-  public func follow(_ bulletin: Bulletin) { deletions.follow(voters: bulletin.voters) }
-
-  public func start() async { startMaintenance() }
-  /// Reopens a store that became read-only, after the operator repaired the disk.
-  public func reload() async { await reopen() }
-}
-
-/// The configuration file of a slave.
-struct SlaveSettings: Sendable {
-  var common: CommonConfiguration
-  var dataDirectory: String
-  var deletionsPerSecond = DeletionGate.defaultPerSecond
-  var segments = SegmentStoreConfiguration()
-  var maintenance = MaintenanceConfiguration()
-
-  init(path: String) throws(ConfigurationError) {
-    let file = try ConfigurationFile(path: path)
-    common = try CommonConfiguration(file)
-    dataDirectory =
-      try file.optionalAbsolutePath("data_directory") ?? common.stateDirectory + "/segments"
-    segments.maximumSegmentSizeBytes = try file.integer(
-      "segment_bytes", default: 256 << 20, in: 1 << 20...2 << 30)
-    segments.maximumPayloadSizeBytes = try file.integer(
-      "maximum_shadow_bytes", default: 256 << 20, in: 1 << 16...1 << 30)
-    segments.preallocationBytes =
-      try file.integer("preallocate_mib", default: 0, in: 0...2048) << 20
-    segments.verifiesAtOpen = try file.boolean("verify_at_start", default: false)
-    maintenance.scrubBytesPerSecond =
-      try file.integer("scrub_mib_per_second", default: 4, in: 0...10_000) << 20
-    maintenance.scrubInterval = .seconds(
-      3600 * (try file.integer("scrub_every_hours", default: 168, in: 1...87_600)))
-    maintenance.reserveBytes =
-      UInt64(try file.integer("reserve_free_mib", default: 512, in: 0...1 << 20)) << 20
-    maintenance.garbageFraction =
-      Double(try file.integer("compact_garbage_percent", default: 50, in: 5...100)) / 100
-    maintenance.compactionBytesPerSecond =
-      try file.integer("compact_mib_per_second", default: 32, in: 0...10_000) << 20
-    deletionsPerSecond = try file.integer(
-      "deletions_per_second", default: deletionsPerSecond, in: 1...100_000)
-    try file.finish()
   }
 }

@@ -1,6 +1,6 @@
 import Base
 import DaemonSupport
-import ImageUser
+import ImagePipeline
 import Logging
 import Messages
 import ModelRollout
@@ -8,8 +8,57 @@ import Monitoring
 import PictureReading
 import RPC
 
+extension NodeDaemon {
+  /// Reads the configuration file of an image user.
+  package static func imageUser(_ path: String) throws -> NodeDaemon {
+    let file = try ConfigurationFile(path: path)
+    let settings = try CommonConfiguration(file)
+    let masters = try file.masters(isRequired: true)
+    let modelPath = try file.absolutePath("model")
+    let encoderPath = try file.optionalAbsolutePath("encoder")
+    let limits = try ImageUserLimits(file)
+    let summaryLabels = Set(try file.has("summary_labels") ? file.strings("summary_labels") : [])
+    let web = try WebSettings.read(file)
+    try file.finish()
+    return NodeDaemon(
+      .imageUser, settings,
+      loading: {
+        let models = try ModelSource(modelPath: modelPath, encoderPath: encoderPath)
+        try ReaderPool.check()
+        return (models, models.summary)
+      }
+    ) { node, router, models in
+      let (leader, anyMaster) = node.clients(of: masters)
+      let follower = try await ModelFollower(node, models: models, configuredPath: modelPath)
+      let readers = ReaderPool(workers: limits.workers, logger: node.logger)
+      await readers.prepare(1, with: models.set.searched, encoder: models.set.encoder)
+      let user = ImageUser(
+        identity: node.identity,
+        certificateExpiresAtMilliseconds: {
+          node.certificates.identity.expiresAtMilliseconds
+        }, models: models, readers: readers, keys: try await node.keys(), master: leader,
+        anyMaster: anyMaster, limits: limits,
+        indexPath: settings.stateDirectory + "/pictures.index", summaryLabels: summaryLabels,
+        audit: node.audit,
+        logger: node.logger)
+      let page = try await offload {
+        try web.map {
+          try WebPage(
+            $0, user: user, stateDirectory: settings.stateDirectory,
+            authorityPEM: node.certificates.identity.credentials.authorityPEM,
+            auditor: node.auditor, group: node.group)
+        }
+      }
+      user.register(in: &router, page: page)
+      follower.register(in: &router)
+      return UserService(
+        user: user, page: page, follower: follower, readers: readers, workers: node.workers)
+    }
+  }
+}
+
 /// The image user and its page.
-struct UserService: NodeService {
+private struct UserService: NodeService {
   let user: ImageUser
   let page: WebPage?
   let follower: ModelFollower
@@ -43,7 +92,8 @@ struct UserService: NodeService {
 
 extension WebSettings {
   /// Nil if the file has no table `[web]`.
-  static func read(_ file: ConfigurationFile) throws(ConfigurationError) -> WebSettings? {
+  fileprivate static func read(_ file: ConfigurationFile) throws(ConfigurationError) -> WebSettings?
+  {
     guard file.has("web") else { return nil }
     let web = try file.table("web")
     var tls: TLS?
@@ -62,5 +112,13 @@ extension WebSettings {
         "listen", "use 127.0.0.1 or [::1], or set host, certificate_file and key_file for TLS")
     }
     return settings
+  }
+}
+
+extension ImageUserLimits {
+  fileprivate init(_ file: ConfigurationFile) throws(ConfigurationError) {
+    self.init()
+    maximumImageBytes = try file.integer(
+      "maximum_image_bytes", default: maximumImageBytes, in: 1...(448 << 20))
   }
 }

@@ -4,15 +4,15 @@ import SQLite
 
 /// The cluster's level says which commands and formats the masters may use. It lets two versions
 /// run together during an upgrade (docs/design/membership.md).
-enum ClusterLevel {
-  static let first: UInt32 = 1
+package enum ClusterLevel {
+  package static let first: UInt32 = 1
   /// The highest level that this version supports.
-  static let highest: UInt32 = 1
+  package static let highest: UInt32 = 1
 }
 
 extension LogCommand {
   /// The level that introduced the command.
-  var level: UInt32 {
+  package var level: UInt32 {
     switch command {
     case nil, .beginUpload, .commitUpload, .abortUpload, .deleteImage, .shadowsCollected,
       .beginMove, .commitMove, .abortMove, .setSlaveCondition, .addSlave, .removeSlave, .setQuota,
@@ -24,7 +24,7 @@ extension LogCommand {
 }
 
 extension StateMachine {
-  func level() throws(DatabaseError) -> UInt32 {
+  package func level() throws(DatabaseError) -> UInt32 {
     max(ClusterLevel.first, UInt32(clamping: try database.meta("level")))
   }
 

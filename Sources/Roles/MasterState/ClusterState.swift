@@ -9,10 +9,10 @@ import Raft
 import SQLite
 
 /// The state machine and its search index, on a thread of their own.
-actor ClusterState: ReplicatedStateMachine {
-  struct Hit: Sendable {
-    var record: ImageRecord
-    var distance: Int
+package actor ClusterState: ReplicatedStateMachine {
+  package struct Hit: Sendable {
+    package var record: ImageRecord
+    package var distance: Int
   }
 
   private let thread = SerialThread()
@@ -32,12 +32,14 @@ actor ClusterState: ReplicatedStateMachine {
   private var waitingForIndex: [CheckedContinuation<Void, Never>] = []
   private let indexedAtOnce: Int
 
-  nonisolated var unownedExecutor: UnownedSerialExecutor { thread.asUnownedSerialExecutor() }
-  nonisolated var taskExecutor: (any TaskExecutor)? { thread }
+  package nonisolated var unownedExecutor: UnownedSerialExecutor {
+    thread.asUnownedSerialExecutor()
+  }
+  package nonisolated var taskExecutor: (any TaskExecutor)? { thread }
 
   /// - Parameter indexedAtOnce: Images that are read in one step to fill the index. Everything else
   ///   waits during a step.
-  init(
+  package init(
     path: String, keptChanges: Int = StateMachine.defaultKeptChanges, indexedAtOnce: Int = 1000,
     highestLevel: UInt32 = ClusterLevel.highest
   ) throws {
@@ -56,7 +58,7 @@ actor ClusterState: ReplicatedStateMachine {
   ///
   /// - Returns: False if another state was installed, which fills its own index.
   @discardableResult
-  nonisolated func fillIndex() async throws -> Bool {
+  package nonisolated func fillIndex() async throws -> Bool {
     let generation = await indexGeneration
     do { while try await fillMore(generation) { try Task.checkCancellation() } } catch {
       await endFilling(error, generation)
@@ -87,18 +89,18 @@ actor ClusterState: ReplicatedStateMachine {
     waitingForIndex = []
   }
 
-  var canSearch: Bool { index.isWhole }
+  package var canSearch: Bool { index.isWhole }
 
-  func appliedIndex() throws -> UInt64 { try machine.appliedIndex() }
+  package func appliedIndex() throws -> UInt64 { try machine.appliedIndex() }
 
-  func base() throws -> LogBase { try machine.base() }
+  package func base() throws -> LogBase { try machine.base() }
 
   /// Sets the membership of a state that has none yet to the one at the start of its log.
-  func adopt(_ membership: Membership) throws {
+  package func adopt(_ membership: Membership) throws {
     if try machine.base().membership.members.isEmpty { try machine.keep(membership) }
   }
 
-  func apply(_ entries: [Entry], first: Index) throws -> [LogOutcome?] {
+  package func apply(_ entries: [Entry], first: Index) throws -> [LogOutcome?] {
     var outcomes: [LogOutcome?] = []
     // Record hashes at fixed indices, so that two masters can compare them.
     var start = 0
@@ -118,9 +120,9 @@ actor ClusterState: ReplicatedStateMachine {
     return outcomes
   }
 
-  func commit() throws { try machine.commit() }
+  package func commit() throws { try machine.commit() }
 
-  func marks() -> [StateMark] { recentMarks }
+  package func marks() -> [StateMark] { recentMarks }
 
   private func applyPart(_ entries: [Entry], first: Index) throws -> [LogOutcome?] {
     let steps = entries.map { entry in
@@ -151,7 +153,7 @@ actor ClusterState: ReplicatedStateMachine {
     }
   }
 
-  func contains(_ ids: [[UInt8]], owner: String) async throws -> [Bool] {
+  package func contains(_ ids: [[UInt8]], owner: String) async throws -> [Bool] {
     var answers: [Bool] = []
     for id in ids {
       if answers.count % Self.readAtOnce == Self.readAtOnce - 1 { await Task.yield() }
@@ -160,10 +162,12 @@ actor ClusterState: ReplicatedStateMachine {
     return answers
   }
 
-  func lastEpoch(of id: [UInt8]) throws -> UInt32 { try machine.uploadTable.lastEpoch(of: id) }
-  func image(_ id: [UInt8]) throws -> StoredImage? { try machine.imageTable.image(id) }
+  package func lastEpoch(of id: [UInt8]) throws -> UInt32 {
+    try machine.uploadTable.lastEpoch(of: id)
+  }
+  package func image(_ id: [UInt8]) throws -> StoredImage? { try machine.imageTable.image(id) }
 
-  func records(
+  package func records(
     after id: [UInt8], limit: Int, _ selection: RecordSelection = RecordSelection()
   ) async throws -> (records: [ImageRecord], more: Bool) {
     var page = RecordPage(scannedThrough: id)
@@ -173,16 +177,20 @@ actor ClusterState: ReplicatedStateMachine {
     return (page.records, page.more)
   }
 
-  func pendingUploads() throws -> [PendingUpload] { try machine.uploadTable.pendingUploads() }
+  package func pendingUploads() throws -> [PendingUpload] {
+    try machine.uploadTable.pendingUploads()
+  }
 
-  func garbage(on slave: String, limit: Int) throws -> [[UInt8]] {
+  package func garbage(on slave: String, limit: Int) throws -> [[UInt8]] {
     try machine.placementTable.garbage(on: slave, limit: limit)
   }
 
-  func counts() throws -> StateCounts { try machine.counts() }
+  package func counts() throws -> StateCounts { try machine.counts() }
 
   /// Runs a short query. It must not change the state.
-  func read<Value: Sendable>(_ query: @Sendable (StateMachine) throws -> Value) rethrows -> Value {
+  package func read<Value: Sendable>(_ query: @Sendable (StateMachine) throws -> Value) rethrows
+    -> Value
+  {
     try query(machine)
   }
 
@@ -192,7 +200,7 @@ actor ClusterState: ReplicatedStateMachine {
   /// discard its copy.
   ///
   /// Throws UNAVAILABLE if this master may be behind the reader.
-  func changes(
+  package func changes(
     after position: ChangePosition, mayBeBehind: Bool
   ) throws -> (page: ChangePage, startsAgain: Bool) {
     let last = try machine.changeLog.lastChange()
@@ -214,7 +222,7 @@ actor ClusterState: ReplicatedStateMachine {
 
   /// Throws UNAVAILABLE if the changes after the cursor are no longer kept because the reader was
   /// too slow.
-  func changes(at cursor: ChangeCursor) throws -> ChangePage {
+  package func changes(at cursor: ChangeCursor) throws -> ChangePage {
     guard let page = try machine.changeLog.changePage(at: cursor) else {
       throw RPCError(
         .changesForgotten, "the changes after this position are no longer kept; start again")
@@ -224,66 +232,66 @@ actor ClusterState: ReplicatedStateMachine {
 
   // MARK: Restored copies
 
-  func mark() throws -> MasterMark { try machine.mark() }
-  func lacks(_ mark: MasterMark) throws -> Bool { try machine.lacks(mark) }
-  func inventory() throws -> SignedInventory? { try machine.keyTable.inventory() }
+  package func mark() throws -> MasterMark { try machine.mark() }
+  package func lacks(_ mark: MasterMark) throws -> Bool { try machine.lacks(mark) }
+  package func inventory() throws -> SignedInventory? { try machine.keyTable.inventory() }
 
-  func regions(of ids: ArraySlice<[UInt8]>) throws -> (found: [[UInt8]], lookedUp: Int) {
+  package func regions(of ids: ArraySlice<[UInt8]>) throws -> (found: [[UInt8]], lookedUp: Int) {
     try machine.imageTable.regions(of: ids)
   }
 
   // MARK: Repair
 
-  func pendingMoves() throws -> [PendingMove] { try machine.moveTable.pendingMoves() }
+  package func pendingMoves() throws -> [PendingMove] { try machine.moveTable.pendingMoves() }
 
-  func shadows(on slave: String, after name: [UInt8], limit: Int) throws -> [PlacedShadow] {
+  package func shadows(on slave: String, after name: [UInt8], limit: Int) throws -> [PlacedShadow] {
     try machine.placementTable.shadows(on: slave, after: name, limit: limit)
   }
 
-  func shadow(named name: [UInt8], on slave: String) throws -> PlacedShadow? {
+  package func shadow(named name: [UInt8], on slave: String) throws -> PlacedShadow? {
     try machine.placementTable.shadow(named: name, on: slave)
   }
 
   /// Returns the names that the state does not have on this slave.
-  func unknown(_ names: [[UInt8]], on slave: String) throws -> [[UInt8]] {
+  package func unknown(_ names: [[UInt8]], on slave: String) throws -> [[UInt8]] {
     try names.filter { try !machine.placementTable.knows($0, on: slave) }
   }
 
-  func garbage(of id: [UInt8], epoch: UInt32) throws -> [ImageSharing.Place] {
+  package func garbage(of id: [UInt8], epoch: UInt32) throws -> [ImageSharing.Place] {
     try machine.placementTable.garbage(of: id, epoch: epoch)
   }
 
-  func garbageCount(on slave: String) throws -> Int {
+  package func garbageCount(on slave: String) throws -> Int {
     try machine.placementTable.garbageCount(on: slave)
   }
-  func shadowCount(on slave: String) throws -> Int {
+  package func shadowCount(on slave: String) throws -> Int {
     try machine.placementTable.shadowCount(on: slave)
   }
 
-  func sharings(of ids: [[UInt8]]) throws -> [ImageSharing] {
+  package func sharings(of ids: [[UInt8]]) throws -> [ImageSharing] {
     try ids.compactMap { try machine.placementTable.sharing(of: $0) }
   }
 
-  func imageIDs(after id: [UInt8], limit: Int) throws -> [[UInt8]] {
+  package func imageIDs(after id: [UInt8], limit: Int) throws -> [[UInt8]] {
     try machine.imageTable.imageIDs(after: id, limit: limit)
   }
 
   /// The slaves on which images have shadows, whether or not they are members.
-  func holders() throws -> [String] { try machine.placementTable.holders() }
+  package func holders() throws -> [String] { try machine.placementTable.holders() }
 
-  func decisions() throws -> [String: SlaveDecision] { try machine.slaveTable.decisions() }
-  func roster() throws -> SlaveRoster { try machine.slaveTable.roster() }
-  func level() throws -> UInt32 { try machine.level() }
-  func owners() throws -> [OwnerUsage] { try machine.ownerTable.owners() }
+  package func decisions() throws -> [String: SlaveDecision] { try machine.slaveTable.decisions() }
+  package func roster() throws -> SlaveRoster { try machine.slaveTable.roster() }
+  package func level() throws -> UInt32 { try machine.level() }
+  package func owners() throws -> [OwnerUsage] { try machine.ownerTable.owners() }
 
-  func checkpoint() throws -> Index {
+  package func checkpoint() throws -> Index {
     let index = try machine.appliedIndex()
     try machine.checkpoint()
     return index
   }
 
   /// Makes a checkpoint after which no file of the state has bytes of deleted rows.
-  func purge() throws -> Index {
+  package func purge() throws -> Index {
     let index = try checkpoint()
     // Cached pages are not wiped. A change would copy them to the write-ahead log again.
     try machine.database.execute("PRAGMA shrink_memory")
@@ -295,14 +303,14 @@ actor ClusterState: ReplicatedStateMachine {
   // MARK: Snapshots
 
   /// Makes a last change and closes the file for good. The change is in no log.
-  func finish(_ change: @Sendable (StateMachine) throws(DatabaseError) -> Void) throws {
+  package func finish(_ change: @Sendable (StateMachine) throws(DatabaseError) -> Void) throws {
     try change(machine)
     try machine.checkpoint()
     machine = try StateMachine(path: ":memory:")
   }
 
   /// Reads through a separate connection, which sees a consistent state while entries are applied.
-  nonisolated func writeSnapshot(to target: String) async throws -> LogBase {
+  package nonisolated func writeSnapshot(to target: String) async throws -> LogBase {
     let (path, open) = (path, open)
     try await commit()
     return try await offload {
@@ -312,7 +320,7 @@ actor ClusterState: ReplicatedStateMachine {
     }
   }
 
-  func install(_ file: String, base: LogBase) throws {
+  package func install(_ file: String, base: LogBase) throws {
     // A crash may have left files of an earlier snapshot, which SQLite would use with this one.
     for suffix in ["-wal", "-shm"] { unlink(file + suffix) }
     guard try open(file).base().position == base.position else {
@@ -344,7 +352,9 @@ actor ClusterState: ReplicatedStateMachine {
 
   /// Returns the nearest images over all given codes, ordered by rank, then by id. After a
   /// start it waits until the index is filled.
-  func search(_ codes: [CodeQuery], count: Int, in isOpen: @Sendable (CollectionName) -> Bool)
+  package func search(
+    _ codes: [CodeQuery], count: Int, in isOpen: @Sendable (CollectionName) -> Bool
+  )
     async throws -> [Hit]
   {
     while !index.isWhole {

@@ -3,18 +3,18 @@ import Messages
 import RPC
 
 /// One code of a search, and how its distances rank among those of other code spaces.
-struct CodeQuery: Sendable {
-  typealias Rank = (translated: Int, distance: Int)
+package struct CodeQuery: Sendable {
+  package typealias Rank = (translated: Int, distance: Int)
 
-  let code: MaskedCode
+  package let code: MaskedCode
   /// Pictures with a code in one of these spaces are compared there instead.
   let preferredSpaces: Set<String>
   /// Invariant: one number for each distance from 0 to the code's length. They do not fall.
   private let translation: [Int]
 
-  func rank(of distance: Int) -> Rank { (translation[distance], distance) }
+  package func rank(of distance: Int) -> Rank { (translation[distance], distance) }
 
-  static func all(in request: SearchImagesRequest) throws(RPCError) -> [CodeQuery] {
+  package static func all(in request: SearchImagesRequest) throws(RPCError) -> [CodeQuery] {
     guard request.translations.count <= request.codes.count else {
       throw RPCError(.invalidArgument, "a search has more translations than codes")
     }

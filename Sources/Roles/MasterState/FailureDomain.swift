@@ -13,7 +13,7 @@ public struct SlaveLocation: Sendable, Hashable {
 
   /// The name of the slave's domain. It includes the outer domains: racks of the same name in two
   /// zones are two racks, and hosts of the same name in two racks are two hosts.
-  func domain(_ level: FailureDomain) -> String {
+  package func domain(_ level: FailureDomain) -> String {
     switch level {
     case .host: zone + "/" + rack + "/" + host
     case .rack: zone + "/" + rack
@@ -27,7 +27,7 @@ public enum FailureDomain: String, Sendable, CaseIterable {
   case host, rack, zone
 
   /// The levels over which shadows spread, most important first.
-  var spreadingOrder: [FailureDomain] {
+  package var spreadingOrder: [FailureDomain] {
     switch self {
     case .host: [.host, .zone, .rack]
     case .rack: [.rack, .zone, .host]
@@ -36,7 +36,7 @@ public enum FailureDomain: String, Sendable, CaseIterable {
   }
 
   /// The most shadows that one domain gets when `count` shadows spread as evenly as possible.
-  func largestShare(of count: Int, among locations: [SlaveLocation]) -> Int {
+  package func largestShare(of count: Int, among locations: [SlaveLocation]) -> Int {
     let sizes = Dictionary(grouping: locations) { $0.domain(self) }.values.map(\.count)
     var share = 0
     while share < count, sizes.reduce(0, { $0 + min($1, share) }) < count { share += 1 }
@@ -44,7 +44,7 @@ public enum FailureDomain: String, Sendable, CaseIterable {
   }
 
   /// The most of these locations that are in one domain.
-  func mostTogether(_ locations: [SlaveLocation]) -> Int {
+  package func mostTogether(_ locations: [SlaveLocation]) -> Int {
     Dictionary(grouping: locations) { $0.domain(self) }.values.map(\.count).max() ?? 0
   }
 }

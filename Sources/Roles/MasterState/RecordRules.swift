@@ -8,7 +8,7 @@ import RPC
 /// for years.
 ///
 /// A valid record has less than 510 KB, so that its command fits the log.
-enum RecordRules {
+package enum RecordRules {
   static let maximumTagsBytes = 64 << 10
   static let maximumWrappedKeyBytes = 256
   static let maximumPictures = 64
@@ -18,21 +18,21 @@ enum RecordRules {
   static let regionsBytes = 2145
   static let embeddingBytes = 801
   static let maximumKeySlices = 32
-  static let patientTokenBytes = 16
+  package static let patientTokenBytes = 16
   static let maximumIdentityBytes = 64 << 10
   static let maximumRejected = 10_000
   static let maximumRecoded = 1000
   static let maximumRecodedBytes = 256 << 10
 
-  static func imageID(_ bytes: [UInt8]) throws(RPCError) -> ImageID {
+  package static func imageID(_ bytes: [UInt8]) throws(RPCError) -> ImageID {
     guard let id = ImageID(bytes) else {
       throw RPCError(.invalidArgument, "an image id has 16 bytes, not \(bytes.count)")
     }
     return id
   }
 
-  static func check(
-    _ record: ImageRecord, _ configuration: MasterConfiguration
+  package static func check(
+    _ record: ImageRecord, maximumImageBytes: Int, maximumSealedBytes: Int
   ) throws(RPCError) -> ImageID {
     let id = try imageID(record.imageID)
     try check(record.pictures)
@@ -61,15 +61,15 @@ enum RecordRules {
       )
     }
     guard record.sealedBytes > 0 else { throw RPCError(.invalidArgument, "the image is empty") }
-    guard record.sealedBytes <= UInt64(configuration.maximumSealedBytes) else {
+    guard record.sealedBytes <= UInt64(maximumSealedBytes) else {
       throw RPCError(
         .imageTooLarge,
-        "the image has \(record.sealedBytes) bytes, at most \(configuration.maximumImageBytes)")
+        "the image has \(record.sealedBytes) bytes, at most \(maximumImageBytes)")
     }
     return id
   }
 
-  static func check(_ set: SetCodes) throws(RPCError) {
+  package static func check(_ set: SetCodes) throws(RPCError) {
     guard set.images.count <= maximumRecoded, set.encoded().count <= maximumRecodedBytes else {
       throw RPCError(
         .invalidArgument,
@@ -173,7 +173,7 @@ enum RecordRules {
     }
   }
 
-  static func check(_ code: MaskedCode) throws(RPCError) {
+  package static func check(_ code: MaskedCode) throws(RPCError) {
     guard [8, 16, 32, 64].contains(code.bits) else {
       throw RPCError(.invalidArgument, "codes have 8, 16, 32 or 64 bits, not \(code.bits)")
     }
@@ -206,7 +206,9 @@ enum RecordRules {
 
   /// Refuses an image that was sealed with a different key than the cluster has for this version.
   /// Users could not decrypt it.
-  static func checkFingerprint(_ record: ImageRecord, against ring: KeyRing) throws(RPCError) {
+  package static func checkFingerprint(_ record: ImageRecord, against ring: KeyRing)
+    throws(RPCError)
+  {
     guard
       let known = ring.fingerprint(.image(record.collectionName), version: record.imageKeyVersion),
       !known.isEmpty, !record.imageKeyFingerprint.isEmpty
@@ -219,7 +221,7 @@ enum RecordRules {
     }
   }
 
-  static func needs(of record: ImageRecord) -> [KeyNeed] {
+  package static func needs(of record: ImageRecord) -> [KeyNeed] {
     let codes = record.pictures.flatMap(\.codes)
     let sealed = record.pictures.flatMap(\.keyVersions)
     let needs: [KeyNeed] =
@@ -232,7 +234,7 @@ enum RecordRules {
 
   /// Throws FAILED_PRECONDITION if the cluster lacks one of `needs`, and UNAVAILABLE if the key
   /// control entity does not answer.
-  static func check(_ needs: [KeyNeed], against keys: KeySource) async throws(RPCError) {
+  package static func check(_ needs: [KeyNeed], against keys: KeySource) async throws(RPCError) {
     let ring = try await keys.ring(meeting: Set(needs))
     switch needs.first(where: { !ring.meets($0) }) {
     case .codeSpace(let name)?:

@@ -16,13 +16,13 @@ public struct SlaveAddress: Sendable, Hashable {
 }
 
 extension SlaveAddress {
-  static let rule =
+  package static let rule =
     "a slave has an address host:port; it and its host, rack and zone have names of 1 to 63 of"
     + " a-z, 0-9 and hyphens"
   private static let maximumAddressBytes = 255
 
   /// Returns nil if the entry breaks the ``rule``.
-  init?(_ entry: SlaveEntry) {
+  package init?(_ entry: SlaveEntry) {
     let domains = [entry.host, entry.rack, entry.zone].map { $0.isEmpty ? nil : $0 }
     guard ([entry.node] + domains.compactMap { $0 }).allSatisfy(Identity.isNodeName),
       entry.address.utf8.count <= Self.maximumAddressBytes, let address = Address(entry.address)
@@ -32,7 +32,7 @@ extension SlaveAddress {
       location: SlaveLocation(host: domains[0] ?? entry.node, rack: domains[1], zone: domains[2]))
   }
 
-  var entry: SlaveEntry {
+  package var entry: SlaveEntry {
     SlaveEntry(
       node: node, address: "\(address)", host: location.host, rack: location.rack,
       zone: location.zone)

@@ -11,16 +11,16 @@ import SQLite
 /// Applying is deterministic: masters that apply the same commands have the same rows. So this code
 /// must not read clocks, random numbers or anything else that is local. Only the thread of
 /// ``ClusterState`` uses it.
-struct StateMachine: StateTable {
-  let database: Database
+package struct StateMachine: StateTable {
+  package let database: Database
   /// How many changes of images are stored for readers. It must be the same on all masters.
-  let keptChanges: Int
+  package let keptChanges: Int
   /// See ``ClusterLevel/highest``.
-  let highestLevel: UInt32
+  package let highestLevel: UInt32
 
-  static let defaultKeptChanges = 1_000_000
+  package static let defaultKeptChanges = 1_000_000
 
-  init(
+  package init(
     path: String, keptChanges: Int = defaultKeptChanges, highestLevel: UInt32 = ClusterLevel.highest
   ) throws {
     precondition(keptChanges > 0, "\(keptChanges) changes kept")
@@ -36,7 +36,7 @@ struct StateMachine: StateTable {
   // MARK: Applying entries
 
   /// The position after which the log continues, and the membership there.
-  func base() throws(DatabaseError) -> LogBase {
+  package func base() throws(DatabaseError) -> LogBase {
     let position = Position(
       term: UInt64(try database.meta("applied_term")), index: try appliedIndex())
     let bytes = try database.consensus("membership")
@@ -48,13 +48,13 @@ struct StateMachine: StateTable {
   }
 
   /// Stores the membership.
-  func keep(_ membership: Membership) throws(DatabaseError) {
+  package func keep(_ membership: Membership) throws(DatabaseError) {
     try database.setConsensus("membership", MembershipCodec.encode(membership))
   }
 
   /// A hash over all applied entries and their outcomes. States with the same history have the same
   /// hash.
-  func hash() throws(DatabaseError) -> [UInt8] { try database.consensus("hash") }
+  package func hash() throws(DatabaseError) -> [UInt8] { try database.consensus("hash") }
 
   /// A log entry; the command is nil for entries of the consensus itself.
   struct Step {
@@ -110,7 +110,7 @@ struct StateMachine: StateTable {
 
   /// Commits what was applied to the file. It survives the end of the process, but a power failure
   /// may undo it before the next ``checkpoint()``.
-  func commit() throws(DatabaseError) { try database.commit() }
+  package func commit() throws(DatabaseError) { try database.commit() }
 
   /// How long answers are kept, in log entries: much longer than any client retries.
   private static let answersKept: UInt64 = 100_000
@@ -184,7 +184,7 @@ struct StateMachine: StateTable {
     return Applied(outcome: outcome)
   }
 
-  func counts() throws(DatabaseError) -> StateCounts {
+  package func counts() throws(DatabaseError) -> StateCounts {
     var counts = StateCounts()
     try database.query(
       """
@@ -219,12 +219,12 @@ struct StateMachine: StateTable {
     }
   }
 
-  func apply(_ accept: AcceptState) throws(DatabaseError) {
+  package func apply(_ accept: AcceptState) throws(DatabaseError) {
     let generation = max(try database.meta("generation"), Int64(clamping: accept.generation))
     try database.setMeta("generation", generation)
   }
 
-  func mark() throws(DatabaseError) -> MasterMark {
+  package func mark() throws(DatabaseError) -> MasterMark {
     let change = try changeLog.lastChange()
     return MasterMark(
       generation: UInt64(try database.meta("generation")), appliedIndex: try appliedIndex(),
@@ -232,7 +232,7 @@ struct StateMachine: StateTable {
   }
 
   /// Whether the mark is from a state that has more than this one or has another history.
-  func lacks(_ mark: MasterMark) throws(DatabaseError) -> Bool {
+  package func lacks(_ mark: MasterMark) throws(DatabaseError) -> Bool {
     let own = try self.mark()
     guard mark.generation == own.generation else { return mark.generation > own.generation }
     if mark.appliedIndex > own.appliedIndex || mark.changeIndex > own.changeIndex { return true }

@@ -162,7 +162,7 @@ extension Database {
   }
 
   /// A value of the consensus; empty if it is not set.
-  func consensus(_ key: String) throws(DatabaseError) -> [UInt8] {
+  package func consensus(_ key: String) throws(DatabaseError) -> [UInt8] {
     try first("SELECT value FROM consensus WHERE key = ?", [.text(key)]) { $0.blob(0) } ?? []
   }
 

@@ -2,119 +2,143 @@ import Messages
 import RPC
 
 /// A stored image.
-struct StoredImage: Sendable, Equatable {
-  var record: ImageRecord
-  var epoch: UInt32
-  var encryptedThreshold: [UInt8]
-  var scheme: String
-  var placements: [ShadowPlacement]
+package struct StoredImage: Sendable, Equatable {
+  package var record: ImageRecord
+  package var epoch: UInt32
+  package var encryptedThreshold: [UInt8]
+  package var scheme: String
+  package var placements: [ShadowPlacement]
 
-  var places: [ImageSharing.Place] {
+  package var places: [ImageSharing.Place] {
     placements.map { ImageSharing.Place(index: $0.index, slave: $0.slave, name: $0.name) }
   }
 
   /// The tags of the shadows by index.
-  var tags: [Int: [UInt8]] {
+  package var tags: [Int: [UInt8]] {
     Dictionary(uniqueKeysWithValues: placements.map { (Int($0.index), $0.tag) })
   }
 }
 
-struct PendingUpload: Hashable, Sendable {
-  var imageID: [UInt8]
-  var epoch: UInt32
+package struct PendingUpload: Hashable, Sendable {
+  package var imageID: [UInt8]
+  package var epoch: UInt32
+
+  package init(imageID: [UInt8], epoch: UInt32) {
+    (self.imageID, self.epoch) = (imageID, epoch)
+  }
 }
 
-struct StateCounts: Sendable, Equatable {
-  var images: UInt64 = 0
-  var removedImages: UInt64 = 0
+package struct StateCounts: Sendable, Equatable {
+  package var images: UInt64 = 0
+  package var removedImages: UInt64 = 0
   /// Includes removed images.
-  var imageBytes: UInt64 = 0
+  package var imageBytes: UInt64 = 0
   /// Includes the shadows of pending uploads.
-  var shadows: UInt64 = 0
-  var pendingUploads: UInt64 = 0
+  package var shadows: UInt64 = 0
+  package var pendingUploads: UInt64 = 0
   /// Garbage on slaves that are not lost.
-  var pendingDeletions: UInt64 = 0
+  package var pendingDeletions: UInt64 = 0
 }
 
 /// A shadow that is being made on another slave.
-struct PendingMove: Hashable, Sendable {
-  var imageID: [UInt8]
-  var epoch: UInt32
-  var index: UInt32
-  var slave: String
-  var name: [UInt8]
+package struct PendingMove: Hashable, Sendable {
+  package var imageID: [UInt8]
+  package var epoch: UInt32
+  package var index: UInt32
+  package var slave: String
+  package var name: [UInt8]
+
+  package init(imageID: [UInt8], epoch: UInt32, index: UInt32, slave: String, name: [UInt8]) {
+    (self.imageID, self.epoch, self.index) = (imageID, epoch, index)
+    (self.slave, self.name) = (slave, name)
+  }
 }
 
 /// A shadow of a stored image on one slave.
-struct PlacedShadow: Hashable, Sendable {
-  var imageID: [UInt8]
-  var index: UInt32
-  var name: [UInt8]
+package struct PlacedShadow: Hashable, Sendable {
+  package var imageID: [UInt8]
+  package var index: UInt32
+  package var name: [UInt8]
 }
 
-/// The facts about an image that ``ImageHealth`` needs.
-struct ImageSharing: Sendable {
-  struct Place: Hashable, Sendable {
-    var index: UInt32
-    var slave: String
-    var name: [UInt8]
+/// The facts about an image that `ImageHealth` needs.
+package struct ImageSharing: Sendable {
+  package struct Place: Hashable, Sendable {
+    package var index: UInt32
+    package var slave: String
+    package var name: [UInt8]
+
+    package init(index: UInt32, slave: String, name: [UInt8]) {
+      (self.index, self.slave, self.name) = (index, slave, name)
+    }
   }
 
-  var imageID: [UInt8]
-  var epoch: UInt32
-  var owner: String
-  var encryptedThreshold: [UInt8]
-  var scheme: String
-  var sealedBytes: UInt64
+  package var imageID: [UInt8]
+  package var epoch: UInt32
+  package var owner: String
+  package var encryptedThreshold: [UInt8]
+  package var scheme: String
+  package var sealedBytes: UInt64
   /// Ordered by index.
-  var places: [Place]
+  package var places: [Place]
 }
 
 /// An operator's decision about a slave. By default a slave is active.
-struct SlaveDecision: Hashable, Sendable {
-  var condition = SlaveCondition.active
+package struct SlaveDecision: Hashable, Sendable {
+  package var condition = SlaveCondition.active
   /// The slave that takes over the shadows; empty: any slave.
-  var replacement = ""
+  package var replacement = ""
+
+  package init(condition: SlaveCondition = .active, replacement: String = "") {
+    (self.condition, self.replacement) = (condition, replacement)
+  }
 }
 
 extension LogOutcome {
-  init(_ code: StatusCode, _ message: String, reason: Reason? = nil) {
+  package init(_ code: StatusCode, _ message: String, reason: Reason? = nil) {
     self.init(status: code.rawValue, message: message, reasonName: reason?.rawValue ?? "")
   }
 
-  init(_ reason: Reason, _ message: String) { self.init(reason.status, message, reason: reason) }
+  package init(_ reason: Reason, _ message: String) {
+    self.init(reason.status, message, reason: reason)
+  }
 
-  var reason: Reason? { Reason(rawValue: reasonName) }
+  package var reason: Reason? { Reason(rawValue: reasonName) }
 
   /// Throws if the command was refused.
-  func check() throws(RPCError) {
+  package func check() throws(RPCError) {
     guard status != 0 else { return }
     throw RPCError(StatusCode(rawValue: status) ?? .unknown, message, reason: reason)
   }
 }
 
-struct RecordSelection: Sendable {
+package struct RecordSelection: Sendable {
   /// Nil: all owners.
-  var owner: String?
+  package var owner: String?
   /// Not nil: only the records with this token are read.
-  var token: [UInt8]?
+  package var token: [UInt8]?
   /// With regions and remainders.
-  var isWhole = false
-  var includes: @Sendable (ImageRecord) -> Bool = { !$0.isRemoved }
+  package var isWhole = false
+  package var includes: @Sendable (ImageRecord) -> Bool
+
+  package init(
+    owner: String? = nil, token: [UInt8]? = nil, isWhole: Bool = false,
+    includes: @escaping @Sendable (ImageRecord) -> Bool = { !$0.isRemoved }
+  ) { (self.owner, self.token, self.isWhole, self.includes) = (owner, token, isWhole, includes) }
 }
 
 /// One page of a list of records.
-struct RecordPage {
-  var records: [ImageRecord] = []
+package struct RecordPage {
+  package var records: [ImageRecord] = []
   /// Whether more records match.
-  var more = false
+  package var more = false
   /// The encoded size of the records.
-  var bytes = 0
+  package var bytes = 0
   /// All images up to this id were read.
-  var scannedThrough: [UInt8]
+  package var scannedThrough: [UInt8]
 
   /// A page must fit one message.
-  static let maximumBytes = 900_000
+  package static let maximumBytes = 900_000
   static let scannedAtOnce = 5000
   static let decodedAtOnce = 1000
 

@@ -142,7 +142,8 @@ import Testing
     #expect(chosen.adversarialRecipe.schedule.rate == 0.01 && chosen.recipe.optimizer == .sgd)
     #expect(!chosen.recipe.augmentation.flips && chosen.recipe.batchSize == 8)
     for settings in [chosen, RecipeSettings()] {
-      let again = try RecipeSettings(options: settings.options.split(separator: " ").map(String.init))
+      let again = try RecipeSettings(
+        options: settings.options.split(separator: " ").map(String.init))
       #expect(again.options == settings.options)
     }
     for wrong in ["--rat 1", "--rate", "--rate nan", "--batch 1", "--loss other", "word"] {

@@ -8,6 +8,7 @@ import TestSupport
 import Testing
 
 @testable import MasterCloud
+@testable import MasterState
 
 /// The copy that a user's daemon keeps, built from the changes it receives.
 struct ChangeReader {

@@ -7,6 +7,7 @@ import TestSupport
 import Testing
 
 @testable import MasterCloud
+@testable import MasterState
 
 /// Members send requests with extreme values. Masters and slaves must answer them, keep working,
 /// and be able to restart.

@@ -8,6 +8,7 @@ import TestSupport
 import Testing
 
 @testable import MasterCloud
+@testable import MasterState
 
 @Suite(.calls, .teardown) struct GrantAndKeyTests {
   private let harness: MasterHarness

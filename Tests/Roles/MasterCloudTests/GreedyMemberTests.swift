@@ -7,6 +7,7 @@ import TestSupport
 import Testing
 
 @testable import MasterCloud
+@testable import MasterState
 
 /// One member takes all resources it can get, or never answers, while others work.
 @Suite(.calls, .teardown) struct GreedyMemberTests {

@@ -6,6 +6,7 @@ import TestSupport
 import Testing
 
 @testable import MasterCloud
+@testable import MasterState
 
 /// The explanation of an image's shadows. Its numbers must be consistent.
 extension RepairTests {

@@ -7,6 +7,7 @@ import TestSupport
 import Testing
 
 @testable import MasterCloud
+@testable import MasterState
 
 /// `make check WHAT=versions` runs two real versions together.
 @Suite(.calls, .teardown) struct LevelTests {

@@ -5,6 +5,7 @@ import RPC
 import Raft
 
 @testable import MasterCloud
+@testable import MasterState
 
 extension ClusterState {
   /// Searches all collections.

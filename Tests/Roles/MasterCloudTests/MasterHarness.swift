@@ -12,6 +12,7 @@ import TestSupport
 import Testing
 
 @testable import MasterCloud
+@testable import MasterState
 
 /// The in-process network of the tests. Each server gets an address of its own.
 enum TestServers {

@@ -7,6 +7,7 @@ import TestSupport
 import Testing
 
 @testable import MasterCloud
+@testable import MasterState
 
 @Suite(.calls, .teardown) struct MasterPurgeTests {
   @Test func aSingleMasterPurgesADeletedRecordDuringUploads() async throws {

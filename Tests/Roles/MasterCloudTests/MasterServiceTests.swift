@@ -10,6 +10,7 @@ import TestSupport
 import Testing
 
 @testable import MasterCloud
+@testable import MasterState
 
 @Suite(.calls, .teardown) struct MasterServiceTests {
   @Test func aStoredImageIsReturnedUnchanged() async throws {

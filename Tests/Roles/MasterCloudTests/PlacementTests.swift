@@ -7,6 +7,7 @@ import TestSupport
 import Testing
 
 @testable import MasterCloud
+@testable import MasterState
 
 /// The placement rules, tested on values without a cluster.
 @Suite(.calls) struct PlacementTests {

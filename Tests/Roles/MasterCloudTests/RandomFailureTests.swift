@@ -7,6 +7,7 @@ import TestSupport
 import Testing
 
 @testable import MasterCloud
+@testable import MasterState
 
 extension RepairTests {
   /// Slaves crash, return, return empty, are drained and activated at random, while images come and

@@ -8,6 +8,7 @@ import TestSupport
 import Testing
 
 @testable import MasterCloud
+@testable import MasterState
 
 /// The log commands that change stored records.
 @Suite(.calls) struct RecordCommandTests {

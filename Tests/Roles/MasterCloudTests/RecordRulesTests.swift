@@ -7,6 +7,7 @@ import TestScheduling
 import Testing
 
 @testable import MasterCloud
+@testable import MasterState
 
 @Suite(.calls) struct RecordRulesTests {
   private let fingerprint = KeyRing.fingerprint(of: SecretBytes([UInt8](repeating: 3, count: 32)))

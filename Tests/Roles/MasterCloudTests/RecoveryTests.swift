@@ -10,6 +10,7 @@ import TestSupport
 import Testing
 
 @testable import MasterCloud
+@testable import MasterState
 
 /// The moves after the decision, in their order.
 private let moves = [

@@ -8,6 +8,7 @@ import TestSupport
 import Testing
 
 @testable import MasterCloud
+@testable import MasterState
 
 /// Removal, restoration and erasure.
 @Suite(.calls, .teardown) struct RemovalTests {

@@ -7,6 +7,7 @@ import TestSupport
 import Testing
 
 @testable import MasterCloud
+@testable import MasterState
 
 /// Limits of repair, crashes during moves, and random sequences of failures.
 extension RepairTests {

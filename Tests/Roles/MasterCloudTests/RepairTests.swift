@@ -9,6 +9,7 @@ import TestSupport
 import Testing
 
 @testable import MasterCloud
+@testable import MasterState
 
 /// Repair, draining and the return of slaves. The tests run each step themselves, so nothing
 /// depends on time.

@@ -6,6 +6,7 @@ import TestSupport
 import Testing
 
 @testable import MasterCloud
+@testable import MasterState
 
 /// Masters that were restored from older copies of their directories.
 @Suite(.calls, .teardown) struct RestoreTests {

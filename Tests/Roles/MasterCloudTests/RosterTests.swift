@@ -5,6 +5,7 @@ import TestSupport
 import Testing
 
 @testable import MasterCloud
+@testable import MasterState
 
 @Suite(.calls, .teardown) struct RosterTests {
   private func add(_ entry: SlaveEntry, to harness: MasterHarness) async -> RPCError? {

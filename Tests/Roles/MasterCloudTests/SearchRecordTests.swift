@@ -9,6 +9,7 @@ import TestSupport
 import Testing
 
 @testable import MasterCloud
+@testable import MasterState
 
 /// The searchable part of a record: its limits, and who receives which part.
 @Suite(.calls, .teardown) struct SearchRecordTests {

@@ -8,6 +8,7 @@ import TestSupport
 import Testing
 
 @testable import MasterCloud
+@testable import MasterState
 
 extension TestImage {
   func recoding(_ codes: MaskedCode...) -> RecodedImage {

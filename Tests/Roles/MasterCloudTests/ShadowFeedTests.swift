@@ -5,6 +5,7 @@ import TestSupport
 import Testing
 
 @testable import MasterCloud
+@testable import MasterState
 
 @Suite(.calls, .teardown) struct ShadowFeedTests {
   private let sharing = Sharing(threshold: 2, shadowCount: 4)

@@ -7,6 +7,7 @@ import TestSupport
 import Testing
 
 @testable import MasterCloud
+@testable import MasterState
 
 /// Conditions of slaves that operators set, failure domains, and free space.
 extension RepairTests {

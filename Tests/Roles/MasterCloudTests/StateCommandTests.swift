@@ -5,6 +5,7 @@ import TestSupport
 import Testing
 
 @testable import MasterCloud
+@testable import MasterState
 
 /// Single commands: moves of shadows, conditions of slaves, quotas and repeated requests.
 @Suite(.calls) struct StateCommandTests {

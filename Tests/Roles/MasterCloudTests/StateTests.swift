@@ -8,6 +8,7 @@ import TestSupport
 import Testing
 
 @testable import MasterCloud
+@testable import MasterState
 
 @Suite(.calls) struct StateTests {
   /// Random commands as uploads, deletions and sweeps propose them, including invalid ones.

@@ -7,6 +7,7 @@ import TestSupport
 import Testing
 
 @testable import MasterCloud
+@testable import MasterState
 
 /// Fails after some commands, as if the master had been killed.
 actor CrashingLog: ReplicatedLog {

@@ -2,6 +2,7 @@ import TestScheduling
 import Testing
 
 @testable import MasterCloud
+@testable import MasterState
 
 /// The order in which repair compares unknown shadows with missing ones.
 @Suite(.calls) struct UnknownShadowsTests {

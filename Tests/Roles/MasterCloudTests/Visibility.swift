@@ -6,6 +6,7 @@ import TestSupport
 import Testing
 
 @testable import MasterCloud
+@testable import MasterState
 
 /// A way in which a user learns of an image.
 enum ReadPath: CaseIterable {

@@ -10,6 +10,7 @@ import TestSupport
 import Testing
 
 @testable import MasterCloud
+@testable import MasterState
 
 /// Voters with real journals, states and links in one process.
 @Suite(.calls) struct VoterTests {

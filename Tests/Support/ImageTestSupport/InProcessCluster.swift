@@ -2,6 +2,7 @@ import Base
 import Enrollment
 import Keys
 import MasterCloud
+import MasterState
 import RPC
 import RPCTesting
 import SegmentStore
@@ -11,6 +12,8 @@ import TestSupport
 /// A real master with slaves in this process.
 final class InProcessCluster: Sendable {
   let master: MasterService
+  /// That of the master and the slaves. Their background jobs run once, unless a test advances it.
+  let clock = ManualClock()
   /// The master's keys.
   let keys: KeySource
   /// The keys that a refresh delivers.
@@ -31,7 +34,7 @@ final class InProcessCluster: Sendable {
       let directory = try TemporaryDirectory(node)
       let service = try SlaveService(
         node: node, directory: directory.path("segments"),
-        configuration: SegmentStoreConfiguration(), workers: Workers(logger: logger))
+        configuration: SegmentStoreConfiguration(), workers: Workers(clock: clock, logger: logger))
       var router = Router()
       service.register(on: &router)
       let address = Address(host: node, port: 1)
@@ -50,7 +53,7 @@ final class InProcessCluster: Sendable {
       keys: keys,
       dialer: network.dialer(
         as: TestNetwork.identity(.master, "mcs-1"), group: group, logger: logger),
-      workers: Workers(logger: logger))
+      workers: Workers(clock: clock, logger: logger))
     self.slaves = slaves
     self.directories = directories
     await master.start()

@@ -26,7 +26,7 @@ OLD = pathlib.Path(os.environ.get("SFMEDIR_BIN") or ROOT / ".build/release").res
 NEW = NEXT / "programs"
 VOTERS = ["witness-1", "mcs-2", "mcs-1"]
 LEVEL = 1000
-STATE = "Sources/Roles/MasterCloud/State"
+STATE = "Sources/Roles/MasterState"
 # File, pattern and replacement of each edit that makes the next version.
 EDITS = [
     ("Sources/Core/Base/Build.swift", r'"\d+\.\d+\.\d+"', '"99.0.0"'),

@@ -69,11 +69,13 @@ package struct TrustCalls: Sendable {
   package func sign(_ decision: Decision) async throws -> Decision {
     let request = SignDecisionRequest(
       id: decision.id, signature: try cluster.enrollment.signature(for: decision))
-    return try await remote.call(TrustMethods.signDecision, request, during: "signing decision \(decision.id.hex)")
+    return try await remote.call(
+      TrustMethods.signDecision, request, during: "signing decision \(decision.id.hex)")
   }
 
   package func progress() async throws -> ProgressReply {
-    try await remote.call(TrustMethods.progress, Empty(), during: "asking for the daemons' progress")
+    try await remote.call(
+      TrustMethods.progress, Empty(), during: "asking for the daemons' progress")
   }
 
   /// Waits up to ten seconds until the running daemons have applied the last change, and warns of

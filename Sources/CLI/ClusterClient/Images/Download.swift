@@ -22,7 +22,9 @@ extension Remote {
       try await call.receiveFile(count: header.fileBytes) {
         try sink.take($0)
         // A refusal by the next receiver must not make this call start again.
-        do { try await relay(header, $0) } catch { throw CommandFailure(error, during: "sending \(request.imageID.hex)") }
+        do { try await relay(header, $0) } catch {
+          throw CommandFailure(error, during: "sending \(request.imageID.hex)")
+        }
       }
       // Wait for the end of the call: only then all shadows were valid.
       guard try await call.receive() == nil else {

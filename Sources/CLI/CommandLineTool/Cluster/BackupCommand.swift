@@ -79,7 +79,8 @@ struct BackupCommand: ClusterCommand {
     return .success
   }
 
-  private func copyState(of leader: Remote, to writer: BackupWriter) async throws -> StateCopyHeader {
+  private func copyState(of leader: Remote, to writer: BackupWriter) async throws -> StateCopyHeader
+  {
     try await leader.stream(
       MasterCloudMethods.copyState, Empty(), during: "copying the masters' state",
       timeout: leader.timeouts.transfer(sizeBytes: .max)

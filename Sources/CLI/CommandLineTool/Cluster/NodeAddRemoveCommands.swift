@@ -121,7 +121,9 @@ struct NodeRemoveCommand: ClusterCommand {
   {
     let voters = try await Leader.find(in: cluster).status.members
     var roles: [MemberRole] = voters.filter { $0.node == node }.map { $0.witness ? .witness : .mcs }
-    if try await master.clusterStatus().slaves.contains(where: { $0.node == node }) { roles.append(.scs) }
+    if try await master.clusterStatus().slaves.contains(where: { $0.node == node }) {
+      roles.append(.scs)
+    }
     if let role { roles.removeAll { $0 != role } }
     guard let found = roles.first else {
       throw CommandFailure(

@@ -200,8 +200,10 @@ struct NodeScrubCommand: ClusterCommand {
     guard let address = Address(try await cluster.remote(.master).slave(slave).address) else {
       throw CommandFailure(.unavailable, "\(slave) has no valid address")
     }
-    _ = try await cluster.remote(.slave, at: cluster.channel(to: address, role: .slave, node: slave))
-      .call(SlaveCloudMethods.startScrub, Empty(), during: "starting the scrub of \(slave)")
+    _ = try await cluster.remote(
+      .slave, at: cluster.channel(to: address, role: .slave, node: slave)
+    )
+    .call(SlaveCloudMethods.startScrub, Empty(), during: "starting the scrub of \(slave)")
     output.emit(["type": "slave", "node": .string(slave)])
     output.print("\(slave): scrub started; see 'sfmedir admin node list'")
     return .success

@@ -92,7 +92,8 @@ struct ModelAcceptCommand: ClusterCommand {
           + (record.origin.map { ", campaign \($0.campaign)" } ?? "")
       ))
     var models: [CandidateModel] = []
-    let channel = try daemon.role == .imageOwner ? daemon.cluster.imageOwner() : daemon.cluster.imageUser()
+    let channel =
+      try daemon.role == .imageOwner ? daemon.cluster.imageOwner() : daemon.cluster.imageUser()
     for version in [inUse, record.model] {
       let bytes = try await channel.modelFile(version, with: SiteModelsMethods.copyModel)
       models.append(try await compute { try CandidateModel(bytes, name: version.shortVersion) })

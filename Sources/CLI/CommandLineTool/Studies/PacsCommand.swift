@@ -35,7 +35,8 @@ struct PacsStatusCommand: ClusterCommand {
   @OptionGroup var connection: ConnectionOptions
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let status = try await connection.remote(.gateway, output).call(PacsGatewayMethods.gatewayStatus, Empty())
+    let status = try await connection.remote(.gateway, output).call(
+      PacsGatewayMethods.gatewayStatus, Empty())
     let oldest = Units.duration(seconds: Double(status.oldestWaitingSeconds))
     let lines = [
       "gateway      \(status.node), title \(status.title), \(status.associations) associations",
@@ -101,7 +102,8 @@ struct RefusedOptions: ParsableArguments, Sendable {
   func apply(
     _ method: Method<RefusedSelection, RefusedCount>, done: String, _ output: Output
   ) async throws -> ExitStatus {
-    let reply = try await connection.remote(.gateway, output).call(method, RefusedSelection(numbers: numbers))
+    let reply = try await connection.remote(.gateway, output).call(
+      method, RefusedSelection(numbers: numbers))
     output.emit(["type": "summary", done: JSONValue(reply.objects)])
     output.print("\(Units.count(reply.objects, "object")) \(done)")
     return reply.objects < Set(numbers).count ? .notFound : .success

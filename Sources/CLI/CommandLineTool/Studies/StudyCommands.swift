@@ -35,7 +35,8 @@ struct StudySelection: ParsableArguments, Sendable {
     -> [ImageID.Prefix]
   {
     var ids: [ImageID.Prefix] = []
-    try await owner.listImages(ListOwnImagesRequest(studyUid: study ?? "", patient: patient ?? "")) { page in
+    try await owner.listImages(ListOwnImagesRequest(studyUid: study ?? "", patient: patient ?? ""))
+    { page in
       page.forEach(visit)
       ids += page.compactMap { ImageID.Prefix($0.imageID.hex) }
     }

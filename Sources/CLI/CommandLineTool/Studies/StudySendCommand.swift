@@ -41,12 +41,13 @@ struct StudySendCommand: ClusterCommand {
     try cluster.require(.reader)
     let sender = try InstanceSender(cluster, to: to)
     var sizes: [[UInt8]: UInt64] = [:]
-    try await cluster.remote(.imageOwner).listImages(ListOwnImagesRequest(studyUid: study ?? "")) { page in
-        // An image with unreadable tags may be an instance, so it must count as a failure.
-        for image in page where image.tags?.dicom != nil || !image.problem.isEmpty {
-          sizes[image.imageID] = min(image.tags?.fileBytes ?? 0, 1 << 32)
-        }
+    try await cluster.remote(.imageOwner).listImages(ListOwnImagesRequest(studyUid: study ?? "")) {
+      page in
+      // An image with unreadable tags may be an instance, so it must count as a failure.
+      for image in page where image.tags?.dicom != nil || !image.problem.isEmpty {
+        sizes[image.imageID] = min(image.tags?.fileBytes ?? 0, 1 << 32)
       }
+    }
     guard !sizes.isEmpty else {
       throw CommandFailure(
         .notFound, "this owner has no such study", advice: "'sfmedir ls --uids' shows the studies")

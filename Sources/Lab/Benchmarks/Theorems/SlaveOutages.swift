@@ -74,7 +74,7 @@ struct SlaveOutages {
     do {
       if try await RepairBench.original(of: id, over: user) == original { return true }
     } catch {
-      if error.reason == .notEnoughShadows { return false }
+      if (error as? RPCError)?.reason == .notEnoughShadows { return false }
       throw CommandFailure(error, during: "reading image \(id.hex)")
     }
     throw CommandFailure(.internalError, "image \(id.hex) differs from its original")

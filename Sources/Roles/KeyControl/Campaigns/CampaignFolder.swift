@@ -179,5 +179,7 @@ final class CampaignFolder {
     withUnsafeBytes(of: Checksum.crc32c(bytes).bigEndian) { Array($0) }
   }
 
-  private func damage(_ name: String) -> Damage { Damage(description: "\(path)/\(name) is damaged") }
+  private func damage(_ name: String) -> Damage {
+    Damage(description: "\(path)/\(name) is damaged")
+  }
 }

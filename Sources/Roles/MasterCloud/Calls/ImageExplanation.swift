@@ -1,5 +1,6 @@
 import Enrollment
 import Keys
+import MasterState
 import Messages
 import RPC
 

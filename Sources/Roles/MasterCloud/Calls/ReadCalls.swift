@@ -1,6 +1,7 @@
 import Base
 import Enrollment
 import Keys
+import MasterState
 import Messages
 import RPC
 

@@ -1,6 +1,7 @@
 import Base
 import Enrollment
 import Keys
+import MasterState
 import Messages
 import RPC
 
@@ -125,7 +126,7 @@ struct RecordCalls: Sendable {
     guard var record = request.record, request.previousDigest.count == 32 else {
       throw RPCError(.invalidArgument, "the request needs a record and a digest of 32 bytes")
     }
-    let id = try RecordRules.check(record, configuration)
+    let id = try configuration.check(record)
     record.owner = context.identity.node
     context.audit(
       images: [id.bytes],

@@ -1,6 +1,7 @@
 import Base
 import Enrollment
 import Keys
+import MasterState
 import Messages
 import RPC
 
@@ -30,7 +31,7 @@ struct UploadCalls: Sendable {
     guard var record = header.record else {
       throw RPCError(.invalidArgument, "the header has no record")
     }
-    let id = try RecordRules.check(record, configuration)
+    let id = try configuration.check(record)
     if !header.replaces.isEmpty { _ = try RecordRules.imageID(header.replaces) }
     record.owner = call.context.identity.node
     call.context.audit(images: [id.bytes])

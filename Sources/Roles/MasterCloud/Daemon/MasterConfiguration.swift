@@ -1,3 +1,7 @@
+import Base
+import MasterState
+import Messages
+import RPC
 import Raft
 
 /// What an operator sets for a master.
@@ -30,6 +34,11 @@ public struct MasterConfiguration: Sendable {
   var highestLevel = ClusterLevel.highest
 
   public init(slaves: [SlaveAddress]) { self.slaves = slaves }
+
+  func check(_ record: ImageRecord) throws(RPCError) -> ImageID {
+    try RecordRules.check(
+      record, maximumImageBytes: maximumImageBytes, maximumSealedBytes: maximumSealedBytes)
+  }
 }
 
 /// How a master keeps every image at its full number of shadows.

@@ -1,20 +1,20 @@
 import Base
 import DaemonSupport
-import MasterCloud
+import MasterState
 import RPC
 import Raft
 import Shadows
 
 /// The configuration file of a master or of the witness.
-struct MasterSettings: Sendable {
-  var common: CommonConfiguration
+package struct MasterSettings: Sendable {
+  package var common: CommonConfiguration
   var master: MasterConfiguration
   var isWitness: Bool
   private let path: String
   /// Seals the copy of this master's keys, with which it starts while the KCE is unreachable.
   var sealKeyFile: String
 
-  init(path: String, isWitness: Bool) throws(ConfigurationError) {
+  package init(path: String, isWitness: Bool) throws(ConfigurationError) {
     self.isWitness = isWitness
     self.path = path
     let file = try ConfigurationFile(path: path)
@@ -175,7 +175,7 @@ struct MasterSettings: Sendable {
   }
 
   /// Creates the node's log.
-  func initialize(joins: Bool) async throws {
+  package func initialize(joins: Bool) async throws {
     guard !master.members.isEmpty else {
       throw ConfigurationError.invalid(
         path: path, key: "masters", line: nil,

@@ -2,23 +2,19 @@ import Base
 import DaemonSupport
 import Enrollment
 import Logging
-import MasterCloud
+import MasterState
 import Messages
 import RPC
 import Raft
 
 /// `--recover`: continues a cluster that has lost its quorum.
-struct RecoveryRequest: Sendable {
-  /// A copy of a master's state.
-  var state: String?
-  /// The folder of another voter's log.
-  var log: String?
-  var isConfirmed: Bool
-}
-
 extension MasterSettings {
   /// Prepares the recovery, prints what it will lose, and carries it out if it is confirmed.
-  func recover(_ request: RecoveryRequest) async throws {
+  ///
+  /// - Parameters:
+  ///   - state: a copy of a master's state.
+  ///   - log: the folder of another voter's log.
+  package func recover(from state: String?, log: String?, isConfirmed: Bool) async throws {
     if !master.members.isEmpty {
       try checkFirstVoters(advice: "list all voters of the recovered cluster")
     }
@@ -29,7 +25,7 @@ extension MasterSettings {
     let mark: MasterMark?
     do {
       let plan = try await recovery.prepare(
-        from: request.state, log: request.log, members: members)
+        from: state, log: log, members: members)
       let others = RecoverySurvey(dialer: try await dialer(), cluster: common.cluster)
       let silent = try await others.refuseIfQuorumAnswers(
         plan, node: common.node, members: members)
@@ -42,7 +38,7 @@ extension MasterSettings {
           "\(silent.joined(separator: ", ")): no answer; never start them again with their present"
             + " state folders")
       }
-      guard request.isConfirmed else {
+      guard isConfirmed else {
         try await recovery.discard()
         print("nothing was changed; add --yes to recover")
         return

@@ -1,7 +1,6 @@
 import Base
 import Consensus
 import DaemonSupport
-import MasterCloud
 import RPC
 import SQLite
 
@@ -10,7 +9,7 @@ extension WitnessService: NodeService {}
 
 extension MasterSettings {
   /// Creates the master or the witness.
-  func makeVoter(_ node: Node, _ router: inout Router) async throws -> any NodeService {
+  package func makeVoter(_ node: Node, _ router: inout Router) async throws -> any NodeService {
     if isWitness {
       let witness = try await makeWitness(node)
       witness.register(on: &router)

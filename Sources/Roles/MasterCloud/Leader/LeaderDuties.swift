@@ -2,6 +2,7 @@ import Base
 import Consensus
 import Enrollment
 import Keys
+import MasterState
 import Messages
 import RPC
 import Raft

@@ -1,4 +1,5 @@
 import Base
+import MasterState
 import Raft
 
 /// Tells whether this master leads.

@@ -1,3 +1,5 @@
+import MasterState
+
 /// What placement knows about a slave.
 struct SlaveSnapshot: Sendable, Hashable {
   var node: String

@@ -1,5 +1,6 @@
 import Base
 import Glibc
+import MasterState
 
 /// The folder `recovery` in a master's state directory: a state and a log that replace the present
 /// ones. It exists from the moment when an operator's decision is durable until both are in place.

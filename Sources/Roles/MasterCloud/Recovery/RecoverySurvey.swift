@@ -1,4 +1,5 @@
 import Base
+import MasterState
 import Messages
 import RPC
 import Raft

@@ -1,4 +1,5 @@
 import Base
+import MasterState
 import Messages
 
 /// How many shadows of an image are good, and which ones need repair.

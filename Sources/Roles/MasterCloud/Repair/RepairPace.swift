@@ -1,4 +1,5 @@
 import Base
+import MasterState
 
 /// Counts the calls of owners and users, so that repair can give way to them.
 final class ForegroundGauge: Sendable {

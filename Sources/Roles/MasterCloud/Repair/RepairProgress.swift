@@ -1,4 +1,5 @@
 import Base
+import MasterState
 import Messages
 
 /// The progress of repair, for status replies.

@@ -2,6 +2,7 @@ import Base
 import Enrollment
 import Keys
 import Logging
+import MasterState
 import RPC
 import Shadows
 

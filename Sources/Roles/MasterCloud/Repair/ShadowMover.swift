@@ -2,6 +2,7 @@ import Base
 import Enrollment
 import Keys
 import Logging
+import MasterState
 import Messages
 import RPC
 import Shadows

@@ -2,6 +2,7 @@ import Base
 import Consensus
 import Glibc
 import Logging
+import MasterState
 import Messages
 import RPC
 import Raft

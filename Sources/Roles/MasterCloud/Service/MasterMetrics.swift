@@ -1,3 +1,4 @@
+import MasterState
 import Messages
 import Monitoring
 

@@ -3,6 +3,7 @@ import Consensus
 import Enrollment
 import Keys
 import Logging
+import MasterState
 import Messages
 import RPC
 import Raft

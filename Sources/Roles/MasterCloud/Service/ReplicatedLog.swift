@@ -1,5 +1,6 @@
 import Base
 import Consensus
+import MasterState
 import Messages
 import RPC
 

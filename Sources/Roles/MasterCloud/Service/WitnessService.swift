@@ -1,6 +1,7 @@
 import Base
 import Consensus
 import Logging
+import MasterState
 import RPC
 import Raft
 

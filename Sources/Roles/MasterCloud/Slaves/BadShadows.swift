@@ -1,4 +1,5 @@
 import Base
+import MasterState
 
 /// The names of unreadable, missing and corrupt shadows until repair replaces them.
 ///

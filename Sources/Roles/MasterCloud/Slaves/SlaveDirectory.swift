@@ -1,5 +1,6 @@
 import Base
 import Logging
+import MasterState
 import Messages
 import RPC
 

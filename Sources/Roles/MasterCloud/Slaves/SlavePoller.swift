@@ -1,5 +1,6 @@
 import Base
 import Consensus
+import MasterState
 import Raft
 
 /// Polls the slaves. Every master does so.

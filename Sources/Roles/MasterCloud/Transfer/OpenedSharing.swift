@@ -2,6 +2,7 @@ import Base
 import Enrollment
 import Glibc
 import Keys
+import MasterState
 import RPC
 import Shadows
 

@@ -4,23 +4,23 @@ import Messages
 import SQLite
 
 /// A position in the history of changes.
-struct ChangeMark: Equatable, Sendable {
+package struct ChangeMark: Equatable, Sendable {
   /// The log index of a change; 0 before the first one.
-  var index: UInt64 = 0
+  package var index: UInt64 = 0
   /// The first 8 bytes of the hash of all entries up to this index. Another cluster has a different
   /// hash, and so has a master that was restored from a backup.
   var history: [UInt8] = []
 }
 
 /// What a reader of changes receives next.
-enum ChangeCursor: Equatable, Sendable {
+package enum ChangeCursor: Equatable, Sendable {
   /// All images with a larger id, in the order of ids, then the changes since the mark.
   case images(after: [UInt8], since: ChangeMark)
   /// The changes after the mark, up to this log index.
   case changes(since: ChangeMark, through: UInt64)
 
   /// The cursor in the form that its reader stores.
-  var position: ChangePosition {
+  package var position: ChangePosition {
     switch self {
     case .images(let id, let mark):
       ChangePosition(index: mark.index, history: mark.history, listedThrough: id)
@@ -29,31 +29,31 @@ enum ChangeCursor: Equatable, Sendable {
   }
 }
 
-struct ChangePage: Sendable {
-  struct Item: Sendable {
-    var imageID: [UInt8]
+package struct ChangePage: Sendable {
+  package struct Item: Sendable {
+    package var imageID: [UInt8]
     /// An encoded `ImageRecord` without regions and remainder, or nil if the image was deleted.
-    var record: [UInt8]?
+    package var record: [UInt8]?
   }
 
-  var items: [Item] = []
-  var next: ChangeCursor
+  package var items: [Item] = []
+  package var next: ChangeCursor
   /// Whether the reader now has everything that was committed when it began.
-  var isLast = false
+  package var isLast = false
   /// Whether the page is part of a list of all images.
-  var isListing = false
+  package var isListing = false
   /// How many images each collection has now.
-  var images: [CollectionName: UInt64] = [:]
+  package var images: [CollectionName: UInt64] = [:]
 }
 
 /// The history of stored and deleted images, for readers that keep a copy.
-struct ChangeLog: StateTable {
-  let database: Database
-  let keptChanges: Int
+package struct ChangeLog: StateTable {
+  package let database: Database
+  package let keptChanges: Int
 
   /// Bounds how long a page blocks the state. A page exceeds it by at most one record, or by the
   /// rest of an entry that changes many images.
-  static let pageBytes = 256 << 10
+  package static let pageBytes = 256 << 10
   private static let pageRows = 4096
 
   /// Adds a change and deletes the oldest one beyond ``keptChanges``. All masters do so at the same
@@ -90,7 +90,7 @@ struct ChangeLog: StateTable {
   }
 
   /// Whether the mark belongs to this history and all changes after it are still stored.
-  func continues(_ mark: ChangeMark) throws(DatabaseError) -> Bool {
+  package func continues(_ mark: ChangeMark) throws(DatabaseError) -> Bool {
     if mark == ChangeMark() { return try database.meta("changes") < keptChanges }
     guard let index = Int64(exactly: mark.index) else { return false }
     var isKnown = false

@@ -5,22 +5,22 @@ import Messages
 import SQLite
 
 /// A stored image without its placements.
-struct ImageRow: Sendable {
+package struct ImageRow: Sendable {
   /// With pictures, regions and remainder.
-  var record: ImageRecord
-  var epoch: UInt32
-  var threshold: [UInt8]
-  var scheme: String
+  package var record: ImageRecord
+  package var epoch: UInt32
+  package var threshold: [UInt8]
+  package var scheme: String
 
   var thresholdKey: KeyID { KeyID(.threshold, UInt32(bigEndian: threshold, at: 0) ?? 0) }
-  var keys: Set<KeyID> { record.keys.union([thresholdKey]) }
+  package var keys: Set<KeyID> { record.keys.union([thresholdKey]) }
 }
 
 extension ImageRecord {
-  var isRemoved: Bool { removedAtMilliseconds > 0 }
+  package var isRemoved: Bool { removedAtMilliseconds > 0 }
 
   /// The keys with which its owner sealed it.
-  var keys: Set<KeyID> {
+  package var keys: Set<KeyID> {
     Set(
       pictures.flatMap(\.codes).map { KeyID(.index, $0.indexKeyVersion) } + [
         KeyID(.image(collectionName), imageKeyVersion)
@@ -29,8 +29,8 @@ extension ImageRecord {
 }
 
 /// The records of stored images, and the counts that follow from them.
-struct ImageTable: StateTable {
-  let database: Database
+package struct ImageTable: StateTable {
+  package let database: Database
 
   func imageCounts() throws(DatabaseError) -> [CollectionName: UInt64] {
     var counts: [CollectionName: UInt64] = [:]
@@ -43,7 +43,7 @@ struct ImageTable: StateTable {
 
   /// Returns the regions of the first images that fit a page, encoded as `ImageRegions`, and how
   /// many ids were looked up.
-  func regions(
+  package func regions(
     of ids: ArraySlice<[UInt8]>
   ) throws(DatabaseError) -> (found: [[UInt8]], lookedUp: Int) {
     var (found, bytes, lookedUp): ([[UInt8]], Int, Int) = ([], 0, 0)
@@ -76,13 +76,13 @@ struct ImageTable: StateTable {
     try database.query("DELETE FROM codings WHERE owner = ? AND coding = ? AND images = 0", key)
   }
 
-  func codings(of owner: String) throws(DatabaseError) -> [CodingCount] {
+  package func codings(of owner: String) throws(DatabaseError) -> [CodingCount] {
     try database.all(
       "SELECT coding, images FROM codings WHERE owner = ? LIMIT 1000", [.text(owner)]
     ) { CodingCount(coding: try? Coding(decoding: $0.blob(0)), images: UInt64($0.integer(1))) }
   }
 
-  func owner(of id: [UInt8]) throws(DatabaseError) -> String? {
+  package func owner(of id: [UInt8]) throws(DatabaseError) -> String? {
     try database.first("SELECT owner FROM images WHERE image_id = ?", [.blob(id)]) { $0.text(0) }
   }
 
@@ -92,12 +92,12 @@ struct ImageTable: StateTable {
     }
   }
 
-  func contains(_ id: [UInt8], owner: String) throws(DatabaseError) -> Bool {
+  package func contains(_ id: [UInt8], owner: String) throws(DatabaseError) -> Bool {
     guard try self.owner(of: id) == owner else { return false }
     return try !isRemoved(id)
   }
 
-  func image(_ id: [UInt8]) throws -> StoredImage? {
+  package func image(_ id: [UInt8]) throws -> StoredImage? {
     var found: (record: [UInt8], epoch: UInt32, threshold: [UInt8], scheme: String)?
     try database.query(
       """
@@ -191,21 +191,21 @@ struct ImageTable: StateTable {
   }
 
   /// Ids are keyed hashes, so honest owners never reach the limit.
-  func imageIDs(startingWith prefix: ImageID.Prefix) throws(DatabaseError) -> [[UInt8]] {
+  package func imageIDs(startingWith prefix: ImageID.Prefix) throws(DatabaseError) -> [[UInt8]] {
     try database.all(
       "SELECT image_id FROM images WHERE image_id BETWEEN ? AND ? LIMIT 100",
       [.blob(prefix.range.lowerBound.bytes), .blob(prefix.range.upperBound.bytes)]
     ) { $0.blob(0) }
   }
 
-  func imageIDs(after id: [UInt8], limit: Int) throws(DatabaseError) -> [[UInt8]] {
+  package func imageIDs(after id: [UInt8], limit: Int) throws(DatabaseError) -> [[UInt8]] {
     try database.all(
       "SELECT image_id FROM images WHERE image_id > ? ORDER BY image_id LIMIT ?",
       [.blob(id), .integer(Int64(limit))]
     ) { $0.blob(0) }
   }
 
-  func row(_ id: [UInt8]) throws(DatabaseError) -> ImageRow? {
+  package func row(_ id: [UInt8]) throws(DatabaseError) -> ImageRow? {
     var found: ImageRow?
     try database.query(
       """
@@ -283,11 +283,11 @@ struct ImageTable: StateTable {
       """, [.text(row.record.owner), .text(row.record.collection), .integer(step)])
   }
 
-  func isRemoved(_ id: [UInt8]) throws(DatabaseError) -> Bool {
+  package func isRemoved(_ id: [UInt8]) throws(DatabaseError) -> Bool {
     try database.hasRow("pictures WHERE image_id = ? AND removed_at > 0", [.blob(id)])
   }
 
-  func removedImages(until time: UInt64, limit: Int) throws(DatabaseError) -> [[UInt8]] {
+  package func removedImages(until time: UInt64, limit: Int) throws(DatabaseError) -> [[UInt8]] {
     try database.all(
       "SELECT image_id FROM pictures WHERE removed_at > 0 AND removed_at <= ? LIMIT ?",
       [.integer(Int64(clamping: time)), .integer(Int64(limit))]

@@ -5,15 +5,15 @@ import SQLite
 
 extension KeyID {
   /// Kind, scope and version, as in the tables.
-  var values: [DatabaseValue] {
+  package var values: [DatabaseValue] {
     [.integer(Int64(name.kind.rawValue)), .text(name.scope), .integer(Int64(version))]
   }
 }
 
 /// Which keys the records need. A version is closed before it is destroyed, and from then on the
 /// number of its records only falls.
-struct KeyTable: StateTable {
-  let database: Database
+package struct KeyTable: StateTable {
+  package let database: Database
 
   func apply(_ keep: KeepInventory) throws(DatabaseError) {
     guard let new = keep.inventory else { return }
@@ -25,12 +25,12 @@ struct KeyTable: StateTable {
     }
   }
 
-  func isClosed(_ key: KeyID) throws(DatabaseError) -> Bool {
+  package func isClosed(_ key: KeyID) throws(DatabaseError) -> Bool {
     try database.hasRow("closed_keys WHERE kind = ? AND scope = ? AND version = ?", key.values)
   }
 
   /// Counts the records under those of the keys that are closed here.
-  func usage(of keys: [KnownKey]) throws(DatabaseError) -> [KeyUsage] {
+  package func usage(of keys: [KnownKey]) throws(DatabaseError) -> [KeyUsage] {
     var usage: [KeyUsage] = []
     for key in keys where try isClosed(key.id) {
       try database.query(
@@ -46,7 +46,7 @@ struct KeyTable: StateTable {
   }
 
   /// The closed keys that records of this owner, or of any owner, still need.
-  func outdatedKeys(of owner: String?) throws(DatabaseError) -> Set<KeyID> {
+  package func outdatedKeys(of owner: String?) throws(DatabaseError) -> Set<KeyID> {
     var keys: Set<KeyID> = []
     try database.query(
       """
@@ -63,7 +63,7 @@ struct KeyTable: StateTable {
   }
 
   /// The cluster's keys as the key control entity signed them last; nil if they are unknown.
-  func inventory() throws(DatabaseError) -> SignedInventory? {
+  package func inventory() throws(DatabaseError) -> SignedInventory? {
     let bytes = try database.consensus("key_inventory")
     return bytes.isEmpty ? nil : try? SignedInventory(decoding: bytes)
   }

@@ -2,8 +2,8 @@ import Messages
 import SQLite
 
 /// Usage and quotas of image owners.
-struct OwnerTable: StateTable {
-  let database: Database
+package struct OwnerTable: StateTable {
+  package let database: Database
 
   func apply(_ quota: SetQuota) throws(DatabaseError) {
     try database.query(
@@ -37,7 +37,7 @@ struct OwnerTable: StateTable {
   }
 
   /// Adds to the owner's usage.
-  func count(images: Int64, bytes: Int64, of owner: String) throws(DatabaseError) {
+  package func count(images: Int64, bytes: Int64, of owner: String) throws(DatabaseError) {
     try database.query(
       """
       INSERT INTO owners VALUES (?, ?, ?, 0, 0) ON CONFLICT (owner)
@@ -46,7 +46,7 @@ struct OwnerTable: StateTable {
   }
 
   /// Returns all owners that have images or quotas, or only the named one.
-  func owners(named owner: String? = nil) throws(DatabaseError) -> [OwnerUsage] {
+  package func owners(named owner: String? = nil) throws(DatabaseError) -> [OwnerUsage] {
     var owners: [OwnerUsage] = []
     try database.query(
       """

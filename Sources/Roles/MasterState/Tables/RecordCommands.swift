@@ -6,13 +6,14 @@ import RPC
 import SQLite
 
 extension LogOutcome {
-  static let imageRemoved = LogOutcome(.imageRemoved, "the image is removed and can be restored")
+  package static let imageRemoved = LogOutcome(
+    .imageRemoved, "the image is removed and can be restored")
   static let notOwner = LogOutcome(.notOwner, "the image belongs to another owner")
 }
 
 /// The life of a record after its upload: removal, restoration, resealing, re-coding and erasure.
-struct RecordCommands: StateTable {
-  let database: Database
+package struct RecordCommands: StateTable {
+  package let database: Database
 
   func apply(_ set: SetCodes, at time: UInt64) throws(DatabaseError) -> Applied {
     for image in set.images {
@@ -136,7 +137,8 @@ struct RecordCommands: StateTable {
   }
 
   /// Why the owner must seal a new record differently; nil if it can be stored.
-  func refusal(of record: ImageRecord, under keys: Set<KeyID>) throws(DatabaseError) -> LogOutcome?
+  package func refusal(of record: ImageRecord, under keys: Set<KeyID>) throws(DatabaseError)
+    -> LogOutcome?
   {
     for key in keys where try keyTable.isClosed(key) {
       return LogOutcome(.keyClosed, "the record is sealed under a key that has a successor")
@@ -150,7 +152,7 @@ struct RecordCommands: StateTable {
   }
 
   /// What an order has erased, and which slaves still have shadows of its images.
-  func outcome(of order: ErasureOrder) throws(DatabaseError) -> ErasureOutcome {
+  package func outcome(of order: ErasureOrder) throws(DatabaseError) -> ErasureOutcome {
     let number = DatabaseValue.integer(Int64(bitPattern: order.number))
     var outcome = ErasureOutcome(number: order.number)
     var slaves: Set<String> = []
@@ -204,7 +206,7 @@ struct RecordCommands: StateTable {
     return applied
   }
 
-  func exclusions(among names: [[UInt8]], of owner: String) throws(DatabaseError)
+  package func exclusions(among names: [[UInt8]], of owner: String) throws(DatabaseError)
     -> CheckExcludedReply
   {
     let asked = Set(names)

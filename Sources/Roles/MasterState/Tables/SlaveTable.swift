@@ -3,8 +3,8 @@ import RPC
 import SQLite
 
 /// The slaves, and operators' decisions about them.
-struct SlaveTable: StateTable {
-  let database: Database
+package struct SlaveTable: StateTable {
+  package let database: Database
 
   func apply(_ set: SetSlaveCondition) throws(DatabaseError) -> LogOutcome {
     guard [.active, .draining, .lost].contains(set.condition) else {
@@ -45,7 +45,7 @@ struct SlaveTable: StateTable {
       [.text(node), .blob(slave?.entry.encoded() ?? []), .blob(configured?.entry.encoded() ?? [])])
   }
 
-  func roster() throws(DatabaseError) -> SlaveRoster {
+  package func roster() throws(DatabaseError) -> SlaveRoster {
     var roster = SlaveRoster(index: try appliedIndex(), decisions: try decisions())
     try database.query("SELECT slave, entry, configured FROM roster") {
       (row) throws(DatabaseError) in
@@ -80,12 +80,12 @@ struct SlaveTable: StateTable {
     return LogOutcome()
   }
 
-  func decision(on slave: String) throws(DatabaseError) -> SlaveDecision {
+  package func decision(on slave: String) throws(DatabaseError) -> SlaveDecision {
     try decisions()[slave] ?? SlaveDecision()
   }
 
   /// The decisions about slaves that are not active.
-  func decisions() throws(DatabaseError) -> [String: SlaveDecision] {
+  package func decisions() throws(DatabaseError) -> [String: SlaveDecision] {
     var decisions: [String: SlaveDecision] = [:]
     try database.query("SELECT slave, condition, replacement FROM slaves") {
       (row) throws(DatabaseError) in

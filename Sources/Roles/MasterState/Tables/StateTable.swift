@@ -3,23 +3,25 @@ import SQLite
 
 /// A part of the replicated state, with the rules for changing it. Each part reaches the others
 /// through these properties.
-protocol StateTable {
+package protocol StateTable {
   var database: Database { get }
 }
 
 extension StateTable {
-  var imageTable: ImageTable { ImageTable(database: database) }
-  var keyTable: KeyTable { KeyTable(database: database) }
+  package var imageTable: ImageTable { ImageTable(database: database) }
+  package var keyTable: KeyTable { KeyTable(database: database) }
   var moveTable: MoveTable { MoveTable(database: database) }
   var ownerTable: OwnerTable { OwnerTable(database: database) }
   var placementTable: PlacementTable { PlacementTable(database: database) }
-  var records: RecordCommands { RecordCommands(database: database) }
-  var slaveTable: SlaveTable { SlaveTable(database: database) }
-  var supersededTable: SupersededTable { SupersededTable(database: database) }
-  var tokenTable: TokenTable { TokenTable(database: database) }
+  package var records: RecordCommands { RecordCommands(database: database) }
+  package var slaveTable: SlaveTable { SlaveTable(database: database) }
+  package var supersededTable: SupersededTable { SupersededTable(database: database) }
+  package var tokenTable: TokenTable { TokenTable(database: database) }
   var uploadTable: UploadTable { UploadTable(database: database) }
 
-  func appliedIndex() throws(DatabaseError) -> UInt64 { UInt64(try database.meta("applied_index")) }
+  package func appliedIndex() throws(DatabaseError) -> UInt64 {
+    UInt64(try database.meta("applied_index"))
+  }
 }
 
 /// The result of an entry.

@@ -5,8 +5,8 @@ import SQLite
 
 /// Masters cannot tell a resealed record from garbage. So they keep the old one for as long as a
 /// removal can be undone, or a thief with an owner's key could destroy its archive at once.
-struct SupersededTable: StateTable {
-  let database: Database
+package struct SupersededTable: StateTable {
+  package let database: Database
 
   /// Further changes only extend the time. They must not displace the good record.
   func keepSuperseded(_ record: ImageRecord, at time: UInt64) throws(DatabaseError) {
@@ -24,18 +24,19 @@ struct SupersededTable: StateTable {
       ])
   }
 
-  func forgetSuperseded(_ ids: [[UInt8]]) throws(DatabaseError) {
+  package func forgetSuperseded(_ ids: [[UInt8]]) throws(DatabaseError) {
     for id in ids { try database.query("DELETE FROM superseded WHERE image_id = ?", [.blob(id)]) }
   }
 
-  func superseded(_ id: [UInt8]) throws(DatabaseError) -> ImageRecord? {
+  package func superseded(_ id: [UInt8]) throws(DatabaseError) -> ImageRecord? {
     try database.first("SELECT record FROM superseded WHERE image_id = ?", [.blob(id)]) {
       try? ImageRecord(decoding: $0.blob(0))
     } ?? nil
   }
 
   /// Some ids whose old records were last superseded before a time, or need one of the keys.
-  func supersededIDs(before time: UInt64, orUnder keys: [KeyID]) throws(DatabaseError) -> [[UInt8]]
+  package func supersededIDs(before time: UInt64, orUnder keys: [KeyID]) throws(DatabaseError)
+    -> [[UInt8]]
   {
     guard try database.hasRow("superseded", []) else { return [] }
     var conditions: [(String, [DatabaseValue])] = [

@@ -5,7 +5,7 @@ import RPC
 import SQLite
 
 /// Why a record has a token. Tokens of patients, studies and instances never collide.
-enum TokenPurpose: Int64 {
+package enum TokenPurpose: Int64 {
   case describes = 0
   case rejects = 1
   /// Officers have erased this instance. The row outlives the record.
@@ -15,8 +15,8 @@ enum TokenPurpose: Int64 {
 /// The index of tokens, and the rules for DICOM instances.
 ///
 /// Invariant: of an owner's images with one instance token, at most one is not removed.
-struct TokenTable: StateTable {
-  let database: Database
+package struct TokenTable: StateTable {
+  package let database: Database
 
   private func tokenRows(of record: ImageRecord) -> [[DatabaseValue]] {
     func rows(_ tokens: [[UInt8]], _ purpose: TokenPurpose) -> [[DatabaseValue]] {
@@ -52,7 +52,7 @@ struct TokenTable: StateTable {
   }
 
   /// The id of the owner's first image that has the token and is not removed.
-  func image(
+  package func image(
     that purpose: TokenPurpose, _ token: [UInt8], owner: String, inStudy study: [UInt8]? = nil
   ) throws(DatabaseError) -> [UInt8]? {
     try database.first(
@@ -74,7 +74,8 @@ struct TokenTable: StateTable {
   /// Why an upload of this instance must not take effect; nil if it may.
   ///
   /// Only the owner can compare two copies. It names the one that it has compared.
-  func instanceRefusal(of record: ImageRecord, replacing expected: [UInt8]) throws(DatabaseError)
+  package func instanceRefusal(of record: ImageRecord, replacing expected: [UInt8])
+    throws(DatabaseError)
     -> LogOutcome?
   {
     guard let token = record.tokens?.instance else { return nil }
@@ -98,7 +99,7 @@ struct TokenTable: StateTable {
 
 extension Coding {
   /// Lets an owner find its new images without a scan of all records. Empty without codes.
-  func token(of owner: String) -> [UInt8] {
+  package func token(of owner: String) -> [UInt8] {
     // One byte shorter than the tokens that owners choose, so that the two never collide.
     origins.isEmpty ? [] : Array(sha256(encoded() + [0] + owner.utf8).prefix(15))
   }

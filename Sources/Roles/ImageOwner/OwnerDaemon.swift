@@ -1,0 +1,115 @@
+import Base
+import DaemonSupport
+import ImagePipeline
+import Logging
+import ModelRollout
+import Monitoring
+import PictureReading
+import RPC
+
+extension NodeDaemon {
+  /// Reads the configuration file of an image owner.
+  package static func imageOwner(_ path: String) throws -> NodeDaemon {
+    let file = try ConfigurationFile(path: path)
+    let settings = try CommonConfiguration(file)
+    let masters = try file.masters(isRequired: true)
+    let modelPath = try file.absolutePath("model")
+    let encoderPath = try file.optionalAbsolutePath("encoder")
+    let limits = try ImageOwnerLimits(file)
+    let rules = try file.tables("rules").map { try CollectionRule($0) }
+    let pseudonymises = try file.boolean("pseudonymise", default: true)
+    let inputs = InputCache(
+      folder: settings.stateDirectory + "/inputs",
+      isOn: try file.boolean("keep_inputs", default: true))
+    let trainingSettings = try TrainingSettings(file, stateDirectory: settings.stateDirectory)
+    try file.finish()
+    return NodeDaemon(
+      .imageOwner, settings,
+      loading: {
+        let models = try ModelSource(modelPath: modelPath, encoderPath: encoderPath)
+        try ReaderPool.check()
+        return (models, models.summary)
+      }
+    ) { node, router, models in
+      let (leader, anyMaster) = node.clients(of: masters)
+      let follower = try await ModelFollower(node, models: models, configuredPath: modelPath)
+      let readers = ReaderPool(workers: limits.workers, logger: node.logger)
+      // The command line and the gateway send four files at a time.
+      await readers.prepare(4, with: models.set.stored)
+      let owner = ImageOwner(
+        identity: node.identity,
+        certificateExpiresAtMilliseconds: {
+          node.certificates.identity.expiresAtMilliseconds
+        }, models: models, readers: readers, keys: try await node.keys(), master: leader,
+        anyMaster: anyMaster, limits: limits, rules: rules, pseudonymises: pseudonymises,
+        inputs: inputs,
+        audit: node.audit, logger: node.logger)
+      owner.register(in: &router)
+      let training = try SiteTraining(
+        trainingSettings, owner: owner, identity: node.certificates.identity,
+        coordinator: node.keyControlChannel(), workers: node.workers)
+      training.register(in: &router)
+      follower.register(in: &router) { try await training.evaluate(modelPath: $0) }
+      return OwnerServices(
+        owner: owner, training: training, follower: follower, readers: readers,
+        workers: node.workers)
+    }
+  }
+}
+
+private struct OwnerServices: NodeService {
+  let owner: ImageOwner
+  let training: SiteTraining
+  let follower: ModelFollower
+  let readers: ReaderPool
+  let workers: Workers
+
+  var interceptors: [any ServerInterceptor] { owner.interceptors }
+  var facts: Logger.Metadata { owner.facts }
+
+  func start() async {
+    owner.start(on: workers)
+    follower.start(on: workers)
+    await training.start()
+  }
+
+  func stop() async { await training.stop() }
+
+  func collect(into page: inout MetricsPage) async {
+    readers.collect(into: &page)
+    await training.collect(into: &page)
+  }
+
+  func purge(through logIndex: UInt64) async throws -> [String] {
+    try await owner.purge(through: logIndex)
+  }
+}
+
+extension ImageOwnerLimits {
+  fileprivate init(_ file: ConfigurationFile) throws(ConfigurationError) {
+    self.init()
+    maximumImageBytes = try file.integer(
+      "maximum_image_bytes", default: maximumImageBytes, in: 1...(448 << 20))
+    workers = try file.integer("workers", default: workers, in: 1...1024)
+    recodePerSecond = try file.integer(
+      "recode_per_second", default: recodePerSecond, in: 1...10_000)
+    gatewayRemovalsPerDay = try file.integer(
+      "gateway_removals_per_day", default: gatewayRemovalsPerDay, in: 0...1_000_000)
+  }
+}
+
+extension CollectionRule {
+  fileprivate init(_ table: ConfigurationTable) throws(ConfigurationError) {
+    // A forgotten condition would share every image.
+    guard ["label", "modality", "body_part"].contains(where: table.has) else {
+      throw table.invalid("label", "a rule needs label, modality or body_part")
+    }
+    self.init(
+      label: try table.optionalString("label"),
+      value: table.has("label") ? try table.string("value") : "",
+      modality: try table.optionalString("modality"),
+      bodyPart: try table.optionalString("body_part"),
+      collection: try table.name("collection"),
+      allowsBurntInText: try table.boolean("allow_burnt_in_text", default: false))
+  }
+}
