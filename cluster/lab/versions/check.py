@@ -9,7 +9,6 @@ Exit status: 0 ok, 1 a step failed.
 """
 
 import contextlib
-import json
 import os
 import pathlib
 import re
@@ -20,7 +19,10 @@ import sys
 import tempfile
 import time
 
-ROOT = pathlib.Path(__file__).resolve().parents[3]
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+
+from devcluster import ROOT, DevCluster, Failure  # noqa: E402
+
 NEXT = ROOT / ".build-versions"
 OLD = pathlib.Path(os.environ.get("SFMEDIR_BIN") or ROOT / ".build/release").resolve()
 NEW = NEXT / "programs"
@@ -60,58 +62,41 @@ def build_next_version():
         shutil.copy2(program, NEW)
 
 
-class Cluster:
-    """A development cluster whose voters can run either version."""
+def install(cluster, programs, nodes, refusal=None):
+    for node in nodes:
+        DevCluster(programs, cluster.folder).dev("restart", node, refusal=refusal)
+        if not refusal:
+            cluster.command("status", "--wait", 60)
 
-    def __init__(self, folder):
-        self._folder = folder
-        self._files = {}
 
-    def run(self, command, programs=OLD, refusal=None):
-        """Returns the command's JSON lines. It must succeed, or fail with the text `refusal`."""
-        done = subprocess.run(
-            [programs / "sfmedir", *command.split(), "--json"],
-            cwd=self._folder,
-            env=os.environ | {"SFMEDIR_CONFIG": f"{self._folder}/sfmedir-dev/cli.toml"},
-            capture_output=True,
-            text=True,
-            check=False,
-            timeout=300,
-        )
-        if bool(done.returncode) != bool(refusal) or (refusal or "") not in done.stderr:
-            sys.exit(f"versions: 'sfmedir {command}' exited with {done.returncode}: {done.stderr}")
-        return [json.loads(line) for line in done.stdout.splitlines()]
+def verify(cluster, files, step):
+    """Stores pictures under each leader, then compares all pictures and both states."""
+    for leader in ("mcs-1", "mcs-2"):
+        cluster.command("node", "transfer", leader)
+        seed = len(files) + 1
+        folder = cluster.folder.with_name(f"pictures-{seed}")
+        cluster.sfmedir("dev", "phantom", "--out", folder, "--count", 2, "--seed", seed)
+        lines = cluster.command("upload", folder)
+        files |= {line["image_id"]: line["path"] for line in lines if "path" in line}
+    original = cluster.folder.with_name("original")
+    for image, path in files.items():
+        cluster.command("get", image, "-o", original, "--force")
+        if original.read_bytes() != pathlib.Path(path).read_bytes():
+            raise Failure(f"{step}: the original of {path} differs")
+    deadline = time.monotonic() + 30
+    while state(cluster, "mcs-1") != state(cluster, "mcs-2"):
+        if time.monotonic() > deadline:
+            raise Failure(f"{step}: the states of the masters differ")
+        time.sleep(0.1)
+    status = cluster.command("status", "--wait", 60)
+    versions = {line.get("node"): line.get("version") for line in status}
+    row(step, *map(versions.get, VOTERS), status[-1]["level"], len(files), "equal")
 
-    def install(self, programs, nodes):
-        for node in nodes:
-            self.run(f"dev restart {node}", programs)
-            self.run("status --wait 60")
 
-    def verify(self, step):
-        """Stores pictures under each leader, then compares all pictures and both states."""
-        for leader in ("mcs-1", "mcs-2"):
-            self.run(f"node transfer {leader}")
-            seed = len(self._files) + 1
-            self.run(f"dev phantom --out pictures-{seed} --count 2 --seed {seed}")
-            lines = self.run(f"upload pictures-{seed}")
-            self._files |= {line["image_id"]: line["path"] for line in lines if "path" in line}
-        for image, path in self._files.items():
-            self.run(f"get {image} -o original --force")
-            if (self._folder / "original").read_bytes() != (self._folder / path).read_bytes():
-                sys.exit(f"versions: {step}: the original of {path} differs")
-        deadline = time.monotonic() + 30
-        while self._rows("mcs-1") != self._rows("mcs-2"):
-            if time.monotonic() > deadline:
-                sys.exit(f"versions: {step}: the states of the masters differ")
-            time.sleep(0.1)
-        status = self.run("status --wait 60")
-        versions = {line.get("node"): line.get("version") for line in status}
-        row(step, *map(versions.get, VOTERS), status[-1]["level"], len(self._files), "equal")
-
-    def _rows(self, master):
-        path = self._folder / "sfmedir-dev/state" / master / "state.sqlite"
-        with contextlib.closing(sqlite3.connect(f"file:{path}?mode=ro", uri=True)) as database:
-            return sorted(database.iterdump())
+def state(cluster, master):
+    path = cluster.folder / "state" / master / "state.sqlite"
+    with contextlib.closing(sqlite3.connect(f"file:{path}?mode=ro", uri=True)) as database:
+        return sorted(database.iterdump())
 
 
 def row(step, *cells):
@@ -119,25 +104,25 @@ def row(step, *cells):
 
 
 def upgrade_and_downgrade(cluster):
-    new_command = "quota set mo-1 1GiB"
+    files, new_command = {}, ["quota", "set", "mo-1", "1GiB"]
     row("step", *VOTERS, "level", "pictures", "states")
-    cluster.verify("before")
-    cluster.install(NEW, ["witness-1", "mcs-2"])
-    cluster.run("node transfer mcs-2")
-    cluster.run(new_command, refusal=f"this needs level {LEVEL}")
-    cluster.run("admin upgrade", refusal="the version of mcs-1 does not support")
-    cluster.verify("mixed; new command refused")
-    cluster.install(NEW, ["mcs-1"])
-    cluster.verify("all voters upgraded")
-    cluster.install(OLD, VOTERS)
-    cluster.verify("downgraded")
-    cluster.install(NEW, VOTERS)
-    cluster.run("admin upgrade")
-    cluster.run(new_command)
-    cluster.verify("raised; new command used")
-    cluster.run("dev restart mcs-1", OLD, refusal=f"the cluster is at level {LEVEL}")
-    cluster.install(NEW, ["mcs-1"])
-    cluster.verify("late downgrade refused")
+    verify(cluster, files, "before")
+    install(cluster, NEW, ["witness-1", "mcs-2"])
+    cluster.command("node", "transfer", "mcs-2")
+    cluster.command(*new_command, refusal=f"this needs level {LEVEL}")
+    cluster.command("admin", "upgrade", refusal="the version of mcs-1 does not support")
+    verify(cluster, files, "mixed; new command refused")
+    install(cluster, NEW, ["mcs-1"])
+    verify(cluster, files, "all voters upgraded")
+    install(cluster, OLD, VOTERS)
+    verify(cluster, files, "downgraded")
+    install(cluster, NEW, VOTERS)
+    cluster.command("admin", "upgrade")
+    cluster.command(*new_command)
+    verify(cluster, files, "raised; new command used")
+    install(cluster, OLD, ["mcs-1"], refusal=f"the cluster is at level {LEVEL}")
+    install(cluster, NEW, ["mcs-1"])
+    verify(cluster, files, "late downgrade refused")
 
 
 def main():
@@ -145,14 +130,11 @@ def main():
         sys.exit(__doc__)
     build_next_version()
     with tempfile.TemporaryDirectory(prefix="sfmedir-versions-") as name:
-        folder = pathlib.Path(name)
-        shutil.copy(ROOT / "Models/default.safetensors", folder)
-        cluster = Cluster(folder)
-        cluster.run("dev up --model default.safetensors --encoder none")
         try:
-            upgrade_and_downgrade(cluster)
-        finally:
-            cluster.run("dev down")
+            with DevCluster(OLD, pathlib.Path(name, "cluster")) as cluster:
+                upgrade_and_downgrade(cluster)
+        except Failure as failure:
+            sys.exit(f"versions: {failure}")
 
 
 if __name__ == "__main__":

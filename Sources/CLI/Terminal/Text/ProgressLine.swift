@@ -1,7 +1,7 @@
 import Base
 
-/// The progress of a computation or a wait: on a terminal as an updating line, elsewhere as a message at an
-/// interval.
+/// The progress of a computation or a wait: on a terminal as an updating line, elsewhere as a
+/// message at an interval.
 package final class ProgressLine: Sendable {
   private struct State {
     var title = ""

@@ -12,11 +12,14 @@ import pathlib
 import random
 import re
 import sqlite3
-import subprocess
 import sys
 import time
 
 import measuring
+
+sys.path.insert(0, str(measuring.HERE.parents[1]))
+
+from devcluster import DevCluster, Failure  # noqa: E402
 
 GOAL_SECONDS = 1.0
 FIGURES = {
@@ -152,129 +155,65 @@ def fill(path, count, seed):
     return pathlib.Path(path).stat().st_size
 
 
+def seconds(line):
+    return datetime.datetime.fromisoformat(line.split(" ")[0].replace("Z", "+00:00")).timestamp()
+
+
 def moments(lines):
     """Returns the times of the relevant lines of a master's log, in seconds."""
     found = {}
     for line in lines:
-        stamp, _, rest = line.partition(" ")
         for what in ["log opened", "search index ready", "serving"]:
-            if re.match(rf"\w+ +{what}( |$)", rest):
-                found[what] = datetime.datetime.fromisoformat(
-                    stamp.replace("Z", "+00:00")
-                ).timestamp()
+            if re.match(rf"\S+ \w+ +{what}( |$)", line):
+                found[what] = seconds(line)
     return found
 
 
-class Cluster:
-    def __init__(self, program, folder):
-        self.program, self.folder = program, folder
-
-    def run(self, *arguments, codes=(0,)):
-        done = subprocess.run(
-            [self.program, *arguments], capture_output=True, text=True, timeout=600
-        )
-        if done.returncode not in codes:
-            raise measuring.ProgramFailed(
-                f"sfmedir {arguments[0]} ended with {done.returncode}: {done.stderr.strip()}"
-            )
-        return done.stdout
-
-    def up(self):
-        self.run(
-            "dev",
-            "up",
-            "--dir",
-            self.folder,
-            "--slaves",
-            "3",
-            "--masters",
-            "1",
-            "--no-repair",
-            "--encoder",
-            "none",
-            "--wait",
-            "300",
-        )
-
-    def down(self):
-        if pathlib.Path(self.folder, "cluster.json").exists():
-            self.run("dev", "down", "--dir", self.folder)
-
-    @property
-    def log(self):
-        return pathlib.Path(self.folder, "logs", "mcs-1.log")
-
-    def restart(self):
-        """Restarts the cluster. Returns the seconds until the log is open, calls are served and
-        images can be searched."""
-        before = len(self.log.read_text().splitlines())
-        began = time.time()
-        self.up()
-        deadline = time.monotonic() + 300
-        while True:
-            found = moments(self.log.read_text().splitlines()[before:])
-            if len(found) == 3:
-                break
-            if time.monotonic() > deadline:
-                raise measuring.ProgramFailed("the master does not serve calls")
-            time.sleep(0.05)
-        # The master starts after the key control entity, at the time of its first log line.
-        first = next(
-            datetime.datetime.fromisoformat(line.split(" ")[0].replace("Z", "+00:00")).timestamp()
-            for line in self.log.read_text().splitlines()[before:]
-            if line[:2] == "20"
-        )
-        opened = found["log opened"]
-        return {
-            "log_open_s": opened - max(first, began),
-            "serving_s": found["serving"] - max(first, began),
-            "serving_after_log_open_s": found["serving"] - opened,
-            "searching_after_log_open_s": found["search index ready"] - opened,
-        }
+def restart(cluster):
+    """Starts the stopped cluster. Returns the seconds until the log is open, calls are served and
+    images can be searched."""
+    log = cluster.folder / "logs/mcs-1.log"
+    before = len(log.read_text().splitlines())
+    cluster.up()
+    deadline = time.monotonic() + 300
+    while len(found := moments(lines := log.read_text().splitlines()[before:])) < 3:
+        if time.monotonic() > deadline:
+            raise Failure("the master does not serve calls")
+        time.sleep(0.05)
+    # The master starts after the key control entity, at the time of its first log line.
+    began = next(seconds(line) for line in lines if line[:2] == "20")
+    opened = found["log opened"]
+    return {
+        "log_open_s": opened - began,
+        "serving_s": found["serving"] - began,
+        "serving_after_log_open_s": found["serving"] - opened,
+        "searching_after_log_open_s": found["search index ready"] - opened,
+    }
 
 
 def restarts(options, folder):
-    """Returns the figures of each restart (see Cluster.restart) and the size of the state file."""
-    cluster = Cluster(options.program, f"{folder}/cluster")
-    try:
-        cluster.up()
-        cluster.run("dev", "phantom", "--out", f"{folder}/pictures", "--count", "1")
-        configuration = str(next(pathlib.Path(cluster.folder).rglob("cli.toml")))
-        picture = str(next((folder / "pictures").iterdir()))
-        cluster.run("upload", "--config", configuration, picture)
-        cluster.down()
+    """Returns the figures of each restart, and the size of the state file."""
+    settings = "--slaves 3 --masters 1 --no-repair --wait 300".split()
+    with DevCluster(pathlib.Path(options.program).parent, folder / "cluster", *settings) as cluster:
+        picture = cluster.sfmedir("dev", "phantom", "--out", folder, "--count", 1)[0]["path"]
+        cluster.command("upload", picture)
+        cluster.dev("down")
         say(f"making {options.records:,} images")
-        size = fill(
-            next(pathlib.Path(cluster.folder).rglob("state.sqlite")), options.records, options.seed
-        )
+        size = fill(cluster.folder / "state/mcs-1/state.sqlite", options.records, options.seed)
         runs = []
         for number in range(options.runs):
-            runs.append(cluster.restart())
+            runs.append(restart(cluster))
             say(
                 f"restart {number + 1} of {options.runs}: "
                 f"serving {runs[-1]['serving_after_log_open_s']:.2f} s, "
                 f"searching {runs[-1]['searching_after_log_open_s']:.2f} s after the log was open"
             )
-            # Exit status 1 is expected: the tags of copies cannot be opened, because they are
-            # sealed for the original.
-            found = cluster.run(
-                "query",
-                "--config",
-                configuration,
-                "-k",
-                "5",
-                "--by-code",
-                "--json",
-                picture,
-                codes=(0, 1),
-            ).splitlines()
-            if sum('"type":"result"' in line for line in found) != 5:
-                raise measuring.ProgramFailed("a query did not find 5 images")
-            cluster.down()
+            # It fails, because the tags of the copies are sealed for the original.
+            found = cluster.command("query", "-k", 5, "--by-code", picture, check=False)
+            if sum(line["type"] == "result" for line in found) != 5:
+                raise Failure("a query did not find 5 images")
+            cluster.dev("down")
         return runs, size
-    finally:
-        # Stop all daemons before their folder is removed.
-        cluster.down()
 
 
 def main():
@@ -293,7 +232,7 @@ def main():
         surroundings = measuring.Surroundings(folder)
         try:
             runs, size = restarts(options, folder)
-        except (measuring.ProgramFailed, OSError, subprocess.SubprocessError) as problem:
+        except (Failure, OSError) as problem:
             failures.append(str(problem))
         record = surroundings.record()
     line = {key: measuring.rounded(measuring.median([one[key] for one in runs])) for key in FIGURES}

@@ -9,7 +9,7 @@ import signal
 import threading
 import time
 
-from paper.cluster import CALL_ERRORS
+from paper.calls import CALL_ERRORS, connect, schemas
 from paper.running import Failure
 from paper.waiting import PAUSE_SECONDS, WAIT_SECONDS, wait_for
 
@@ -26,9 +26,9 @@ class Store:
         self.servers = [line["node"] for line in cluster.command("node", "list")]
         # The bytes of each stored picture, by the key that reads it.
         self.originals = {}
-        self.connect, self.pid = cluster.connect, cluster.pid
+        self.connect, self.pid = lambda: connect(cluster), cluster.pid
         self._cluster = cluster
-        self._request = cluster.schemas.message("GetImageRequest")
+        self._request = schemas().message("GetImageRequest")
 
     def upload(self, paths):
         for line in self._cluster.command("upload", *paths)[:-1]:

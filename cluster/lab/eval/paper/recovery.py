@@ -6,8 +6,8 @@ import statistics
 import time
 import typing
 
+from devcluster import DevCluster
 from paper import outages
-from paper.cluster import Cluster
 from paper.page import Row, Section, Table, grade
 from paper.running import Failure
 from peers import manifest, tahoe
@@ -57,7 +57,8 @@ def measure(run):
     paths = generator.sample(found, PICTURES)
     grid = tahoe.Grid(run.scratch / "tahoe", THRESHOLD, SHADOWS)
     options = ["--slaves", SHADOWS, "--threshold", THRESHOLD, "--shadows", SHADOWS]
-    with Cluster(run, *options, "--spare-slaves", 0) as cluster, contextlib.closing(grid):
+    cluster = DevCluster(run.bin, run.scratch / "cluster", *options, "--spare-slaves", 0)
+    with cluster, contextlib.closing(grid):
         ours = outages.Store(cluster)
         ours.upload(paths)
         return {

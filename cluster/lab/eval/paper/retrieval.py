@@ -4,7 +4,7 @@ import functools
 import random
 import time
 
-from paper.cluster import CALL_ERRORS, Cluster
+from paper.calls import CALL_ERRORS
 from paper.retrieval_costs import CostMeter
 from paper.retrieval_load import (
     OPEN_CALLS_AT_SATURATION,
@@ -41,7 +41,7 @@ def measure(run):
     queries = random.Random(1).sample(pictures.queries, max(SET_SIZES))
     run.say(f"indexing {len(pictures.stored)} pictures in each system")
     model = run.scratch / "model.safetensors"
-    cluster = Cluster(run, "--slaves", SLAVES, "--model", model)
+    cluster = DevCluster(run.bin, run.scratch / "cluster", "--slaves", SLAVES, "--model", model)
     options = ("--bits", BITS, "--single", "--data", run.data, "--out", model)
     cluster.sfmedir("model", "compact", ROOT / RELEASED_MODEL, *options)
     hashing = DeepHashing(pictures.stored, ROOT / RELEASED_MODEL)

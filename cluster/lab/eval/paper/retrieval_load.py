@@ -152,7 +152,7 @@ class ClusterClient:
 
     def _run(self, queries, most_calls, times=None, with_files=True):
         finished, calls, sent = [], {}, 0
-        with self._cluster.connect() as connection:
+        with connect(self._cluster) as connection:
             most_calls = min(most_calls, connection.session.peer.maximum_streams)
             while len(finished) < len(queries):
                 now = time.monotonic()

@@ -9,6 +9,7 @@ import sys
 import time
 
 from bench import machine
+from devcluster import Failure  # noqa: F401
 
 ROOT = pathlib.Path(__file__).resolve().parents[4]
 RELEASED_MODEL = "cluster/lab/models/tmri-group-adversarial.safetensors"
@@ -18,10 +19,6 @@ TRAININGS = [
     for backbone in ("vgg16", "densenet201", "densenet121", "convnext", "alexnet", "sfmedir")
     for split in ("random", "group")
 ] + ["alexnet-random-2", "alexnet-group-2"]
-
-
-class Failure(Exception):
-    """A measurement failed. The message says what happened and what to do."""
 
 
 @dataclasses.dataclass(frozen=True)
