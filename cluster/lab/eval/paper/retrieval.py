@@ -4,6 +4,7 @@ import functools
 import random
 import time
 
+from devcluster import DevCluster
 from paper.calls import CALL_ERRORS
 from paper.retrieval_costs import CostMeter
 from paper.retrieval_load import (

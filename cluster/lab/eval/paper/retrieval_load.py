@@ -14,6 +14,7 @@ import time
 
 import numpy
 
+from paper.calls import connect
 from paper.running import Failure
 from peers import manifest
 
