@@ -1,6 +1,6 @@
 /// Compares the methods of `Protos` with the table of permissions.
 enum PermissionRules {
-  static let table = "Sources/Cluster/Enrollment/ClusterRoles.swift"
+  static let table = "Sources/Cluster/Enrollment/ClusterPermissions.swift"
 
   /// No daemon serves this one: benchmarks and tests use it.
   private static let exemptServices: Set = ["Echo"]

@@ -79,7 +79,7 @@ monitoring: ## test the alerts, and compare them with the runbooks and the metri
 alerts: ## fire each alert by a real fault; needs root; SCENARIO=name
 	@cluster/install-dependencies.sh prometheus python3-yaml iproute2 nftables
 	@$(FAULTY_PROGRAMS)
-	@cluster/monitoring/alerts.py $(SCENARIO)
+	@cluster/monitoring/fire_alerts.py $(SCENARIO)
 
 ec2: ## check the templates for EC2 in a simulated account
 	@cluster/install-dependencies.sh python3-venv shellcheck

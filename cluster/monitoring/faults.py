@@ -192,7 +192,10 @@ def age_backup(cluster):
     shell("touch", "-c", "-d", "3 days ago", str(cluster.disks["kce-1"].folder / "last-backup"))
 
 
-@fault("kill the KCE and a user's daemon", "SfmedirDaemonDown kce-1", "SfmedirDaemonDown mu-1")
+@fault(
+    "kill the KCE and a user's daemon",
+    "SfmedirDaemonDown kce-1", "SfmedirDaemonDown mu-1", "SfmedirJobFails scs-1",
+)
 def kill_daemons(cluster):
     cluster.kill("kce-1", "mu-1")
 

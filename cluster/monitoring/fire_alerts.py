@@ -132,7 +132,7 @@ def check_all(names, programs, folder, rules):
                 passed.append(name)
                 shutil.rmtree(folder / name)
     except ClusterFailed as problem:
-        print(f"alerts.py: {problem}", file=sys.stderr, flush=True)
+        print(f"fire_alerts.py: {problem}", file=sys.stderr, flush=True)
     print(
         f"total: {len(alerts_of(passed))} of {len(rules)} alerts fired; {len(passed)} of "
         f"{len(names)} scenarios passed; {time.monotonic() - began:.0f} s",
@@ -142,7 +142,7 @@ def check_all(names, programs, folder, rules):
 
 
 def fail(status, message):
-    print(f"alerts.py: {message}", file=sys.stderr)
+    print(f"fire_alerts.py: {message}", file=sys.stderr)
     return status
 
 

@@ -283,3 +283,16 @@ tests:
             exp_annotations: { summary: "mo-1 cannot write or export its audit journal." }
           - exp_labels: { node: mu-1, severity: critical, runbook: audit-fails }
             exp_annotations: { summary: "mu-1 cannot write or export its audit journal." }
+
+  - name: a job keeps failing, and another one recovers
+    interval: 1m
+    input_series:
+      - { series: 'sfmedir_worker_failing_seconds{node="mo-1",worker="purge"}', values: "60+60x20" }
+      - { series: 'sfmedir_worker_failing_seconds{node="mu-1",worker="keys"}', values: "1 61 0x18" }
+    alert_rule_test:
+      - { eval_time: 14m, alertname: SfmedirJobFails }
+      - eval_time: 16m
+        alertname: SfmedirJobFails
+        exp_alerts:
+          - exp_labels: { node: mo-1, severity: warning, runbook: job-fails }
+            exp_annotations: { summary: "A background job of mo-1 keeps failing." }

@@ -158,6 +158,12 @@ groups:
         labels: { severity: critical, runbook: daemon-down }
         annotations:
           summary: "{{ $labels.node }} does not answer."
+      - alert: SfmedirJobFails
+        expr: max by (cluster, node) (sfmedir_worker_failing_seconds) > 0
+        for: 15m
+        labels: { severity: warning, runbook: job-fails }
+        annotations:
+          summary: "A background job of {{ $labels.node }} keeps failing."
       - alert: SfmedirCertificateExpires
         # Nodes renew a certificate of 7 days when 2.3 to 2.1 days are left.
         expr: sfmedir_certificate_expires_timestamp_seconds - time() < 2 * 86400

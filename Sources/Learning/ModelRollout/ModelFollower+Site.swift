@@ -10,7 +10,7 @@ extension ModelFollower {
   public typealias Measure = @Sendable (String) async throws -> SiteFigures?
 
   /// The server must have a `SiteGate`, so that no other site can accept for this one.
-  public func register(in router: inout Router, measure: @escaping Measure = { _ in nil }) {
+  public func register(on router: inout Router, measure: @escaping Measure = { _ in nil }) {
     let gate = AdmissionGate(name: "checks of models", places: 2, bytes: 1, queueLimit: 8)
     router.unary(SiteModelsMethods.offerModel) { [self] request, context in
       try await gate.run(for: context.caller) {

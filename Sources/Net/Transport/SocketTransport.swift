@@ -179,7 +179,7 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
       }
       // The first frames may have arrived with the end of the handshake, and no event would report
       // them.
-      if state != .closed { read() }
+      if state != .closed, tls != nil { read() }
     case .wantsRead: wantWritable(false)
     case .wantsWrite: wantWritable(true)
     case .closed:
@@ -210,6 +210,8 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
         loop.runReadyJobs()
         // The peer can work on the first answers while this side produces the next ones.
         if output.fillsRecord { flush() }
+        // Without TLS, epoll reports the rest. So an answer leaves before the peer's end is read.
+        if tls == nil { return }
       case .wantsRead:
         sendAnswersOfTLS()
         return

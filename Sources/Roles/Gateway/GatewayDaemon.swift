@@ -24,7 +24,7 @@ extension NodeDaemon {
       let gateway = try await offload {
         try GatewayService(settings, node: node, owner: channels[0], user: channels[1])
       }
-      gateway.register(in: &router)
+      gateway.register(on: &router)
       return gateway
     }
   }

@@ -115,7 +115,7 @@ package final class GatewayService: NodeService {
 
   // MARK: calls
 
-  package func register(in router: inout Router) {
+  package func register(on router: inout Router) {
     let forwarder = services.forwarder
     router.unary(PacsGatewayMethods.gatewayStatus) { _, _ in self.status }
     router.unary(PacsGatewayMethods.retryRefused) { request, _ in

@@ -87,7 +87,7 @@ public final class ImageOwner: Sendable {
     startRecoding(on: workers)
   }
 
-  public func register(in router: inout Router) {
+  public func register(on router: inout Router) {
     router.streaming(ImageOwnerMethods.storeImage) { [self] in try await storeImage($0) }
     router.unary(ImageOwnerMethods.checkImages) { [self] in try await checkImages($0, $1) }
     router.unary(ImageOwnerMethods.checkInstances) { [self] in try await checkInstances($0, $1) }

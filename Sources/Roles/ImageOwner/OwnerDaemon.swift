@@ -44,12 +44,12 @@ extension NodeDaemon {
         anyMaster: anyMaster, limits: limits, rules: rules, pseudonymises: pseudonymises,
         inputs: inputs,
         audit: node.audit, logger: node.logger)
-      owner.register(in: &router)
+      owner.register(on: &router)
       let training = try SiteTraining(
         trainingSettings, owner: owner, identity: node.certificates.identity,
         coordinator: node.keyControlChannel(), workers: node.workers)
-      training.register(in: &router)
-      follower.register(in: &router) { try await training.evaluate(modelPath: $0) }
+      training.register(on: &router)
+      follower.register(on: &router) { try await training.evaluate(modelPath: $0) }
       return OwnerServices(
         owner: owner, training: training, follower: follower, readers: readers,
         workers: node.workers)

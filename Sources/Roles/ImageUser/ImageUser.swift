@@ -129,7 +129,7 @@ public final class ImageUser: Sendable {
   public var facts: Logger.Metadata { status.facts }
 
   /// - Parameter page: nil if the daemon serves none.
-  public func register(in router: inout Router, page: WebPage? = nil) {
+  public func register(on router: inout Router, page: WebPage? = nil) {
     router.streaming(ImageUserMethods.similar) { [self] in try await similar($0, page: page) }
     router.streaming(ImageUserMethods.openPage) { [identity] call in
       guard let page else {

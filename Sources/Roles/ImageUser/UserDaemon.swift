@@ -49,8 +49,8 @@ extension NodeDaemon {
             auditor: node.auditor, group: node.group)
         }
       }
-      user.register(in: &router, page: page)
-      follower.register(in: &router)
+      user.register(on: &router, page: page)
+      follower.register(on: &router)
       return UserService(
         user: user, page: page, follower: follower, readers: readers, workers: node.workers)
     }

@@ -198,7 +198,7 @@ import Testing
   @Test func theSiteMeasuresOfferedFilesOnly() async throws {
     let (follower, second) = try await (start(), publish("second"))
     let (server, site) = try network.serve(.imageOwner, "mo-1") { router in
-      follower.register(in: &router) { path in
+      follower.register(on: &router) { path in
         var figures = SiteFigures()
         (figures.clean, figures.attacked) = (path.contains(second) ? 0.5 : 0.25, .nan)
         return figures

@@ -52,6 +52,17 @@ import Transport
     }
   }
 
+  @Test func aClientThatHasEndedItsSideGetsTheRefusal() async throws {
+    let address = Address(host: "127.0.0.1", port: 0)
+    let server = try MetricsServer(address: address, loop: group.nextLoop()) { Self.page() }
+    defer { server.close() }
+    let client = try PlainClient(port: server.port)
+    client.send("GET / HTTP/1.0\r\n\r\n")
+    client.endSending()
+    server.start()
+    #expect(await client.readToEnd().hasPrefix("HTTP/1.1 404"))
+  }
+
   /// The page is larger than the buffers of the sockets.
   @Test func aLargePageArrivesWhole() async throws {
     let server = try start {

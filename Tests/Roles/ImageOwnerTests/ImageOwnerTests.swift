@@ -43,7 +43,7 @@ final class OwnerFixture: Sendable {
     )
     self.owner = owner
     (server, client) = try network.serve(.imageOwner, "mo-1", interceptors: owner.interceptors) {
-      owner.register(in: &$0)
+      owner.register(on: &$0)
     }
   }
 

@@ -95,7 +95,7 @@ final class FakeCoordinator: Sendable {
     }
   }
 
-  func register(in router: inout Router) {
+  func register(on router: inout Router) {
     router.unary(FederationMethods.describeCampaign) { _, _ in self.seen.description }
     router.unary(FederationMethods.consent) { request, _ in
       self.change { $0.view.consentSignature = request.signature }
@@ -201,7 +201,7 @@ final class MemberFixture {
     training = SiteTraining(site)
     await training.start()
     let served = try owner.network.serve(.imageOwner, "start-\(servers.count)") {
-      training.register(in: &$0)
+      training.register(on: &$0)
     }
     servers.append(served.server)
     client = served.channel

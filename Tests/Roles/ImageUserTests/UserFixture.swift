@@ -46,7 +46,7 @@ final class UserFixture: Sendable {
       logger: self.network.log.logger)
     self.user = user
     (server, client) = try self.network.serve(.imageUser, node, interceptors: user.interceptors) {
-      user.register(in: &$0)
+      user.register(on: &$0)
     }
   }
 

@@ -81,7 +81,7 @@ public final class FakeMaster: Sendable {
 
   // MARK: - Service
 
-  public func register(in router: inout Router) {
+  public func register(on router: inout Router) {
     router.streaming(MasterCloudMethods.putImage) { [self] call in
       try await counted(MasterCloudMethods.putImage) { try await putImage(call) }
     }

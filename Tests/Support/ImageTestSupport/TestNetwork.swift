@@ -29,7 +29,7 @@ public final class TestNetwork: Sendable {
   public convenience init() throws {
     let master = FakeMaster()
     var router = Router()
-    master.register(in: &router)
+    master.register(on: &router)
     try self.init(
       EventLoopGroup(count: 2), InProcessNetwork(), router, master: master, realCluster: nil)
   }

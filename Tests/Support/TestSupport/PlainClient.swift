@@ -28,6 +28,8 @@ public final class PlainClient: Sendable {
     _ = Glibc.send(descriptor, bytes, bytes.count, Int32(MSG_NOSIGNAL))
   }
 
+  public func endSending() { shutdown(descriptor, Int32(SHUT_WR)) }
+
   /// Reads until the server closes the connection. It waits on a thread that may block.
   public func readToEnd() async -> String {
     await withCheckedContinuation { continuation in

@@ -86,7 +86,8 @@ package final class ClusterConnection: Sendable {
     case .imageOwner: remote(role, at: try imageOwner())
     case .imageUser: remote(role, at: try imageUser())
     case .gateway: remote(role, at: try gateway())
-    default: remote(.keyControl, at: keyControl())
+    case .keyControl: remote(role, at: keyControl())
+    default: preconditionFailure("the configuration names no \(role)")
     }
   }
 

@@ -12,11 +12,18 @@ package struct Leader: Sendable {
     // Only a leader answers this call. The client waits for an election if there is one.
     let listed = try await cluster.remote(.master).call(
       MasterCloudMethods.listMasters, Empty(), during: "finding the leader")
-    var masters = cluster.configuration.masters
-    for master in listed.masters.prefix(16) where Identity.isNodeName(master.node) {
-      let endpoint = Address(master.address).map { ServiceClient.Endpoint($0, node: master.node) }
-      if let endpoint, !masters.contains(endpoint) { masters.append(endpoint) }
+    let known = cluster.configuration.masters
+    if let found = try? await ask(known, cluster) { return found }
+    // The configuration has priority, because a client may be unable to reach these addresses.
+    let others = listed.masters.prefix(16).filter { Identity.isNodeName($0.node) }.compactMap {
+      master in Address(master.address).map { ServiceClient.Endpoint($0, node: master.node) }
     }
+    return try await ask(known + others.filter { !known.contains($0) }, cluster)
+  }
+
+  private static func ask(_ masters: [ServiceClient.Endpoint], _ cluster: ClusterConnection)
+    async throws -> Leader
+  {
     let options = CallOptions(timeout: min(cluster.timeouts.small, .seconds(3)))
     let answers = await masters.concurrentMap { master -> Result<Leader, RPCError> in
       let channel = cluster.channel(to: master.address, role: .master, node: master.node)

@@ -55,7 +55,7 @@ extension ClientCall {
   /// Receives the message that comes before raw bytes.
   package func receiveHeader() async throws -> Reply {
     guard let header = try await receiveMessage() else {
-      throw RPCError(.internalError, "the reply is empty")
+      throw RPCError(.dataLoss, "the reply is empty")
     }
     return header
   }
@@ -65,11 +65,11 @@ extension ClientCall {
     var received: UInt64 = 0
     while received < count {
       guard let part = try await receive(), case .bulk(let piece) = part else {
-        throw RPCError(.internalError, "got \(received) bytes instead of the announced \(count)")
+        throw RPCError(.dataLoss, "got \(received) bytes instead of the announced \(count)")
       }
       received += UInt64(piece.count)
       guard received <= count else {
-        throw RPCError(.internalError, "got more than the announced \(count) bytes")
+        throw RPCError(.dataLoss, "got more than the announced \(count) bytes")
       }
       try await take(piece)
     }

@@ -1,4 +1,5 @@
 import Messages
+import RPC
 import Terminal
 
 /// Waits until an owner's daemon has embedded all its images.
@@ -17,7 +18,8 @@ package struct EmbeddingWait {
     var (last, changedAt): (UInt64?, ContinuousClock.Instant) = (nil, .now)
     while .now < changedAt + Self.patience {
       // The daemon or its master may be restarting.
-      let status = try? await owner.call(ImageOwnerMethods.ownerStatus, Empty(), seconds: 10)
+      let status = try? await owner.cluster.imageOwner().unary(
+        ImageOwnerMethods.ownerStatus, Empty(), CallOptions(timeout: .seconds(10)))
       if let status, !status.master.isEmpty {
         guard !status.encoderName.isEmpty else {
           return output.remark(

@@ -12,7 +12,7 @@ package final class ProgressLine: Sendable {
   private let output: Output
   private let interval: UInt64
   private let clock = SystemClock()
-  private let state = Locked(State())
+  private let state = Locked(State(lastDraw: SystemClock().monotonicNanoseconds()))
 
   /// - Parameter messageSeconds: time between messages if there is no terminal. Nil for none.
   package init(_ output: Output, messageSeconds: UInt64? = 5) {

@@ -6,7 +6,7 @@ import RPC
 
 /// The service `Member`, which `sfmedir admin federation` calls.
 extension SiteTraining {
-  public nonisolated func register(in router: inout Router) {
+  public nonisolated func register(on router: inout Router) {
     router.unary(MemberMethods.showCampaigns) { request, _ in try await self.show(request.name) }
     router.unary(MemberMethods.acceptCampaign) { try await self.accept($0, $1) }
     router.unary(MemberMethods.leaveCampaign) { try await self.leave($0.name, $1) }

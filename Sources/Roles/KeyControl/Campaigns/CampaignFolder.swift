@@ -38,8 +38,9 @@ final class CampaignFolder {
     guard try disk.listDirectory(path).contains(Self.stateFile) else { return nil }
     // A killed process may have renamed the file only in the page cache.
     try disk.synchronizeDirectory(path)
-    let commit = try StoredCommit(
-      decoding: read(Self.stateFile), memoryLimitBytes: Self.maximumFileBytes)
+    let bytes = try read(Self.stateFile)
+    guard let commit = try? StoredCommit(decoding: bytes, memoryLimitBytes: Self.maximumFileBytes)
+    else { throw damage(Self.stateFile) }
     lastNumber = commit.number
     for part in commit.parts { parts[part.name] = part.commit }
     let terms = try Terms(parsing: read(part: "terms"))

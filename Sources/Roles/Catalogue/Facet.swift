@@ -1,0 +1,72 @@
+import Dicom
+import Enrollment
+import ImagePipeline
+import Messages
+import Similarity
+
+/// A property of a series that a filter can ask for. Values are compared exactly.
+struct Facet: Hashable, Sendable {
+  enum Kind: Sendable {
+    case everything, modality, plane, bodyPart, sex, age, ageDecade, site, owner, collection
+    case patient, name, labelKey, label
+  }
+
+  let kind: Kind
+  let value: String
+
+  init(_ kind: Kind, _ value: String = "") {
+    self.kind = kind
+    switch kind {
+    // Ids that differ in case belong to different patients.
+    case .patient, .name: self.value = value
+    default: self.value = value.lowercased()
+    }
+  }
+
+  init(_ label: Label) {
+    self =
+      label.value.isEmpty
+      ? Facet(.labelKey, label.key) : Facet(.label, "\(label.key)=\(label.value)")
+  }
+
+  /// The facets that a file gives its series.
+  static func all(of image: OwnImage) -> [Facet] {
+    let tags = image.tags ?? ImageTags()
+    let dicom = tags.dicom ?? DicomTags()
+    // A filter can ask for files that state no modality or no plane.
+    var facets = [
+      Facet(.everything), Facet(.modality, dicom.modality), Facet(.plane, dicom.plane),
+      Facet(.site, Identity.site(of: image.owner)), Facet(.owner, image.owner),
+      Facet(.collection, image.collection),
+    ]
+    let stated: [(Kind, String)] = [
+      (.bodyPart, dicom.bodyPart), (.sex, dicom.sex), (.patient, dicom.patientID),
+      (.patient, tags.labels[Label.patient] ?? ""), (.name, dicom.studyUid),
+      (.name, dicom.seriesUid), (.name, dicom.accession), (.name, tags.labels[Label.study] ?? ""),
+    ]
+    facets += stated.filter { !$1.isEmpty }.map { Facet($0, $1) }
+    if let years = dicom.ageYears {
+      facets += [Facet(.age, "\(years)"), Facet(.ageDecade, "\(years / 10)")]
+    }
+    for label in tags.labels { facets += [Facet(.labelKey, label.key), Facet(label)] }
+    return facets
+  }
+}
+
+/// Properties of a file that can speak against it as a result.
+struct Traits: OptionSet, Sendable {
+  let rawValue: UInt8
+
+  static let noModality = Traits(rawValue: 1)
+  static let head = Traits(rawValue: 2)
+  static let belowHead = Traits(rawValue: 4)
+}
+
+extension Traits {
+  init(_ dicom: DicomTags) {
+    self = dicom.modality.isEmpty ? .noModality : []
+    let region = BodyRegion(
+      describedBy: dicom.bodyPart, dicom.seriesDescription, dicom.studyDescription)
+    if let region { insert(region == .head ? .head : .belowHead) }
+  }
+}
