@@ -15,7 +15,7 @@ test: ## run all tests; FILTER=RaftTests runs some
 	swift build --build-tests $(BUILD_OPTIONS)
 	@[ -e "$${XDG_CACHE_HOME:-$$HOME/.cache}/sfmedir/encoder.safetensors" ] || \
 	  .build/debug/sfmedir admin model fetch || echo "WARNING: the test of the real encoder is skipped"
-	swift test --skip-build --disable-xctest $(if $(FILTER),--filter '$(FILTER)')
+	swift test --skip-build $(if $(FILTER),--filter '$(FILTER)')
 
 build: ## build all programs, optimised; FAULTS=1 lets them inject faults
 	@cluster/install-dependencies.sh

@@ -50,7 +50,7 @@ trust: ## attack real daemons, rewrap 1,000 images, and print the figures
 	@$(PROGRAMS)
 	swift build --build-tests $(BUILD_OPTIONS)
 	SFMEDIR_BIN=$${SFMEDIR_BIN:-$(CURDIR)/.build/release} SFMEDIR_REWRAPPED_IMAGES=1000 \
-	  swift test --skip-build --disable-xctest --no-parallel \
+	  swift test --skip-build --no-parallel \
 	  --filter 'ClusterTests.(Attack|Officer)|twentyFiveYears'
 
 soak: ## run random calls, cancellations and disconnects; ARGUMENTS='--seconds 60 --seed 7'

@@ -82,11 +82,3 @@ package struct Condition: Sendable {
     }
   }
 }
-
-extension DicomTags {
-  fileprivate var ageYears: UInt32? {
-    let units: [Character: UInt32] = ["Y": 1, "M": 12, "W": 52, "D": 365]
-    guard let unit = age.last.flatMap({ units[$0] }) else { return nil }
-    return UInt32(age.dropLast()).map { $0 / unit }
-  }
-}

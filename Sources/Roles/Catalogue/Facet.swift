@@ -2,6 +2,7 @@ import Dicom
 import Enrollment
 import ImagePipeline
 import Messages
+import RPC
 import Similarity
 
 /// A property of a series that a filter can ask for. Values are compared exactly.
@@ -68,5 +69,13 @@ extension Traits {
     let region = BodyRegion(
       describedBy: dicom.bodyPart, dicom.seriesDescription, dicom.studyDescription)
     if let region { insert(region == .head ? .head : .belowHead) }
+  }
+}
+
+extension DicomTags {
+  fileprivate var ageYears: UInt32? {
+    let units: [Character: UInt32] = ["Y": 1, "M": 12, "W": 52, "D": 365]
+    guard let unit = age.last.flatMap({ units[$0] }) else { return nil }
+    return UInt32(age.dropLast()).map { $0 / unit }
   }
 }
