@@ -8,6 +8,12 @@ list:
 deb:
 	@$(MAKE) deb
 
+# For .ci/run. It installs all packages first, because an installation restarts a running build.
+programs:
+	@cluster/install-dependencies.sh $(TEST_PACKAGES)
+	@cluster/install-dependencies.sh iproute2 nftables || true
+	swift build $(BUILD_OPTIONS)
+
 SIMULATE = $(or $(SFMEDIR_BIN),.build/release)/sfmedir-lab simulate
 sim: ## simulate faults of consensus and federation; SEEDS=2000 ARGUMENTS='--from 4711'
 	@cluster/install-dependencies.sh
@@ -50,8 +56,7 @@ trust: ## attack real daemons, rewrap 1,000 images, and print the figures
 	@$(PROGRAMS)
 	swift build --build-tests $(BUILD_OPTIONS)
 	SFMEDIR_BIN=$${SFMEDIR_BIN:-$(CURDIR)/.build/release} SFMEDIR_REWRAPPED_IMAGES=1000 \
-	  swift test --skip-build --no-parallel \
-	  --filter 'ClusterTests.(Attack|Officer)|twentyFiveYears'
+	  swift test --skip-build --no-parallel --filter 'ClusterTests.(Attack|Officer)|twentyFiveYears'
 
 soak: ## run random calls, cancellations and disconnects; ARGUMENTS='--seconds 60 --seed 7'
 	@cluster/install-dependencies.sh

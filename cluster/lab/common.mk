@@ -1,11 +1,10 @@
 # What the Makefile, bench.mk and check.mk share. All three run in the repository's root.
 MAKEFLAGS += --no-print-directory
 
-# Debug builds of 'make demo' and 'make test'. Without debug information and the editors' index,
-# and with one process for each module, they take half the time. BUILD_OPTIONS= gives the build of
-# plain 'swift build'.
-BUILD_OPTIONS ?= -debug-info-format none --disable-index-store \
-  $(addprefix -Xswiftc ,-wmo -num-threads 2 -disable-batch-mode -no-emit-module-separately-wmo)
+# Debug builds of 'make demo' and 'make test'. Without debug information, and with one process for
+# each module, they take half the time. BUILD_OPTIONS= gives the build of plain 'swift build'.
+BUILD_OPTIONS ?= -debug-info-format none $(addprefix -Xswiftc ,-wmo -num-threads 2 \
+  -disable-batch-mode -no-emit-module-separately-wmo)
 
 # Runs with real daemons use the programs of SFMEDIR_BIN, or build them.
 PROGRAMS = [ -n "$$SFMEDIR_BIN" ] || $(MAKE) build

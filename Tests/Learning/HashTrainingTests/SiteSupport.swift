@@ -67,7 +67,7 @@ final class TestSite {
     var settings = RecipeSettings()
     let values = ["batch": "4", "rate": "0.01", "attack_steps": "1", "attack_step_size": "1"]
     for setting in RecipeSettings.all { _ = setting.write(&settings, values[setting.key] ?? "") }
-    (settings.recipe.loss.chi, settings.recipe.proximity) = (chi, 0.01)
+    settings.recipe.loss.chi = chi
     return settings
   }
 

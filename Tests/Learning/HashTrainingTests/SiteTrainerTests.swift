@@ -9,7 +9,7 @@ import Testing
 @Suite(.computes) struct SiteTrainerTests {
   private static let twoStages = """
     "stages": [{"name": "clean", "rounds": 2, "local_epochs": 1},
-    {"name": "adversarial", "rounds": 2, "local_epochs": 1}]
+    {"name": "adversarial", "rounds": 2, "local_epochs": 1, "proximity": 0.01}]
     """
 
   private static func steps(_ count: Int, rounds: Int) -> String {

@@ -120,7 +120,7 @@ extension Safetensors {
       plain.add(tensor, named: "vit." + name.replacing("mlp.fc1", with: "intermediate.dense"))
     }
     let colours = Array(#"{"image_mean": [0.1, 0.2, 0.3], "image_std": [0.4, 0.5, 0.6]}"#.utf8)
-    let pixels = (0..<3 * 70 * 70).map { UInt8($0 * 7 % 251) }
+    let pixels = (0..<14_700).map { (i: Int) in UInt8(i * 7 % 251 as Int) }
     let tokens = try [("vit", plain), ("dinov2", scaled)].map { type, file in
       let settings = [Array(settings.replacing("dinov2", with: type).utf8), colours]
       let model = try EncoderModel(name: "tiny", settings: settings, weights: file.encoded())

@@ -79,7 +79,7 @@ import Testing
 
   /// The results of numpy for 30 x 20 bytes (i * i + 3 i) mod 251 and (5 i) mod 251.
   @Test func statisticsAsNumpy() {
-    let first = (0..<600).map { UInt8(($0 * $0 + 3 * $0) % 251) }
+    let first = (0..<600).map { (i: Int) in UInt8(i * (i + 3) % 251 as Int) }
     let second = (0..<600).map { UInt8($0 * 5 % 251) }
     let statistics = ByteStatistics(of: first, rowBytes: 30)
     #expect(abs(statistics.entropy - 6.969244079671201) < 1e-12)

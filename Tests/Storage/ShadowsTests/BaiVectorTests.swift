@@ -6,7 +6,7 @@ import Testing
 
 /// Compares whole shadows with those of the reference implementation, byte for byte.
 @Suite(.computes) struct BaiVectorTests {
-  static let secret = (0..<1500).map { UInt8((7 * $0 + 3) & 255) }
+  static let secret = (0..<1500).map { (i: Int) in UInt8(truncatingIfNeeded: 7 * i + 3) }
   static let digestsHex = [
     "cf010124ffffc13ebdb15c171753928e0c7a728335cb73f2f8d90ab83b369af5",
     "d2329e799a0e67599a73f2f662bd42da1c14918c1c744a6f7e3b694c54e1b68d",
@@ -149,8 +149,9 @@ import Testing
     #expect(FieldTests.projection(order: 16, rank: 3, matrix) != nil)
     let shadows = try Self.published(PrefixedSource(prefix: Self.encoded(matrix)))
     for shadow in shadows {
-      let words = (0..<16).map {
-        UInt32(shadow.body[2 * $0]) | UInt32(shadow.body[2 * $0 + 1]) << 8
+      let words = (0..<16).map { (i: Int) -> UInt32 in
+        let (low, high) = (UInt32(shadow.body[2 * i]), UInt32(shadow.body[2 * i + 1]))
+        return low | high << 8
       }
       #expect(words == FieldTests.share(order: 16, rank: 3, matrix, shadow.index))
     }

@@ -164,7 +164,7 @@ import Testing
       field65537_combine(8, coefficients, $0, 37, &output)
     }
     #expect((overflow != 0) == expected.contains(65536), "seed \(seed)")
-    #expect(output == expected.flatMap { [UInt8($0 & 255), UInt8($0 >> 8 & 255)] })
+    #expect(output == expected.flatMap { [$0, $0 >> 8].map { UInt8(truncatingIfNeeded: $0) } })
     let minusOne = withArrays([[UInt8](repeating: 1, count: 74)]) {
       field65537_combine(1, [65537 - field65537_invert(257)], $0, 37, &output)
     }

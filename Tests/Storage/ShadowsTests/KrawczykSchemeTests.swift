@@ -6,7 +6,7 @@ import Testing
 
 @Suite(.computes) struct KrawczykSchemeTests {
   let scheme = KrawczykScheme()
-  static let secret = (0..<1500).map { UInt8(($0 * $0 + 3 * $0) & 255) }
+  static let secret = (0..<1500).map { (i: Int) in UInt8(truncatingIfNeeded: i * (i + 3)) }
   /// Computed by a Python program that shares no code with this one: tables of logarithms, and AES
   /// from another library.
   static let digestsHex = [
