@@ -23,14 +23,12 @@ extension NodeDaemon {
       isOn: try file.boolean("keep_inputs", default: true))
     let trainingSettings = try TrainingSettings(file, stateDirectory: settings.stateDirectory)
     try file.finish()
-    return NodeDaemon(
-      .imageOwner, settings,
-      loading: {
-        let models = try ModelSource(modelPath: modelPath, encoderPath: encoderPath)
-        try ReaderPool.check()
-        return (models, models.summary)
-      }
-    ) { node, router, models in
+    @Sendable func load() throws -> (ModelSource, summary: String) {
+      let models = try ModelSource(modelPath: modelPath, encoderPath: encoderPath)
+      try ReaderPool.check()
+      return (models, models.summary)
+    }
+    return NodeDaemon(.imageOwner, settings, loading: load) { node, router, models in
       let (leader, anyMaster) = node.clients(of: masters)
       let follower = try await ModelFollower(node, models: models, configuredPath: modelPath)
       let readers = ReaderPool(workers: limits.workers, logger: node.logger)

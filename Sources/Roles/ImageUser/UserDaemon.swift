@@ -20,14 +20,12 @@ extension NodeDaemon {
     let summaryLabels = Set(try file.has("summary_labels") ? file.strings("summary_labels") : [])
     let web = try WebSettings.read(file)
     try file.finish()
-    return NodeDaemon(
-      .imageUser, settings,
-      loading: {
-        let models = try ModelSource(modelPath: modelPath, encoderPath: encoderPath)
-        try ReaderPool.check()
-        return (models, models.summary)
-      }
-    ) { node, router, models in
+    @Sendable func load() throws -> (ModelSource, summary: String) {
+      let models = try ModelSource(modelPath: modelPath, encoderPath: encoderPath)
+      try ReaderPool.check()
+      return (models, models.summary)
+    }
+    return NodeDaemon(.imageUser, settings, loading: load) { node, router, models in
       let (leader, anyMaster) = node.clients(of: masters)
       let follower = try await ModelFollower(node, models: models, configuredPath: modelPath)
       let readers = ReaderPool(workers: limits.workers, logger: node.logger)

@@ -12,8 +12,9 @@ import TestSupport
 /// A real master with slaves in this process.
 final class InProcessCluster: Sendable {
   let master: MasterService
-  /// That of the master and the slaves. Their background jobs run once, unless a test advances it.
-  let clock = ManualClock()
+  /// That of the master and the slaves.
+  private let clock = ManualClock()
+  private let workers: Workers
   /// The master's keys.
   let keys: KeySource
   /// The keys that a refresh delivers.
@@ -46,6 +47,7 @@ final class InProcessCluster: Sendable {
     }
     var configuration = MasterConfiguration(slaves: addresses)
     configuration.placement.spareSlaves = 0
+    workers = Workers(clock: clock, logger: logger)
     keys = KeySource(TestImages.keys()) { [delivered] _ in delivered.withLock { $0 } }
     master = try await MasterService(
       node: "mcs-1", cluster: TestNetwork.cluster, directory: directories[0].path,
@@ -53,10 +55,15 @@ final class InProcessCluster: Sendable {
       keys: keys,
       dialer: network.dialer(
         as: TestNetwork.identity(.master, "mcs-1"), group: group, logger: logger),
-      workers: Workers(clock: clock, logger: logger))
+      workers: workers)
     self.slaves = slaves
     self.directories = directories
     await master.start()
+  }
+
+  /// Lets the background jobs run until the condition is true.
+  func advance(until condition: () async -> Bool) async {
+    await clock.advance(workers, until: condition)
   }
 
   /// Call it after the master's server has stopped.

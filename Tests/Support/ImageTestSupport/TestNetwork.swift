@@ -92,7 +92,7 @@ public final class TestNetwork: Sendable {
     guard let realCluster else { preconditionFailure("a fake master has no keys") }
     realCluster.delivered.withLock { $0 = ring }
     try await realCluster.keys.refresh()
-    await TestSupport.eventually { await self.keyUsage()?.count == ring.closed.count }
+    await realCluster.advance { await self.keyUsage()?.count == ring.closed.count }
   }
 
   /// The records under each closed key, according to the real master.
