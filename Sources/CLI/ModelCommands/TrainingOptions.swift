@@ -29,8 +29,8 @@ extension RecipeSettings {
   static var help: String {
     all.map {
       let start = "  \($0.option) \($0.isFlag ? "" : $0.read(Self()))"
-      let words = $0.isFlag || !$0.allowed.contains(" or ") ? "" : ": \($0.allowed)"
-      return start + String(repeating: " ", count: max(2, 30 - start.count)) + $0.help + words
+      let words = $0.isFlag || !$0.allowed.contains(" or ") ? "" : "\n      \($0.allowed)"
+      return start + String(repeating: " ", count: max(2, 32 - start.count)) + $0.help + words
     }.joined(separator: "\n")
   }
 }
