@@ -151,6 +151,14 @@ import Testing
     }
   }
 
+  @Test func anAttackIsGivenIn255ths() throws {
+    let line = "model train --data d --out o --attack-steps 7 --attack-step-size 51"
+    let chosen = try parse(line + " --attack-radius 102", ModelTrainCommand.self).settings()
+    let attack = try #require(chosen.adversarialRecipe.attack)
+    #expect(attack.steps == 7 && attack.stepSize == 0.2 && attack.radius == 0.4)
+    #expect(chosen.recipe.attack == nil)
+  }
+
   @Test func otherCommands() throws {
     let id = "00112233445566778899aabbccddeeff"
     #expect(try parse("get \(id) -o f", GetCommand.self).id.whole != nil)
