@@ -78,7 +78,7 @@ extension InspectionTests {
       async let listed = cluster.run(["ls", "--all"])
       let user = try cluster.start(
         program: "sfmedir-mu", ["--config", cluster.directory.path("dev/config/mu-1.toml")])
-      defer { kill(user.processIdentifier, SIGKILL) }
+      defer { user.killIfRunning() }
       for (path, id) in ids { #expect(try await cluster.get(id, like: path).isIdentical) }
       #expect(try await listed.lines.count { $0["image_id"] != nil } == 4)
     }

@@ -47,7 +47,7 @@ final class NewNode {
   }
 
   func kill() {
-    if let daemon, daemon.isRunning { Foundation.kill(daemon.processIdentifier, SIGKILL) }
+    daemon?.killIfRunning()
   }
 
   /// A port that is currently free.

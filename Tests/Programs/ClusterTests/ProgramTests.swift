@@ -108,17 +108,15 @@ import Testing
     #expect(fcntl(end, F_SETFL, 0) == 0)
     let process = Process()
     process.executableURL = URL(filePath: products + "/sfmedir")
-    process.arguments = ["version"]
+    process.arguments = ["--version"]
     process.standardOutput = output
     try process.run()
-    defer {
-      kill(process.processIdentifier, SIGKILL)
-      process.waitUntilExit()
-    }
+    defer { process.killIfRunning() }
     // Poll, because the process sends no notification.
     while processFacts("Max core file size", in: "limits", of: process.processIdentifier)
       .prefix(2) != ["0", "0"]
     {
+      try #require(process.isRunning, "the command has ended without printing")
       try await Task.sleep(for: .milliseconds(5))
     }
   }

@@ -50,6 +50,8 @@ final class TestCluster: Sendable {
   ) async throws {
     let cluster = try TestCluster(
       slaves: slaves, threshold: threshold, shadows: shadows, options: options)
+    let watchdog = try cluster.startWatchdog()
+    defer { try? watchdog.write(contentsOf: Data("stopped\n".utf8)) }
     do {
       try await cluster.up()
       try await body(cluster)
@@ -58,6 +60,25 @@ final class TestCluster: Sendable {
       throw error
     }
     try await cluster.down()
+  }
+
+  /// Daemons have sessions of their own, so they would outlive tests that are interrupted or crash.
+  /// A shell stops them if the returned socket is closed without a line.
+  private func startWatchdog() throws -> FileHandle {
+    var ends: [Int32] = [0, 0]
+    let type = Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue)
+    try #require(socketpair(AF_UNIX, type, 0, &ends) == 0)
+    defer { close(ends[1]) }
+    let shell = Process()
+    shell.executableURL = URL(filePath: "/bin/sh")
+    shell.arguments = [
+      "-c", #"trap '' INT HUP TERM; read -r line || "$0" dev down --dir "$1""#, sfmedir,
+      directory.path("dev"),
+    ]
+    shell.standardInput = FileHandle(fileDescriptor: ends[1])
+    (shell.standardOutput, shell.standardError) = (FileHandle.nullDevice, FileHandle.nullDevice)
+    try shell.run()
+    return FileHandle(fileDescriptor: ends[0], closeOnDealloc: true)
   }
 
   static var modelPath: String {
@@ -210,6 +231,13 @@ final class TestCluster: Sendable {
       try Data(contentsOf: URL(fileURLWithPath: target))
       == Data(contentsOf: URL(fileURLWithPath: path))
     return (0, same)
+  }
+}
+
+extension Process {
+  /// The number of an ended process may already belong to a process of another test.
+  func killIfRunning() {
+    if isRunning { kill(processIdentifier, SIGKILL) }
   }
 }
 
