@@ -4,7 +4,7 @@ MAKEFLAGS += --no-print-directory
 # Debug builds of 'make demo' and 'make test'. Without debug information, and with one process for
 # each module, they take half the time. BUILD_OPTIONS= gives the build of plain 'swift build'.
 BUILD_OPTIONS ?= -debug-info-format none $(addprefix -Xswiftc ,-wmo -num-threads 2 \
-  -disable-batch-mode -no-emit-module-separately-wmo)
+  -disable-batch-mode -no-emit-module-separately-wmo -index-ignore-system-modules)
 
 # Runs with real daemons use the programs of SFMEDIR_BIN, or build them.
 PROGRAMS = [ -n "$$SFMEDIR_BIN" ] || $(MAKE) build
