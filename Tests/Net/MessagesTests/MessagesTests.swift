@@ -81,9 +81,7 @@ import Testing
 
   /// Two bytes of the message take much memory. The decoder limits its memory.
   @Test func amplificationIsBounded() {
-    let bytes = [UInt8](repeating: 0, count: 4_000_000).enumerated().map { index, _ in
-      UInt8(index.isMultiple(of: 2) ? 0x0a : 0x00)
-    }
+    let bytes = bomb(2_000_000)
     #expect(throws: WireError.tooLarge(limitBytes: 1 << 20)) {
       try ListImagesReply(decoding: bytes, memoryLimitBytes: 1 << 20)
     }
@@ -91,9 +89,6 @@ import Testing
 
   /// A node that forwards a message must not need more memory than its sender.
   @Test func everyDecodedMessageCanBeEncoded() throws {
-    func bomb(_ count: Int) -> [UInt8] {
-      Array(repeatElement([0x0a, 0x00] as [UInt8], count: count).joined())
-    }
     // As many empty records as the decoder has memory for.
     var (fits, tooMany) = (0, 1 << 20)
     while tooMany - fits > 100 {
@@ -106,6 +101,11 @@ import Testing
     }
     let reply = try ListImagesReply(decoding: bomb(fits))
     #expect(reply.encoded() == bomb(fits))
+  }
+
+  /// A `ListImagesReply` with so many empty records.
+  private func bomb(_ count: Int) -> [UInt8] {
+    [UInt16](repeating: UInt16(0x0a).littleEndian, count: count).withUnsafeBytes { [UInt8]($0) }
   }
 
   @Test func everyMethodIsRegisteredOnce() {

@@ -39,8 +39,13 @@ import Testing
     let peer = try await NonReadingPeer(target, tls: target.attacker())
     var isOpen = await peer.send(helloFrame())
     var stream: UInt32 = 1
+    let header = RequestHeader(method: method, timeoutMicroseconds: 60_000_000).encoded()
     while isOpen, stream < limit {
-      isOpen = await peer.send((0..<200).flatMap { headerFrame(method, stream: stream + $0) })
+      var frames: [UInt8] = []
+      for number in stream..<stream + 200 {
+        frames += frame(FrameType.header.rawValue, stream: number, header)
+      }
+      isOpen = await peer.send(frames)
       stream += 200
     }
     #expect(!isOpen, "connected after \(stream) calls")

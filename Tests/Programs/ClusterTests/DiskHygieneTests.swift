@@ -190,7 +190,17 @@ struct Haystack {
 
   func contains(_ needle: [UInt8]) -> Bool {
     precondition(!needle.isEmpty, "an empty needle matches everything")
-    let needle = Data(needle)
-    return contents.contains { $0.range(of: needle) != nil }
+    // `Data.range(of:)` takes many times as long.
+    return contents.contains { data in
+      data.withUnsafeBytes { bytes in
+        guard var next = bytes.baseAddress, bytes.count >= needle.count else { return false }
+        let end = next + bytes.count - needle.count + 1
+        while let found = memchr(next, Int32(needle[0]), end - next) {
+          if memcmp(found, needle, needle.count) == 0 { return true }
+          next = UnsafeRawPointer(found) + 1
+        }
+        return false
+      }
+    }
   }
 }
