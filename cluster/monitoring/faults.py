@@ -205,9 +205,9 @@ def fill_audit_disk(cluster):
     disk = cluster.disks["mo-1"]
     shell("mount", "-o", "remount,size=16m", str(disk.folder))
     disk.fill()
-    # The entries must exceed the last page of the journal's file.
+    # The entries must exceed the last page of the journal's file. Only --removed asks the owner.
     for _ in range(16):
-        cluster.call("ls", "--purpose", "x" * 200)
+        cluster.call("ls", "--removed", "--purpose", "x" * 200)
 
 
 @fault("export the audit to a closed port", "SfmedirAuditFails mu-1")

@@ -44,10 +44,17 @@ def own_seconds():
 
 
 def process_seconds(pid):
-    """Returns the CPU time of a running process."""
-    # The name in parentheses may have spaces.
-    fields = pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / _TICKS_PER_SECOND
+    """Returns the CPU time of a running process and of its children, also of those that ended."""
+    ticks = 0
+    for path in pathlib.Path("/proc").glob("[0-9]*/stat"):
+        try:
+            # The name in parentheses may have spaces.
+            fields = path.read_text().rpartition(")")[2].split()
+        except OSError:
+            continue
+        if str(pid) in (path.parent.name, fields[1]):
+            ticks += sum(map(int, fields[11:15]))
+    return ticks / _TICKS_PER_SECOND
 
 
 def resident_kib(pid):

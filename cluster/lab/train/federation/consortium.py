@@ -112,10 +112,11 @@ class Site(Node):
         script.chmod(0o700)
 
     def trainer(self):
-        """The process id of the trainer."""
+        """The process id of the trainer. The other children of the daemon are readers."""
         for entry in filter(str.isdigit, os.listdir("/proc")):
             try:
-                if int(process_status(entry)[1]) == self.pid:
+                name = pathlib.Path(f"/proc/{entry}/comm").read_text().strip()
+                if int(process_status(entry)[1]) == self.pid and name != "sfmedir-reader":
                     return int(entry)
             except OSError:
                 continue
