@@ -6,7 +6,7 @@ import Messages
 ///
 /// While the disk is fast, the caller's thread writes a small entry into the page cache, which
 /// saves two thread switches. All other work runs on two queues. No thread waits for another's I/O.
-final class Journal: Sendable {
+final class AuditJournal: Sendable {
   enum Durability { case written, flushed }
 
   struct Status {
@@ -32,7 +32,7 @@ final class Journal: Sendable {
   private struct State {
     var status = Status()
     /// Nil while a thread uses it, and after ``close()``.
-    var writer: SegmentWriter?
+    var writer: AuditWriter?
     var isClosed = false
     var pending: ArraySlice<Pending> = []
     var pendingBytes = 0
@@ -72,7 +72,7 @@ final class Journal: Sendable {
     self.folder = folder
     self.node = node
     self.clock = clock
-    state = Locked(State(writer: SegmentWriter(folder, segmentBytes: segmentBytes)))
+    state = Locked(State(writer: AuditWriter(folder, segmentBytes: segmentBytes)))
   }
 
   var status: Status { state.withLock { $0.status } }
@@ -121,7 +121,7 @@ final class Journal: Sendable {
   private func writeDirectly(_ item: Pending) -> Bool? {
     guard item.entry.maximumBytes <= Self.maximumDirectBytes else { return nil }
     let now = clock.monotonicNanoseconds()
-    let writer = state.withLock { state -> SegmentWriter? in
+    let writer = state.withLock { state -> AuditWriter? in
       guard state.pending.isEmpty, state.status.problem == nil, state.writer?.hasRoom == true,
         now >= state.slowUntilNanoseconds,
         now < (state.flushBeganNanoseconds ?? now) + Self.slowNanoseconds
@@ -156,7 +156,7 @@ final class Journal: Sendable {
     }
   }
 
-  private func giveBack(_ writer: SegmentWriter) {
+  private func giveBack(_ writer: AuditWriter) {
     state.withLock { if $0.isClosed { writer.close() } else { $0.writer = writer } }
     startWriting()
   }
@@ -191,7 +191,7 @@ final class Journal: Sendable {
     }
   }
 
-  private func write(_ item: Pending, _ writer: SegmentWriter) -> Bool {
+  private func write(_ item: Pending, _ writer: AuditWriter) -> Bool {
     let began = clock.monotonicNanoseconds()
     do { try writer.append(item.entry) } catch {
       fail(error, retrying: item)

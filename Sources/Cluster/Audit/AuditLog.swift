@@ -7,7 +7,7 @@ import RPC
 /// The audit of a daemon: records calls and events, serves auditors, and exports the entries.
 public final class AuditLog: AuditTrail {
   let settings: AuditSettings
-  let journal: Journal
+  let journal: AuditJournal
   let clock: any Clock
   let budgets: Locked<CallerBudgets>
   let callers = CallerNames()
@@ -23,7 +23,7 @@ public final class AuditLog: AuditTrail {
     let (clock, logger) = (workers.clock, workers.logger)
     (self.settings, self.workers, self.clock) = (settings, workers, clock)
     exporting = workers.group()
-    let journal = Journal(folder, node: node.uri, clock: clock)
+    let journal = AuditJournal(folder, node: node.uri, clock: clock)
     self.journal = journal
     budgets = Locked(CallerBudgets(callsPerSecond: settings.callsPerSecond))
     export = settings.syslog.map { SyslogExport(journal, to: $0, logger: logger) }
@@ -92,7 +92,7 @@ public final class AuditLog: AuditTrail {
 
   /// Writes several entries if the ids do not fit into one.
   func append(
-    _ entry: AuditEntry, images: [[UInt8]], _ durability: Journal.Durability
+    _ entry: AuditEntry, images: [[UInt8]], _ durability: AuditJournal.Durability
   ) async -> Bool {
     var rest = images.filter { $0.count == ImageID.byteCount }[...]
     var (entry, isRecorded) = (entry, true)

@@ -18,7 +18,7 @@ private struct AuditService: Sendable {
   private static let maximumCallsOfCaller = 2
   private static let replyBytes = 512 << 10
 
-  let journal: Journal
+  let journal: AuditJournal
   let reading = DispatchQueue(label: "audit-read")
   let running = Locked<[Identity: Int]>([:])
 

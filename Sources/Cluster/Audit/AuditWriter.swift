@@ -3,7 +3,7 @@ import Glibc
 import Messages
 
 /// Appends entries to the newest segment. One thread at a time may use it.
-final class SegmentWriter: @unchecked Sendable {
+final class AuditWriter: @unchecked Sendable {
   private let folder: AuditFolder
   private let segmentBytes: Int
   private var lock: (any DiskLock)?

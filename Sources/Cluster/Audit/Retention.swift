@@ -1,7 +1,7 @@
 import Dispatch
 import Messages
 
-extension Journal {
+extension AuditJournal {
   /// Deletes the oldest segments if all their entries are older than a time, and records that.
   ///
   /// - Parameter kept: the first segment that must stay.

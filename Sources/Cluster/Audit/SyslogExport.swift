@@ -7,7 +7,7 @@ final class SyslogExport: Sendable {
   private static let windowBytes = 2 << 20
   private static let batchBytes = 4 << 20
 
-  private let journal: Journal
+  private let journal: AuditJournal
   private let receiver: SyslogReceiver
   private let logger: Logger
   private let queue = DispatchQueue(label: "audit-export")
@@ -15,7 +15,7 @@ final class SyslogExport: Sendable {
   /// Nil until the file of the cursor has been read.
   private let position = Locked<JournalPosition?>(nil)
 
-  init(_ journal: Journal, to receiver: SyslogReceiver, logger: Logger) {
+  init(_ journal: AuditJournal, to receiver: SyslogReceiver, logger: Logger) {
     self.journal = journal
     self.receiver = receiver
     self.logger = logger

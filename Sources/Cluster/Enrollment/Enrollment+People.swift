@@ -52,7 +52,7 @@ extension Enrollment {
       isUrgent || !store.isRecent("reported", milliseconds: Self.bulletinAgeMilliseconds, at: now),
       let stored = try? stored()
     else { return }
-    store.note("reported", at: now)
+    store.record("reported", at: now)
     let known = store.bulletins.load()
     let reply = try? await keyControl.call(
       TrustMethods.report,

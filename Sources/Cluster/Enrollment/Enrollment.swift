@@ -69,7 +69,7 @@ public struct Enrollment: CertificateSource {
     do {
       return try await renew(stored, timeout: renewalTimeout)
     } catch {
-      store.note("renewal-failed", at: now)
+      store.record("renewal-failed", at: now)
       logger.warning(
         "certificate renewal failed; it will be retried",
         metadata: ["identity": "\(stored.nodeIdentity.identity)", "reason": "\(error)"])

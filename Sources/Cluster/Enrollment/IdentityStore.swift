@@ -87,7 +87,7 @@ struct IdentityStore: Sendable {
     return try checked(own, key, issuer)
   }
 
-  /// Whether ``note(_:at:)`` was called for this event less than `milliseconds` ago.
+  /// Whether ``record(_:at:)`` was called for this event less than `milliseconds` ago.
   func isRecent(_ event: String, milliseconds: UInt64, at now: UInt64) -> Bool {
     guard let time = (try? read("\(directory)/\(event)")).flatMap({ UInt64($0) }), time <= now
     else { return false }
@@ -95,7 +95,7 @@ struct IdentityStore: Sendable {
   }
 
   /// Ignores errors: without the file, the next start just calls the KCE again.
-  func note(_ event: String, at now: UInt64) {
+  func record(_ event: String, at now: UInt64) {
     try? PrivateFile.write(Array("\(now)".utf8), to: "\(directory)/\(event)")
   }
 

@@ -99,7 +99,7 @@ public final class ModelSource: Sendable {
     }
   }
 
-  public func note(_ counted: [CodingCount]) { counts.withLock { $0 = counted } }
+  public func update(counts counted: [CodingCount]) { counts.withLock { $0 = counted } }
 }
 
 extension ModelSet {

@@ -21,7 +21,7 @@ struct TimedQuery {
       }
       let sink = try OriginalSink(
         .nowhere, tags: result.tags ?? ImageTags(), imageID: result.imageID)
-      try await call.receiveFile(count: result.fileBytes) { try sink.take($0) }
+      try await call.receiveFile(count: result.fileBytes) { try sink.append($0) }
       try sink.finish()
       if results == 0 { firstNanoseconds = clock.monotonicNanoseconds() - start }
       results += 1

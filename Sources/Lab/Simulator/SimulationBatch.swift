@@ -3,25 +3,25 @@ import Glibc
 import Raft
 
 /// The results of many seeds, which run in parallel.
-public struct Campaign: Sendable {
+public struct SimulationBatch: Sendable {
   public private(set) var seeds = 0
   public private(set) var violations: [Simulation.Violation] = []
   public private(set) var total = Simulation.Report()
   public private(set) var seconds = 0.0
 
-  /// - Parameter wanted: the campaign ends at the first violation of one of these kinds.
+  /// - Parameter wanted: the batch ends at the first violation of one of these kinds.
   public static func run(
     seeds: ClosedRange<UInt64>, threads: Int = 0, configuration: Simulation.Configuration,
     endingAt wanted: Set<Simulation.Violation.Kind> = []
-  ) async -> Campaign {
+  ) async -> SimulationBatch {
     let count = threads > 0 ? threads : max(1, Int(sysconf(Int32(_SC_NPROCESSORS_ONLN))))
     let began = SystemClock().monotonicNanoseconds()
     // Nil after the last seed, which may be the maximum of its type.
     let next = Locked<UInt64?>(seeds.lowerBound)
-    var campaign = await withTaskGroup(of: Campaign.self) { group in
+    var batch = await withTaskGroup(of: SimulationBatch.self) { group in
       for _ in 0..<count {
         group.addTask {
-          var part = Campaign()
+          var part = SimulationBatch()
           while let seed = next.withLock({ next -> UInt64? in
             defer { next = next == seeds.upperBound ? nil : next.map { $0 + 1 } }
             return next
@@ -34,11 +34,11 @@ public struct Campaign: Sendable {
           return part
         }
       }
-      return await group.reduce(into: Campaign()) { $0.add($1) }
+      return await group.reduce(into: SimulationBatch()) { $0.add($1) }
     }
-    campaign.violations.sort { $0.seed < $1.seed }
-    campaign.seconds = Double(SystemClock().monotonicNanoseconds() - began) / 1e9
-    return campaign
+    batch.violations.sort { $0.seed < $1.seed }
+    batch.seconds = Double(SystemClock().monotonicNanoseconds() - began) / 1e9
+    return batch
   }
 
   private mutating func simulate(_ seed: UInt64, _ configuration: Simulation.Configuration) {
@@ -54,7 +54,7 @@ public struct Campaign: Sendable {
     }
   }
 
-  private mutating func add(_ other: Campaign) {
+  private mutating func add(_ other: SimulationBatch) {
     seeds += other.seeds
     violations += other.violations
     total.add(other.total)

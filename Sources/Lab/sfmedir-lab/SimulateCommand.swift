@@ -57,18 +57,18 @@ struct SimulateCommand: AsyncParsableCommand {
       return
     }
     configuration.mutant = mutant
-    let campaign = await Campaign.run(
+    let batch = await SimulationBatch.run(
       seeds: options.range, threads: threads, configuration: configuration)
     if options.json {
-      print(campaign.json(mutant: mutant))
+      print(batch.json(mutant: mutant))
     } else {
-      print(campaign.text)
-      for violation in campaign.violations.prefix(10) {
+      print(batch.text)
+      for violation in batch.violations.prefix(10) {
         print("  \(violation)")
-        print("    again: \(Campaign.replay(violation, mutant: mutant))")
+        print("    again: \(SimulationBatch.replay(violation, mutant: mutant))")
       }
     }
-    if !campaign.violations.isEmpty { throw ExitCode(1) }
+    if !batch.violations.isEmpty { throw ExitCode(1) }
   }
 
   private func huntMutants(_ configuration: Simulation.Configuration) async throws {
@@ -76,16 +76,16 @@ struct SimulateCommand: AsyncParsableCommand {
     for mutant in self.mutant.map({ [$0] }) ?? SimulationMutant.allCases {
       var configuration = configuration
       configuration.mutant = mutant
-      let campaign = await Campaign.run(
+      let batch = await SimulationBatch.run(
         seeds: options.range, threads: threads, configuration: configuration)
-      isAllFound = isAllFound && campaign.hasSeen(mutant)
+      isAllFound = isAllFound && batch.hasSeen(mutant)
       if options.json {
-        print(campaign.json(of: mutant))
+        print(batch.json(of: mutant))
       } else {
         let gap = String(repeating: " ", count: max(0, 30 - mutant.rawValue.count))
-        let kinds = campaign.kinds.map { "\($0.kind.rawValue) \($0.seeds)" }
+        let kinds = batch.kinds.map { "\($0.kind.rawValue) \($0.seeds)" }
         print(
-          "\(mutant.rawValue)\(gap) found in \(campaign.violations.count) of \(options.seeds) "
+          "\(mutant.rawValue)\(gap) found in \(batch.violations.count) of \(options.seeds) "
             + "seeds: " + kinds.joined(separator: ", "))
       }
     }

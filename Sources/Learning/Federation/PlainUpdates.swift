@@ -4,7 +4,7 @@ import Base
 struct PlainUpdates: Sendable {
   private(set) var vectors: [String: WipedBytes] = [:]
 
-  mutating func take(
+  mutating func accept(
     _ message: SumMessage, from name: String, order: Order
   ) throws(FederationError) {
     try message.requireBody(of: order.vectorBytes)

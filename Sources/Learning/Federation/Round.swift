@@ -203,7 +203,7 @@ public struct Round: Sendable {
       }
       return true
     case .message(let name, let bytes):
-      return try take(SumMessage(bytes, order: order), from: name)
+      return try accept(SumMessage(bytes, order: order), from: name)
     case .withdrew(let name):
       return timer != nil && members.contains(name) && withdrawn.insert(name).inserted
     case .expired(let expired):
@@ -213,7 +213,7 @@ public struct Round: Sendable {
     }
   }
 
-  private mutating func take(
+  private mutating func accept(
     _ message: SumMessage, from name: String
   ) throws(FederationError) -> Bool {
     let nodeKey = try nodeKey(of: name)
@@ -236,7 +236,7 @@ public struct Round: Sendable {
       return true
     case (.summing(let sum), _): return try forward(.message(from: name, message), to: sum)
     case (.collecting(var updates), .upload):
-      try updates.take(message, from: name, order: order)
+      try updates.accept(message, from: name, order: order)
       state = .collecting(updates)
     case (.ended(.done(let aggregate)), .upload) where aggregate.counted.contains(name): break
     case (.ended, .upload): throw FederationError(.tooLate, "the round has ended")

@@ -80,21 +80,21 @@ struct SumCoordinator: Sendable {
     let member = try roster.number(of: name)
     switch (message.kind, phase) {
     case (.join, _), (.agree, .opening): return []
-    case (.share, _): return try take(dealing: message, from: member, cryptography)
+    case (.share, _): return try accept(dealing: message, from: member, cryptography)
     case (.upload, _) where phase != .sharing:
-      return try take(upload: message, from: member, mutant)
-    case (.refuse, _) where phase != .sharing: return try take(refusal: message, from: member)
+      return try accept(upload: message, from: member, mutant)
+    case (.refuse, _) where phase != .sharing: return try accept(refusal: message, from: member)
     case (.agree, .agreeing):
       guard awaits(name) else { return [] }
       try roster.checkAgreement(Array(message.body), of: member, to: counted, cryptography)
       signatures[member] = Array(message.body)
       return [.save]
-    case (.open, .opening): return awaits(name) ? try take(opening: message, from: member) : []
+    case (.open, .opening): return awaits(name) ? try accept(opening: message, from: member) : []
     default: throw FederationError(.wrongStage, "\(message.kind) arrived while \(phase.rawValue)")
     }
   }
 
-  private mutating func take(
+  private mutating func accept(
     dealing message: SumMessage, from member: Int, _ cryptography: any SumCryptography
   ) throws(FederationError) -> [Action] {
     if let first = dealings[member] {
@@ -111,7 +111,7 @@ struct SumCoordinator: Sendable {
     return [.save]
   }
 
-  private mutating func take(
+  private mutating func accept(
     upload message: SumMessage, from member: Int, _ mutant: SumMutant?
   ) throws(FederationError) -> [Action] {
     try message.requireBody(of: order.vectorBytes)
@@ -133,7 +133,7 @@ struct SumCoordinator: Sendable {
   }
 
   /// The member drops out. A new session is impossible, because others may have uploaded (M1).
-  private mutating func take(
+  private mutating func accept(
     refusal message: SumMessage, from member: Int
   ) throws(FederationError) -> [Action] {
     try message.requireBody(of: 1)
@@ -145,7 +145,7 @@ struct SumCoordinator: Sendable {
     return [.save, .fault(fault)]
   }
 
-  private mutating func take(
+  private mutating func accept(
     opening message: SumMessage, from member: Int
   ) throws(FederationError) -> [Action] {
     let pairs = neededPairs

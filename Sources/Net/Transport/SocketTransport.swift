@@ -255,7 +255,7 @@ final class SocketTransport: ByteTransport, DescriptorHandler {
         let jitter = loop.jitter(in: 0...1) * Double(delay.jitterMilliseconds)
         return UInt64((Double(delay.milliseconds) + jitter) * 1e6)
       }
-      if let due = held.note(total: output.count, now: now, delayNanoseconds: delay) {
+      if let due = held.hold(total: output.count, now: now, delayNanoseconds: delay) {
         _ = loop.schedule(atNanoseconds: due) { [weak self] in
           self?.flush()
           self?.endOutputIfLingering()

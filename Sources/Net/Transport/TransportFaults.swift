@@ -86,7 +86,7 @@ import Glibc
     ///
     /// - Returns: the time at which they may be sent, in nanoseconds; nil if there are none, or if
     ///   they may be sent at once.
-    mutating func note(total: Int, now: UInt64, delayNanoseconds: UInt64?) -> UInt64? {
+    mutating func hold(total: Int, now: UInt64, delayNanoseconds: UInt64?) -> UInt64? {
       let new = total - released - waiting.reduce(0) { $0 + $1.count }
       guard new > 0 else { return nil }
       // Keep the order: later bytes are never sent earlier.

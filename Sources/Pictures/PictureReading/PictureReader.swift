@@ -70,7 +70,7 @@ private struct Answer {
 
   mutating func read(_ bytes: [UInt8]) {
     let file: PictureFile
-    do { file = try PictureFile(bytes) } catch { return note(error) }
+    do { file = try PictureFile(bytes) } catch { return recordFailure(error) }
     let count = file.frameCount
     (reply.frameCount, reply.exclusion) = (UInt32(clamping: count), file.exclusion?.rawValue ?? "")
     reply.frameSpacingMicrometres =
@@ -82,12 +82,12 @@ private struct Answer {
       do {
         let digest = try file.read(frames: wanted) { add($1, at: $0) }
         reply.pixelDigest = digest ?? []
-      } catch { note(error) }
+      } catch { recordFailure(error) }
       // The frames behind a damaged one may be intact.
       wanted.removeFirst(reply.frames.count)
     }
     for index in wanted {
-      do { add(try file.frame(index), at: index) } catch { note(error) }
+      do { add(try file.frame(index), at: index) } catch { recordFailure(error) }
     }
   }
 
@@ -100,7 +100,7 @@ private struct Answer {
     }
   }
 
-  private mutating func note(_ error: ImageError) {
+  private mutating func recordFailure(_ error: ImageError) {
     guard reply.failure.isEmpty else { return }
     (reply.failure, reply.hasNoPicture) = ("\(error)", error == .noPixels)
   }

@@ -136,14 +136,14 @@ public final class ReaderPool: Sendable {
         loss as Loss
       {
         // An earlier file may have damaged the reader, or it was dead already.
-        note(.lost, loss.cause, file, caller)
+        report(.lost, loss.cause, file, caller)
         return try await attempt(file, job, caller, inBackground, isFresh: true)
       }
     } catch ReaderProcess.Fault.tooSlow {
       verdict = .tooSlow(seconds: Int(allowedSeconds(file, job).rounded(.up)))
-      note(.timeout, "\(verdict)", file, caller)
+      report(.timeout, "\(verdict)", file, caller)
     } catch let loss as Loss {
-      note(loss.isCrash ? .crash : .lost, loss.cause, file, caller)
+      report(loss.isCrash ? .crash : .lost, loss.cause, file, caller)
       guard loss.isCrash else {
         throw RPCError(
           .readerLost,
@@ -247,7 +247,7 @@ public final class ReaderPool: Sendable {
     return limits.small + Double(file.count >> 18) + 2 * networks
   }
 
-  private func note(_ event: Event, _ cause: String, _ file: [UInt8], _ caller: Identity?) {
+  private func report(_ event: Event, _ cause: String, _ file: [UInt8], _ caller: Identity?) {
     events.withLock { $0[event, default: 0] += 1 }
     logger.warning(
       event == .lost ? "a reader was lost" : "a file cannot be read; it is not tried again",

@@ -25,7 +25,7 @@ final class Commitments: Sendable {
   }
 
   /// Responds to a request. The report follows over a new association.
-  func take(
+  func handle(
     _ request: DataSet, from archive: Archive, respond: (Status) async throws -> Void
   ) async throws {
     let references = request.items(.referencedInstances).map {

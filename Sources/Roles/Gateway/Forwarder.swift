@@ -128,7 +128,7 @@ final class Forwarder: Sendable {
     try await context.backoff.run {
       try await offload { [entry] in try self.record(entry) }
     } shouldRetry: {
-      note($0, original)
+      logFailure($0, original)
       return true
     }
     if entry.refusal == nil { context.counters.withLock { $0.stored += 1 } }
@@ -147,7 +147,7 @@ final class Forwarder: Sendable {
     } shouldRetry: { error in
       let failure = RPCError(answering: error)
       if failure.refusesObject { return false }
-      note(error, entry)
+      logFailure(error, entry)
       let before = exchange(&stored, with: context.counters.withLock { $0.stored })
       if stored > before || [.internalError, .dataLoss].contains(failure.code) { failures += 1 }
       return failures < Self.maximumFailures
@@ -166,7 +166,7 @@ final class Forwarder: Sendable {
     try context.spool.refuse(entry, because: reason)
   }
 
-  private func note(_ error: any Error, _ entry: SpoolEntry) {
+  private func logFailure(_ error: any Error, _ entry: SpoolEntry) {
     guard problems.withLock({ $0.updateValue("\(error)", forKey: entry.number) }) == nil else {
       return
     }

@@ -9,21 +9,21 @@ import RPC
 final class Reception: Sendable {
   private final class Port: ListenerOwner {
     let listener: Listener
-    let take: @Sendable (AcceptedSocket) -> Void
+    let admit: @Sendable (AcceptedSocket) -> Void
     let context: GatewayContext
 
     init(
       _ address: Address, _ context: GatewayContext,
-      take: @escaping @Sendable (AcceptedSocket) -> Void
+      admit: @escaping @Sendable (AcceptedSocket) -> Void
     ) throws {
       do { listener = try Listener(address: address, loop: context.loop) } catch {
         throw RPCError(.unavailable, "DICOM: \(error)")
       }
-      self.take = take
+      self.admit = admit
       self.context = context
     }
 
-    func accepted(_ socket: AcceptedSocket) { take(socket) }
+    func accepted(_ socket: AcceptedSocket) { admit(socket) }
     func acceptingPaused() { context.warn("cannot accept: too many open files", [:]) }
   }
 
@@ -45,7 +45,7 @@ final class Reception: Sendable {
     let settings = context.settings
     for (address, tls) in [(settings.listen, nil), (settings.tls?.listen, context.tls?.server)] {
       guard let address else { continue }
-      let port = try Port(address, context) { self.take($0, tls) }
+      let port = try Port(address, context) { self.admit($0, tls) }
       ports.withLock { $0.append(port) }
     }
   }
@@ -60,7 +60,7 @@ final class Reception: Sendable {
     }
   }
 
-  private func take(_ socket: AcceptedSocket, _ tls: TLSContext?) {
+  private func admit(_ socket: AcceptedSocket, _ tls: TLSContext?) {
     let (host, loop) = (Address(socket.peerName)?.host ?? "", context.loop)
     guard
       let transport = tls.map({ socket.transport(tls: $0, on: loop) })

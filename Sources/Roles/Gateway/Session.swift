@@ -79,7 +79,7 @@ struct Session: Sendable {
     {
       let request = try await association.receiveDataSet(
         of: command, maximumBytes: Commitments.maximumRequestBytes)
-      try await services.commitments.take(request, from: archive) {
+      try await services.commitments.handle(request, from: archive) {
         try await association.send(command.response($0))
       }
       return false

@@ -114,7 +114,7 @@ public final class ImageOwner: Sendable {
       if !reply.master.isEmpty, models.set.encoder != nil {
         let counts = try? await master.unary(
           MasterCloudMethods.countCodes, Empty(), CallOptions(within: context, atMost: .seconds(2)))
-        if let counts { models.note(counts.counts) } else { reply.master = "" }
+        if let counts { models.update(counts: counts.counts) } else { reply.master = "" }
       }
       reply.imagesToEmbed = models.backlog?.imagesToEmbed ?? 0
       return reply

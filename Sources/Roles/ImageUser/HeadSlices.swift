@@ -13,7 +13,7 @@ struct HeadSlices {
   private var order: ArraySlice<[UInt8]> = []
 
   /// Returns whether the image may be given out. An image counts only once.
-  mutating func take(_ image: ImageID, frames: Int, series: String) -> Bool {
+  mutating func admit(_ image: ImageID, frames: Int, series: String) -> Bool {
     let key = sha256(Array(series.utf8))
     var images = given[key] ?? [:]
     images[image] = min(max(frames, 1), Self.maximumSlices + 1)
@@ -34,7 +34,7 @@ extension ImageUser {
     // The tags count no frames if the picture cannot be decoded here.
     let frames = max(Int(tags.frames), object?.dataSet.integer(.numberOfFrames) ?? 1)
     let series = "\(owner) \(dicom.studyUid) \(dicom.seriesUid)"
-    if headSlices.withLock({ $0.take(image, frames: frames, series: series) }) { return }
+    if headSlices.withLock({ $0.admit(image, frames: frames, series: series) }) { return }
     throw RPCError(
       .headOfOtherSite,
       "this series of another site may show a face, so this site gets at most "

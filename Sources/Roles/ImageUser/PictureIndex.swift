@@ -176,7 +176,7 @@ actor PictureIndex {
       StreamChangesRequest(position: listsAgain ? ChangePosition() : position), timeout
     ) { changes in
       let hasNews = await self.hasNews(changes)
-      try await self.take(changes)
+      try await self.apply(changes)
       if hasNews { await self.keep(changes, replacing: listsAgain && changes.startsAgain) }
     }
   }
@@ -277,7 +277,7 @@ actor PictureIndex {
     var changes = 0
     do {
       while let message = try await offload({ try file.next() }) {
-        try await take(message)
+        try await apply(message)
         changes += message.changes.count
       }
       try await latest.index.commit()
@@ -296,7 +296,7 @@ actor PictureIndex {
   }
 
   /// Applies a message. Applying it twice has no effect.
-  private func take(_ message: ImageChanges) async throws {
+  private func apply(_ message: ImageChanges) async throws {
     if message.startsAgain {
       if isComplete { previous = latest }
       latest = Filling(index: ImageIndex(for: models.set))

@@ -148,7 +148,7 @@ struct SegmentMaintenance: Sendable {
         logger.warning("scrubbing interrupted", metadata: ["reason": "\(error)"])
         return true
       }
-      take(step)
+      record(step)
       guard step.next != nil else { break }
       await keepPace(bytes: step.sizeBytes, since: began)
       if Task.isCancelled { break }
@@ -161,7 +161,7 @@ struct SegmentMaintenance: Sendable {
     return true
   }
 
-  private func take(_ step: ScrubStep) {
+  private func record(_ step: ScrubStep) {
     for finding in step.findings {
       logger.error(
         "scrubbing found damage",

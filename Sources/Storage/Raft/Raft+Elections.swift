@@ -26,9 +26,9 @@ extension Raft {
       now + configuration.electionTicks + randomTicks(below: configuration.electionSpreadTicks + 1)
   }
 
-  enum Campaign { case pre, real, transfer }
+  enum CampaignKind { case pre, real, transfer }
 
-  mutating func start(_ kind: Campaign) {
+  mutating func start(_ kind: CampaignKind) {
     campaign = kind
     votes = [:]
     campaignNumber = nil

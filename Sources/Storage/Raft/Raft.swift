@@ -11,7 +11,7 @@ public struct Raft: Sendable {
   /// The state of a leader; nil on other nodes.
   var leading: LeaderState?
   /// The election that this node is trying to win; nil on leaders and followers.
-  var campaign: Campaign?
+  var campaign: CampaignKind?
   public internal(set) var leader: NodeID?
   var log: EntryLog
   /// The highest index that is known to be committed.

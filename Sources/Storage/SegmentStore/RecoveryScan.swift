@@ -50,7 +50,7 @@ extension Recovery {
     var scanner = SegmentScanner(
       window: window, binding: binding, path: files.path(FileName.segment(identifier)))
     var tail = SegmentTail(mayJump: (candidate.header?.generation ?? 0) > 0)
-    while let item = try scanner.next() { take(item, identifier, candidate.sizeBytes, &tail) }
+    while let item = try scanner.next() { add(item, identifier, candidate.sizeBytes, &tail) }
     if let error = window.readError {
       addDamage(.unreadable(error), identifier, offset: 0, size: candidate.sizeBytes)
       if isLast && state.status == .readWrite {
@@ -78,7 +78,7 @@ extension Recovery {
     return state.status == .readWrite ? active : nil
   }
 
-  private mutating func take(
+  private mutating func add(
     _ item: ScannedItem, _ segment: UInt64, _ fileSize: UInt64, _ tail: inout SegmentTail
   ) {
     let expectedBefore = expectedSequence

@@ -140,7 +140,7 @@ public final class SegmentInspector: Sendable {
     var hints = HintBuilder()
     while let item = try scanner.next() {
       let seen = Self.item(item, segment.identifier, window.readError)
-      if let problem = order.take(item, in: segment.identifier) {
+      if let problem = order.check(item, in: segment.identifier) {
         summary.damages.append(problem)
         body(.damage(problem))
       }
@@ -206,7 +206,7 @@ private struct SequenceOrder {
   var next: UInt64?
   var jumpIsExplained = false
 
-  mutating func take(_ item: ScannedItem, in segment: UInt64) -> SegmentDamage? {
+  mutating func check(_ item: ScannedItem, in segment: UInt64) -> SegmentDamage? {
     guard case .record(let header, let key, _, let offset) = item else {
       jumpIsExplained = true
       return nil

@@ -16,7 +16,7 @@ import Testing
     try OutputPaths.makeImageFolder(out)
     let sink = try OriginalSink(
       .file("\(out)/a.dcm", replacing: false), tags: ImageTags(), imageID: [])
-    try sink.take([1, 2])
+    try sink.append([1, 2])
     try sink.finish()
     try Files.write([3], to: "\(out)/montage.png")
     for path in ["\(folder.path)/similar", out] { #expect(permissions(of: path) == 0o700) }
@@ -31,7 +31,7 @@ import Testing
       guard pipe(&ends) == 0, dup2(ends[1], STDOUT_FILENO) == STDOUT_FILENO else { return }
       for end in ends { close(end) }
       let sink = try OriginalSink(.standardOutput, tags: ImageTags(), imageID: [])
-      try sink.take([1, 2, 3])
+      try sink.append([1, 2, 3])
     }
   }
 }

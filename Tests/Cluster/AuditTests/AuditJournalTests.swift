@@ -19,9 +19,9 @@ import Testing
 
   /// Opens the journal, appends entries and closes it. A segment takes three entries.
   private func write(
-    _ count: Int, action: String = "a", then body: (Journal) async throws -> Void = { _ in }
+    _ count: Int, action: String = "a", then body: (AuditJournal) async throws -> Void = { _ in }
   ) async throws {
-    let journal = Journal(folder, node: "n", clock: clock, segmentBytes: 250)
+    let journal = AuditJournal(folder, node: "n", clock: clock, segmentBytes: 250)
     for _ in 0..<count { #expect(await journal.append(AuditEntry(action: action), .flushed)) }
     try await body(journal)
     journal.close()

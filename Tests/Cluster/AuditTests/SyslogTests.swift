@@ -60,7 +60,7 @@ import Testing
     signal(SIGPIPE, SIG_IGN)
     let receiver = try await startReceiver()
     let log = CapturedLog()
-    let journal = Journal(
+    let journal = AuditJournal(
       AuditFolder(directory.path("audit")), node: identity(.imageUser, "mu-1").uri,
       clock: SystemClock(), segmentBytes: 300)
     func append(_ action: String, images: Int = 1) async {

@@ -11,8 +11,8 @@ import Testing
     let path = folder.path("name")
     let first = try folder.write("first", [1])
     let second = try folder.write("second", [2])
-    #expect(ExclusiveRename.take(path, for: first, by: [way]) == 0)
-    #expect(ExclusiveRename.take(path, for: second, by: [way]) == EEXIST)
+    #expect(ExclusiveRename.claim(path, for: first, by: [way]) == 0)
+    #expect(ExclusiveRename.claim(path, for: second, by: [way]) == EEXIST)
     #expect(try folder.read("name") == [1])
     #expect(access(first, F_OK) != 0)
     #expect(try folder.read("second") == [2])
@@ -20,7 +20,7 @@ import Testing
 
   @Test func aFailureCreatesNoFile() throws {
     let folder = try TemporaryDirectory()
-    #expect(ExclusiveRename.take(folder.path("name"), for: folder.path("none")) == ENOENT)
+    #expect(ExclusiveRename.claim(folder.path("name"), for: folder.path("none")) == ENOENT)
     #expect(access(folder.path("name"), F_OK) != 0)
   }
 }

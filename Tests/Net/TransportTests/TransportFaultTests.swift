@@ -50,7 +50,7 @@ import Testing
         total += 1 + Int(entropy.uniform(below: 100))
         let delay = entropy.uniform(below: 3) == 0 ? nil : entropy.uniform(below: 20)
         allowed.append((now + (delay ?? 0), total))
-        _ = held.note(total: total - left, now: now, delayNanoseconds: delay)
+        _ = held.hold(total: total - left, now: now, delayNanoseconds: delay)
       }
       let count = Int(entropy.uniform(below: UInt64(held.released + 1)))
       held.took(count)

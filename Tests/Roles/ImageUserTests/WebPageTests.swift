@@ -203,7 +203,7 @@ private let lastingKey = PeerKey(digest: [1], expiresAtMilliseconds: .max)
     )
     #expect(study.slices.map(\.frame) == [0, 1, 2, 3] && study.files.isEmpty)
     var given = HeadSlices()
-    let taken = [Int.max, 6, 5].map { given.take(image, frames: $0, series: "1") }
+    let taken = [Int.max, 6, 5].map { given.admit(image, frames: $0, series: "1") }
     #expect(taken == [false, false, true])
   }
 }

@@ -33,20 +33,20 @@ import Testing
     let round = try #require(rules.contents.state.purge)
     #expect(round.logIndex == 9)
     var reports = NodeReports()
-    reports.take(leader)
+    reports.record(leader)
     func finish() throws -> Receipt? {
       try rules.contents.finishErasures(reports, at: rules.now).first?.receipt
     }
     let done = NodeReport(purge: PurgeResult(round: round.number, remarks: ["a\nforged line"]))
-    for node in ["mcs", "scs", "mu", "mo-1"] { reports.take(done, from: node) }
+    for node in ["mcs", "scs", "mu", "mo-1"] { reports.record(done, from: node) }
     for node in ["mcs", "scs", "mu", "mo-1"] {
-      reports.take(NodeReport(purge: PurgeResult(round: round.number - 1)), from: node)
+      reports.record(NodeReport(purge: PurgeResult(round: round.number - 1)), from: node)
       #expect(try finish() == nil, "\(node)")
-      reports.take(done, from: node)
+      reports.record(done, from: node)
     }
     reports.nowNanoseconds += 60_000_000_000
     #expect(try finish() == nil, "only a leader knows the slaves")
-    reports.take(leader)
+    reports.record(leader)
     let receipt = try #require(try finish())
     #expect(rules.contents.hasSigned(Array(receipt.text.utf8), signature: receipt.signature))
     for part in [id.hex, "backups", "disk of lost, which", "disk of stolen, revoked", "a?forged"] {
@@ -65,7 +65,7 @@ import Testing
     var reports = NodeReports()
     let leader = LeaderReport(
       appliedIndex: 9, erasure: ErasureOutcome(number: orders[0].number, awaitedSlaves: ["stolen"]))
-    reports.take(leader)
+    reports.record(leader)
     #expect(reports.nextErasure(rules.contents) == orders[1])
     try rules.revoke("stolen")
     rules.contents.follow(leader, at: rules.now)
@@ -80,9 +80,9 @@ import Testing
     rules.contents.state.voters = ["mcs", "second", "witness"]
     let (leader, master) = (LeaderReport(voters: ["mcs", "witness"]), try rules.identity("mcs"))
     var reports = NodeReports()
-    for node in ["mcs", "scs"] { reports.take(NodeReport(voters: leader.voters), from: node) }
+    for node in ["mcs", "scs"] { reports.record(NodeReport(voters: leader.voters), from: node) }
     #expect(!reports.confirmVoters(of: leader, by: master, rules.contents))
-    reports.take(NodeReport(voters: leader.voters), from: "witness")
+    reports.record(NodeReport(voters: leader.voters), from: "witness")
     #expect(reports.confirmVoters(of: leader, by: master, rules.contents))
   }
 
@@ -97,9 +97,9 @@ import Testing
         reports.believes(leader, from: try rules.identity($0), rules.contents)
       }
     }
-    for node in ["new", "witness"] { reports.take(NodeReport(voters: leader.voters), from: node) }
+    for node in ["new", "witness"] { reports.record(NodeReport(voters: leader.voters), from: node) }
     #expect(try believed().isEmpty)
-    reports.take(NodeReport(voters: leader.voters), from: "mcs")
+    reports.record(NodeReport(voters: leader.voters), from: "mcs")
     #expect(try believed() == ["new"])
   }
 

@@ -20,7 +20,7 @@ extension Remote {
       let sink = try OriginalSink(
         destination, tags: header.tags ?? ImageTags(), imageID: request.imageID)
       try await call.receiveFile(count: header.fileBytes) {
-        try sink.take($0)
+        try sink.append($0)
         // A refusal by the next receiver must not make this call start again.
         do { try await relay(header, $0) } catch {
           throw CommandFailure(error, during: "sending \(request.imageID.hex)")

@@ -32,7 +32,7 @@ package final class OriginalSink {
     }
   }
 
-  package func take(_ piece: [UInt8]) throws(DiskError) {
+  package func append(_ piece: [UInt8]) throws(DiskError) {
     running.update(piece)
     try file?.write(piece)
     if destination == .standardOutput {

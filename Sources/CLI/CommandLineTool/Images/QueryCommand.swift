@@ -190,7 +190,7 @@ struct QueryCommand: ClusterCommand {
     let sink = try OriginalSink(
       path.map { .file($0, replacing: false) } ?? .nowhere, tags: result.tags ?? ImageTags(),
       imageID: result.imageID)
-    try await call.receiveFile(count: result.fileBytes) { try sink.take($0) }
+    try await call.receiveFile(count: result.fileBytes) { try sink.append($0) }
     do {
       try sink.finish()
       answer.path = path

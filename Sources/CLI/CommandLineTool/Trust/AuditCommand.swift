@@ -117,7 +117,7 @@ struct AuditShowCommand: ClusterCommand {
   ) async -> (entries: [AuditEntry], failure: CommandFailure?) {
     var (entries, bytes) = ([AuditEntry](), 0)
     var failure: CommandFailure?
-    func note(_ problem: String, advice: String = "run 'sfmedir admin audit verify'") {
+    func addProblem(_ problem: String, advice: String = "run 'sfmedir admin audit verify'") {
       failure = CommandFailure(.someFailed, "\(daemon.name): \(problem)", advice: advice)
     }
     do {
@@ -131,12 +131,14 @@ struct AuditShowCommand: ClusterCommand {
           return writer.role == daemon.role && writer.node == daemon.node ?? writer.node
         }
         let accepted = reply.entries.filter { own.contains($0.node) }
-        if accepted.count < reply.entries.count { note("entries of another node were left out") }
-        if reply.damaged { note("the journal is damaged") }
+        if accepted.count < reply.entries.count {
+          addProblem("entries of another node were left out")
+        }
+        if reply.damaged { addProblem("the journal is damaged") }
         entries += accepted
         bytes += reply.encoded().count + accepted.reduce(0) { $0 + 300 + 64 * $1.images.count }
         guard bytes < Self.maximumAnswerBytes else {
-          note("too many entries; older ones are missing", advice: "use --image or --person")
+          addProblem("too many entries; older ones are missing", advice: "use --image or --person")
           break
         }
       }

@@ -57,7 +57,7 @@ public final class AtomicFile {
         throw DiskError(operation: .rename, path: path, code: errno)
       }
     } else {
-      let code = ExclusiveRename.take(path, for: temporaryPath)
+      let code = ExclusiveRename.claim(path, for: temporaryPath)
       if code == EEXIST { throw .exists(path: path) }
       guard code == 0 else { throw DiskError(.create, path, code: code) }
     }

@@ -15,19 +15,19 @@ public enum ExclusiveRename: CaseIterable, Sendable {
   ///
   /// - Returns: 0 or an `errno` value; EEXIST if the name is taken. After an error, the file keeps
   ///   its old name.
-  public static func take(
+  public static func claim(
     _ path: String, for temporary: String, by ways: [ExclusiveRename] = ExclusiveRename.allCases
   ) -> Int32 {
     var number = EINVAL
     for way in ways {
-      number = way.take(path, for: temporary)
+      number = way.claim(path, for: temporary)
       // Any other error may mean that the file system does not support this way.
       if number == 0 || number == EEXIST { break }
     }
     return number
   }
 
-  private func take(_ path: String, for temporary: String) -> Int32 {
+  private func claim(_ path: String, for temporary: String) -> Int32 {
     switch self {
     case .renameWithoutReplacing:
       return sfm_rename_without_replacing(temporary, path)

@@ -7,7 +7,7 @@ extension SumSimulation {
   var stranger: Int? { isHostile ? sites.count - 1 : nil }
 
   func attack() throws {
-    note("hostile_rounds")
+    tally("hostile_rounds")
     for site in sites.indices {
       if let stranger, mutant != .acceptsStrangers {
         federation.contexts[site].consent.members[SumSites.name(stranger)] = nil

@@ -66,9 +66,9 @@ extension SumSimulation {
   }
 
   func checkOutcome() throws {
-    if round.session > 1 { note("further_sessions") }
+    if round.session > 1 { tally("further_sessions") }
     for fault in round.faults {
-      note("named_members")
+      tally("named_members")
       let site = sites.indices.first { SumSites.name($0) == fault.member }
       try check(site.map { sites[$0].conduct } == .givesWrongShares, .blame, "\(fault)")
     }
@@ -80,14 +80,14 @@ extension SumSimulation {
       .veto, "the round is \(round.phase.rawValue); \(round.objectors) object")
     switch round.outcome {
     case nil: try check(false, .progress, "the round is still \(round.phase.rawValue)")
-    case .rolledBack: note("rolled_back")
+    case .rolledBack: tally("rolled_back")
     case .failed(let error):
-      note("failed")
+      tally("failed")
       try check(
         [.tooFewMembers, .tooFewAgree, .tooFewShares].contains(error.reason), .exactSum, "\(error)")
       try check(honest.count < max(3, twoThirds(of: sites.count)), .progress, "\(error)")
     case .done(let aggregate):
-      note("done")
+      tally("done")
       try checkResult(aggregate)
     }
   }

@@ -99,7 +99,7 @@ public final class SumSimulation {
 
   func chance(_ oneIn: UInt64) -> Bool { random.next() % oneIn == 0 }
 
-  func note(_ what: String) {
+  func tally(_ what: String) {
     counts[what, default: 0] += 1
     log?("\(now) ms: \(what) + 1")
   }
@@ -142,10 +142,10 @@ public final class SumSimulation {
   }
 
   private func transmit(_ event: Event) {
-    if chance(12) { return note("lost") }
+    if chance(12) { return tally("lost") }
     plan(event, after: 1...20)
     guard chance(8) else { return }
-    note("duplicates")
+    tally("duplicates")
     plan(event, after: 1...(chance(2) ? 60 : 2 * Self.timeLimit))
   }
 
@@ -180,7 +180,7 @@ public final class SumSimulation {
     let name = SumSites.name(site)
     if isGone(site) {
       if case .withdraws = sites[site].conduct { _ = try coordinate(.withdrew(name)) }
-      return note("drop_outs")
+      return tally("drop_outs")
     }
     plan(.follow(site: site, round: round.order.round), after: 30...50)
     if sites[site].memory.stage == .ordered {
@@ -201,7 +201,7 @@ public final class SumSimulation {
   private func crashes() -> Bool {
     guard crashesLeft > 0, chance(25) else { return false }
     crashesLeft -= 1
-    note("restarts")
+    tally("restarts")
     return true
   }
 
@@ -258,7 +258,7 @@ public final class SumSimulation {
       return try sites[site].memory.step(event, federation.contexts[site])
     } catch {
       log?("\(now) ms: \(SumSites.name(site)) refuses: \(error)")
-      if isHostile { note("refused_attacks") }
+      if isHostile { tally("refused_attacks") }
       let stage: SumMember.Stage? =
         switch (mutant, error.reason) {
         case (.reusesUpdate, .updateSpent): .trained

@@ -10,7 +10,7 @@ extension Server {
   ) {
     let entry = routes.find(start.method)
     if let refusal = full ?? refusal(entry, start, connection) {
-      note(refusal, start, connection.peer)
+      report(refusal, start, connection.peer)
       refuse(stream, refusal, Self.context(ofRefused: start, connection), waits: full == nil)
       return
     }
@@ -47,7 +47,7 @@ extension Server {
       arrivalNanoseconds: 0, metadata: start.metadata, idempotency: .unknown, loop: nil)
   }
 
-  private func note(_ refusal: RPCError, _ start: RequestStart, _ caller: Identity?) {
+  private func report(_ refusal: RPCError, _ start: RequestStart, _ caller: Identity?) {
     let counter = countRefusal(refusal)
     guard refusal.code == .permissionDenied || refusal.code == .unauthenticated else { return }
     log(

@@ -72,7 +72,7 @@ struct EmbeddingPass: Sendable {
     var files: [KeySlices.File] = []
     for record in records where !record.pictures.isEmpty {
       do { files.append(KeySlices.File(record, tags: try await owner.opened(record).tags)) } catch {
-        note(error, record)
+        logFailure(error, record)
       }
     }
     return zip(files.map(\.record), KeySlices.frames(of: files, encoder: encoder.id)).compactMap {
@@ -96,7 +96,7 @@ struct EmbeddingPass: Sendable {
             return try await embedder.embedded(
               record, frames: work.frames, from: sealed, by: owner.readers)
           } catch {
-            note(error, work.record)
+            logFailure(error, work.record)
             return nil
           }
         }
@@ -106,7 +106,7 @@ struct EmbeddingPass: Sendable {
     return results
   }
 
-  private func note(_ error: any Error, _ record: ImageRecord) {
+  private func logFailure(_ error: any Error, _ record: ImageRecord) {
     if Task.isCancelled || RPCError(answering: error).reason == .noSuchImage { return }
     owner.logger.warning(
       "an image cannot be embedded",

@@ -82,7 +82,7 @@ extension ImageOwner {
   @discardableResult
   func countCodes() async throws -> [Coding] {
     let counts = try await ask(MasterCloudMethods.countCodes, Empty(), .background()).counts
-    models.note(counts)
+    models.update(counts: counts)
     return counts.compactMap(\.coding)
   }
 

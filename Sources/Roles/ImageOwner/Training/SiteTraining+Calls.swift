@@ -44,7 +44,7 @@ extension SiteTraining {
     return reply
   }
 
-  private var active: Membership? {
+  private var active: Participation? {
     get async { await current?.isActive == true ? current : nil }
   }
 
@@ -104,7 +104,7 @@ extension SiteTraining {
     // Leaving wipes the trainer's files, so the same seed would repeat an earlier update.
     let configuredSeed: UInt64? = former == nil ? site.settings.seed : nil
     let seed = runningSeed ?? configuredSeed ?? site.owner.entropy.uniform(below: .max)
-    let member = try Membership(
+    let member = try Participation(
       StoredMembership(status: status, terms: terms.bytes, consent: consent, seed: seed), site)
     if runningSeed == nil { try await member.trainer.wipe() }
     try await member.save()
@@ -123,7 +123,7 @@ extension SiteTraining {
   }
 }
 
-extension Membership {
+extension Participation {
   fileprivate nonisolated func isFor(_ offer: CampaignOffer) -> Bool {
     consent.campaign == offer.summary.id && terms.digest == offer.terms.digest
   }

@@ -22,7 +22,7 @@ struct NodeReports: Sendable {
   /// The time of a monotonic clock. The owner sets it before each use.
   var nowNanoseconds: UInt64 = 0
 
-  mutating func take(_ report: NodeReport, from node: String) {
+  mutating func record(_ report: NodeReport, from node: String) {
     /// These texts end up in receipts, where a line feed could forge a line.
     func tamed(_ text: String) -> String {
       String(
@@ -39,7 +39,7 @@ struct NodeReports: Sendable {
       atNanoseconds: nowNanoseconds)
   }
 
-  mutating func take(_ leader: LeaderReport) {
+  mutating func record(_ leader: LeaderReport) {
     lastLeader = (leader, nowNanoseconds)
     lastOutcome = leader.erasure ?? lastOutcome
   }

@@ -115,11 +115,11 @@ extension KeyStoreContents {
     let certificate = try authority(at: now).issue(
       identity, key, lifetime: policy.lifetime(of: identity.role), at: now)
     state.members[place].certificate = certificate.der
-    note(certificate, of: place)
+    record(certificate, of: place)
     return certificate
   }
 
-  private mutating func note(_ certificate: Certificate, of place: Int) {
+  private mutating func record(_ certificate: Certificate, of place: Int) {
     var member = state.members[place]
     member.serials = (member.serials + [certificate.serial]).suffix(Self.keptSerials)
     member.expiresAtMilliseconds = max(
@@ -227,7 +227,7 @@ extension KeyStoreContents {
     }
     let certificate = try authority(at: now).issue(
       identity, key, lifetime: TrustPolicy.hour, at: now)
-    note(certificate, of: try place(ofMember: member.name))
+    record(certificate, of: try place(ofMember: member.name))
     let alarm = Alarm(
       atMilliseconds: max(now, (state.alarms.last?.atMilliseconds ?? 0) + 1), person: identity.uri,
       reason: reason)
@@ -253,7 +253,7 @@ extension KeyStoreContents {
     else { return }
     try register(caller, certificate.publicKey, addedBy: "restored from its certificate", at: now)
     state.members[state.members.count - 1].certificate = certificate.der
-    note(certificate, of: state.members.count - 1)
+    record(certificate, of: state.members.count - 1)
   }
 
   /// Whether a master may report for the log: it is a voter, or no voting master has a valid key.

@@ -28,7 +28,7 @@ extension KeyControlService {
   private func report(_ report: NodeReport, _ context: CallContext) async throws -> ReportReply {
     let caller = context.identity
     var reply = ReportReply()
-    if !caller.role.isPerson { withReports { $0.take(report, from: caller.node) } }
+    if !caller.role.isPerson { withReports { $0.record(report, from: caller.node) } }
     do {
       if store.contents.member(named: caller.node) == nil || !report.lostRevocations.isEmpty {
         try await restore(from: report, context)
@@ -71,7 +71,7 @@ extension KeyControlService {
     guard leader.voters.count <= Self.maximumVoters, leader.voters.contains(context.identity.node),
       (leader.voters + (leader.erasure?.awaitedSlaves ?? [])).allSatisfy(Identity.isNodeName)
     else { throw RPCError(.invalidArgument, "the leader's report has invalid names") }
-    withReports { $0.take(leader) }
+    withReports { $0.record(leader) }
     let (revoked, finished) = try await change(context) { [reports] contents, now in
       let isConfirmed = reports.confirmVoters(of: leader, by: context.identity, contents)
       let revoked = isConfirmed ? try contents.followVoters(of: leader, at: now) : []

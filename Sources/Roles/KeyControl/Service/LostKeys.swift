@@ -76,7 +76,7 @@ extension KeyControlService {
     // Only a person can decide which key is right. Continue to serve nodes without such keys.
     let contradictions = keys.filter { own[$0.id] != nil && own[$0.id] != $0.fingerprint }
     guard contradictions.isEmpty else {
-      try configuration.givenUp.note(missing: contradictions)
+      try configuration.givenUp.record(missing: contradictions)
       throw RPCError(
         .otherKey,
         "the key store's \(contradictions.names) differ from the keys that this node was given")
@@ -89,7 +89,7 @@ extension KeyControlService {
       "the key store is an older copy",
       metadata: ["missing": "\(missing.names)", "seen_by": "\(context.identity)"])
     removeTokens()
-    try configuration.givenUp.note(missing: missing)
+    try configuration.givenUp.record(missing: missing)
   }
 
   /// Removes all tokens, because the older copy may have restored used ones.
@@ -129,7 +129,7 @@ extension KeyControlService {
         action: "repaired the key store",
         detail: "\(identity.node) returned \(taken.names); the grants of these keys have ended",
         isAlarm: true))
-    try configuration.givenUp.note(missing: missingKeys)
+    try configuration.givenUp.record(missing: missingKeys)
     if missingKeys.isEmpty { logger.notice("the key store has all keys again") }
     return Empty()
   }

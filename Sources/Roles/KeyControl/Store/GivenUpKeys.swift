@@ -40,7 +40,7 @@ public struct GivenUpKeys: Sendable {
   func load() throws(KeyStoreError) -> [KnownKey] { try Self.read(givenUpPath) }
 
   /// Stores the list of missing keys for ``giveUp()``.
-  func note(missing: [KnownKey]) throws(KeyStoreError) {
+  func record(missing: [KnownKey]) throws(KeyStoreError) {
     try Self.write(missing, to: missingPath)
   }
 

@@ -399,7 +399,7 @@ final class SlaveDirectory: Sendable {
         garbageShadows: UInt64(counts[node]?.garbage ?? 0),
         lastAuditMilliseconds: known.lastAuditMilliseconds)
       if let status = known.status {
-        summary.take(status)
+        summary.update(status)
         summary.distrusted = PlacementPolicy.isDistrusted(snapshot(of: node, in: state, at: now))
         if summary.distrusted, summary.message.isEmpty || status.badShadows > 0 {
           summary.message =
@@ -412,7 +412,7 @@ final class SlaveDirectory: Sendable {
 }
 
 extension SlaveHealth {
-  fileprivate mutating func take(_ status: SlaveStatusReply) {
+  fileprivate mutating func update(_ status: SlaveStatusReply) {
     shadows = status.shadows
     storedBytes = status.storedBytes
     freeBytes = status.freeBytes

@@ -24,13 +24,13 @@ actor ShadowFeed {
 
   /// The body of shadow `offset` + 1. It can be read once.
   nonisolated func body(_ offset: Int) -> ShadowBody {
-    ShadowBody(byteCount: bodyByteCount) { try await self.take(offset) }
+    ShadowBody(byteCount: bodyByteCount) { try await self.nextPieces(offset) }
   }
 
   /// Drops the rest of a shadow whose write has failed.
   func close(_ offset: Int) { waiting[offset] = nil }
 
-  private func take(_ offset: Int) async throws -> [[UInt8]] {
+  private func nextPieces(_ offset: Int) async throws -> [[UInt8]] {
     while waiting[offset]?.isEmpty == true && tags == nil {
       if splitting == nil { splitting = Task { try await splitMore() } }
       try await splitting?.value
