@@ -14,9 +14,9 @@ import Base
 public final class SegmentStore: Sendable {
   let shared: Monitor<StoreState>
   private let writer: SegmentWriter
-  private let readers: ReaderPool
+  private let readers: ThreadPool
   /// The thread for compaction, so that reads never wait for it.
-  let compactionThread: ReaderPool
+  let compactionThread: ThreadPool
   let files: SegmentFiles
   private let configuration: SegmentStoreConfiguration
 
@@ -57,10 +57,10 @@ public final class SegmentStore: Sendable {
     self.files = files
     self.configuration = configuration
     shared = Monitor(recovered.state)
-    readers = try ReaderPool(
+    readers = try ThreadPool(
       threads: configuration.isStepped ? 0 : configuration.readerThreads,
       maximumWaitingJobs: configuration.maximumWaitingReads)
-    compactionThread = try ReaderPool(
+    compactionThread = try ThreadPool(
       threads: configuration.isStepped ? 0 : 1, maximumWaitingJobs: 2)
     writer = SegmentWriter(
       recovered: recovered, shared: shared, files: files, configuration: configuration, lock: lock)
@@ -392,7 +392,7 @@ public final class SegmentStore: Sendable {
   /// The result passes through a mutex because the thread sanitizer does not know that resuming a
   /// continuation on a thread of ours happens before the waiting task continues.
   func on<Value: Sendable>(
-    _ threads: ReaderPool, _ job: @escaping @Sendable () throws(SegmentStoreError) -> Value
+    _ threads: ThreadPool, _ job: @escaping @Sendable () throws(SegmentStoreError) -> Value
   ) async throws(SegmentStoreError) -> Value {
     let outcome = Monitor<Result<Value, SegmentStoreError>?>(nil)
     await withCheckedContinuation { (continuation: CheckedContinuation<Void, Never>) in

@@ -1,7 +1,7 @@
 import Base
 
 /// A few threads for blocking work, with a bounded queue.
-final class ReaderPool: Sendable {
+final class ThreadPool: Sendable {
   private struct State {
     var jobs: [@Sendable () -> Void] = []
     var isClosing = false
