@@ -49,7 +49,7 @@ struct RoundWork {
   }
 }
 
-extension Participation {
+extension Participant {
   private static let trainersPerRound = 5
   private static let quietTime = Duration.seconds(10)
 

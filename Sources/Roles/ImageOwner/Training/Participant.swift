@@ -9,7 +9,7 @@ import RPC
 ///
 /// One task changes the sum, and it saves each change before a message leaves. After an error or a
 /// restart it asks for a fresh view, so no step has a recovery of its own.
-actor Participation {
+actor Participant {
   let site: TrainingSite
   nonisolated let terms: Terms
   nonisolated let consent: ConsentRequest

@@ -44,7 +44,7 @@ extension SiteTraining {
     return reply
   }
 
-  private var active: Participation? {
+  private var active: Participant? {
     get async { await current?.isActive == true ? current : nil }
   }
 
@@ -104,7 +104,7 @@ extension SiteTraining {
     // Leaving wipes the trainer's files, so the same seed would repeat an earlier update.
     let configuredSeed: UInt64? = former == nil ? site.settings.seed : nil
     let seed = runningSeed ?? configuredSeed ?? site.owner.entropy.uniform(below: .max)
-    let member = try Participation(
+    let member = try Participant(
       StoredMembership(status: status, terms: terms.bytes, consent: consent, seed: seed), site)
     if runningSeed == nil { try await member.trainer.wipe() }
     try await member.save()
@@ -123,7 +123,7 @@ extension SiteTraining {
   }
 }
 
-extension Participation {
+extension Participant {
   fileprivate nonisolated func isFor(_ offer: CampaignOffer) -> Bool {
     consent.campaign == offer.summary.id && terms.digest == offer.terms.digest
   }

@@ -15,7 +15,7 @@ public actor SiteTraining {
   let site: TrainingSite
   /// The campaign that was accepted last. A site takes part in one at a time, so that `cores` and
   /// `memory_mib` hold.
-  var current: Participation?
+  var current: Participant?
   let consentChanges = AdmissionGate(name: "changes of consent", places: 1, bytes: 1, queueLimit: 4)
   private let checks = AdmissionGate(name: "checks of pictures", places: 1, bytes: 1, queueLimit: 4)
   /// Why the stored campaign could not be loaded.
@@ -42,7 +42,7 @@ public actor SiteTraining {
   /// Resumes the last campaign. A damaged file ends the training, but not the uploads.
   public func start() async {
     do {
-      current = try records().last.map { try Participation($0, site) }
+      current = try records().last.map { try Participant($0, site) }
       await current?.start()
     } catch {
       damage = error
