@@ -84,6 +84,21 @@ import Testing
     #expect(script.error == denial(1))
   }
 
+  @Test func aLeaderThatIsNotReadyIsAwaitedLikeAnElection() throws {
+    var script = script()
+    let leader = (try #require(script.running).endpoint + 1) % 3
+    script.fail(denial(1), hinted: leader)
+    let notReady = RPCError(.leadershipChanges, "leadership is changing").asRefusal
+    for _ in 0..<RetryPolicy().maximumLeaderWaits {
+      script.fail(notReady)
+      script.elapse()
+      #expect(script.running?.endpoint == leader)
+    }
+    #expect(script.core.leadership.endpoint == leader && script.endings.isEmpty)
+    script.fail(notReady)
+    #expect(script.error == notReady)
+  }
+
   @Test func theHigherTermWins() {
     var leadership = Leadership()
     #expect(leadership.denied(by: 0, hinted: 1, term: 5) == 1)

@@ -127,6 +127,10 @@ struct CallPlan {
         by: attempt.endpoint, hinted: hinted, term: notLeader.term)
       return seekLeader(leader, error, now, &core)
     }
+    if core.followsLeader, error.wasNotStarted, error.reason == .leadershipChanges {
+      // An election is over only when the new leader has committed its first entry.
+      return seekLeader(nil, error, now, &core)
+    }
     if RetryRules.mayMove(error), core.balancer.hasHope(besides: tried) {
       let other = core.balancer.pick(avoiding: tried, strictly: true, &core.random)
       return start(now, at: other, &core)

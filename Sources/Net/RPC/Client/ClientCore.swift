@@ -43,7 +43,8 @@ struct ClientCore {
     case (.unsent, .resourceExhausted): .none
     case (.unsent, .cancelled), (.unsent, .deadlineExceeded): .none
     case (.unsent, _): .unreachable
-    case (.refused, .unavailable): error.notLeader == nil ? .unreachable : .good
+    case (.refused, .unavailable):
+      error.notLeader != nil || error.reason == .leadershipChanges ? .good : .unreachable
     case (.plain, .unavailable): .lost
     case (.plain, .cancelled): .none
     case (_, .unavailable), (_, .deadlineExceeded), (_, .internalError), (_, .unknown): .failed
