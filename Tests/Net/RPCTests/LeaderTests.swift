@@ -88,7 +88,7 @@ import Testing
     var script = script()
     let leader = (try #require(script.running).endpoint + 1) % 3
     script.fail(denial(1), hinted: leader)
-    let notReady = RPCError(.leadershipChanges, "leadership is changing").asRefusal
+    let notReady = RPCError(.leadershipChanges, "leadership is changing").asRefusal.answered
     for _ in 0..<RetryPolicy().maximumLeaderWaits {
       script.fail(notReady)
       script.elapse()
