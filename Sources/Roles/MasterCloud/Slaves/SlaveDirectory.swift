@@ -391,7 +391,7 @@ final class SlaveDirectory: Sendable {
         node: node, address: slave.address.address.description, reachable: known.reachable,
         lastSeenMilliseconds: known.lastSeenMilliseconds, corruptShadows: bad.losses(on: node),
         message: known.message.isEmpty && known.failedWrites > 0 && known.goodWrites == 0
-          ? "does not store shadows: \(known.writeFailure)" : known.message,
+          ? "the last write failed: \(known.writeFailure)" : known.message,
         condition: decision.condition, replacement: decision.replacement, host: location.host,
         rack: location.rack, zone: location.zone, badShadows: UInt64(bad.count(on: node)),
         placedShadows: UInt64(counts[node]?.placed ?? 0),
