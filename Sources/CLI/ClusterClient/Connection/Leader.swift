@@ -7,15 +7,32 @@ package struct Leader: Sendable {
   package let status: ConsensusStatusReply
   package let remote: Remote
 
+  private static let maximumAttempts = 5
+
   /// Finds the leader, even if only the other masters know it.
   package static func find(in cluster: ClusterConnection) async throws -> Leader {
-    // Only a leader answers this call. The client waits for an election if there is one.
-    let listed = try await cluster.remote(.master).call(
-      MasterCloudMethods.listMasters, Empty(), during: "finding the leader")
+    for _ in 1..<maximumAttempts {
+      // On a busy machine the leader may lose its majority between the two calls.
+      let masters = try await listMasters(cluster)
+      if let found = try? await askConfigured(then: masters, cluster) { return found }
+    }
+    return try await askConfigured(then: listMasters(cluster), cluster)
+  }
+
+  /// Only a leader answers this call. The client waits for an election if there is one.
+  private static func listMasters(_ cluster: ClusterConnection) async throws -> [MasterEntry] {
+    try await cluster.remote(.master).call(
+      MasterCloudMethods.listMasters, Empty(), during: "finding the leader"
+    ).masters
+  }
+
+  private static func askConfigured(then listed: [MasterEntry], _ cluster: ClusterConnection)
+    async throws -> Leader
+  {
     let known = cluster.configuration.masters
     if let found = try? await ask(known, cluster) { return found }
     // The configuration has priority, because a client may be unable to reach these addresses.
-    let others = listed.masters.prefix(16).filter { Identity.isNodeName($0.node) }.compactMap {
+    let others = listed.prefix(16).filter { Identity.isNodeName($0.node) }.compactMap {
       master in Address(master.address).map { ServiceClient.Endpoint($0, node: master.node) }
     }
     return try await ask(known + others.filter { !known.contains($0) }, cluster)
