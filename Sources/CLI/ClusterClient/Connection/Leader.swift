@@ -1,3 +1,4 @@
+import Base
 import Messages
 import RPC
 import Terminal
@@ -7,16 +8,32 @@ package struct Leader: Sendable {
   package let status: ConsensusStatusReply
   package let remote: Remote
 
-  private static let maximumAttempts = 5
-
   /// Finds the leader, even if only the other masters know it.
   package static func find(in cluster: ClusterConnection) async throws -> Leader {
-    for _ in 1..<maximumAttempts {
-      // On a busy machine the leader may lose its majority between the two calls.
-      let masters = try await listMasters(cluster)
-      if let found = try? await askConfigured(then: masters, cluster) { return found }
+    try await perform(in: cluster, during: "finding the leader") { $0 }
+  }
+
+  /// Runs `body` with the leader, and again with its successor if it refuses as a follower.
+  package static func perform<Value>(
+    in cluster: ClusterConnection, during action: String, _ body: (Leader) async throws -> Value
+  ) async throws -> Value {
+    do {
+      return try await outlastElections(for: min(cluster.timeouts.small, .seconds(10))) {
+        try await body(askConfigured(then: listMasters(cluster), cluster))
+      }
+    } catch let error as RPCError { throw CommandFailure(error, during: action) }
+  }
+
+  /// Repeats `attempt` while it fails only because the leader has changed. On a busy machine that
+  /// can happen between any two calls. No attempt begins after `patience`.
+  static func outlastElections<Value>(
+    for patience: Duration, _ attempt: () async throws -> Value
+  ) async throws -> Value {
+    let deadline = ContinuousClock.now + patience
+    return try await Backoff(first: .milliseconds(20), longest: .milliseconds(500)).run(attempt) {
+      guard let error = $0 as? RPCError, ContinuousClock.now < deadline else { return false }
+      return error.reason == .notLeader || error.reason == .leadershipChanges
     }
-    return try await askConfigured(then: listMasters(cluster), cluster)
   }
 
   /// Only a leader answers this call. The client waits for an election if there is one.
@@ -59,8 +76,6 @@ package struct Leader: Sendable {
       case .failure(let error): problems.append(error.message)
       }
     }
-    throw CommandFailure(
-      .unavailable, (["no master leads"] + problems).joined(separator: "; "),
-      advice: "'sfmedir status' shows which masters answer")
+    throw RPCError(.notLeader, (["no master leads"] + problems).joined(separator: "; "))
   }
 }

@@ -63,7 +63,9 @@ struct BackupCommand: ClusterCommand {
     guard !Files.exists(out) else { throw CommandFailure.taken(out) }
     let cluster = try await connection.connect(output)
     let writer = try BackupWriter(out, for: keys)
-    let header = try await copyState(of: Leader.find(in: cluster).remote, to: writer)
+    let header = try await Leader.perform(in: cluster, during: "copying the masters' state") {
+      try await copyState(of: $0.remote, to: writer)
+    }
     // Copy the key store last, so that it has the keys of all images in the state.
     let store = try await cluster.remote(.keyControl).stream(
       KeyControlMethods.copyKeyStore, Empty(), during: "copying the key store"
@@ -82,8 +84,7 @@ struct BackupCommand: ClusterCommand {
   private func copyState(of leader: Remote, to writer: BackupWriter) async throws -> StateCopyHeader
   {
     try await leader.stream(
-      MasterCloudMethods.copyState, Empty(), during: "copying the masters' state",
-      timeout: leader.timeouts.transfer(sizeBytes: .max)
+      MasterCloudMethods.copyState, Empty(), timeout: leader.timeouts.transfer(sizeBytes: .max)
     ) { call in
       let (header, digest) = (try await call.receiveHeader(), RunningDigest())
       try writer.begin("state.sqlite", sizeBytes: header.sizeBytes)

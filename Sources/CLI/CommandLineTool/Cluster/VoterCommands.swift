@@ -50,19 +50,19 @@ struct NodeTransferCommand: ClusterCommand {
   @Argument(help: "The new leader (default: any other master).") var master: String?
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let leader = try await Leader.find(in: connection.connect(output))
-    if let master, leader.status.leader == master {
-      output.emit(VoterReport.line(of: leader.status))
-      output.print("\(master) is already the leader")
-      return .success
+    let cluster = try await connection.connect(output)
+    try await Leader.perform(in: cluster, during: "transferring the leadership") { leader in
+      if let master, leader.status.leader == master {
+        output.emit(VoterReport.line(of: leader.status))
+        return output.print("\(master) is already the leader")
+      }
+      let began = SystemClock().monotonicNanoseconds()
+      let status = try await leader.remote.call(
+        ConsensusMethods.transferLeadership, TransferLeadershipRequest(to: master ?? ""))
+      let milliseconds = (SystemClock().monotonicNanoseconds() - began) / 1_000_000
+      output.emit(VoterReport.line(of: status))
+      output.print("\(status.leader) became the leader after \(milliseconds) ms")
     }
-    let request = TransferLeadershipRequest(to: master ?? "")
-    let began = SystemClock().monotonicNanoseconds()
-    let status = try await leader.remote.call(
-      ConsensusMethods.transferLeadership, request, during: "transferring the leadership")
-    let milliseconds = (SystemClock().monotonicNanoseconds() - began) / 1_000_000
-    output.emit(VoterReport.line(of: status))
-    output.print("\(status.leader) became the leader after \(milliseconds) ms")
     return .success
   }
 }
