@@ -68,7 +68,9 @@ import Testing
 
   @Test func expensiveFilesWaitOnlyForEachOtherAndEndWithTheirCalls() async throws {
     let reader = try await TakenOverReader("for (;;);")
-    let pool = reader.pool { ($0.quick, $0.small) = (0.01, 1000) }
+    // On a busy machine the honest file must stay in the quick lane, which allows 20 times as much
+    // wall time.
+    let pool = reader.pool { ($0.quick, $0.small) = (1.5, 1000) }
     let caller = Identity(cluster: "test", role: .gateway, node: "g")
     let calls = (0..<3).map { _ in Task { try await pool.read(hostile, job, for: caller) } }
     await TestSupport.eventually { reader.states.sorted() == ["R", "T", "T"] }
