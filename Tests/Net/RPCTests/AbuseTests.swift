@@ -1,4 +1,5 @@
 import Base
+import Glibc
 import Messages
 import TestScheduling
 import TestSupport
@@ -159,10 +160,14 @@ import Testing
     configuration.maximumConnectionsOfCaller = 1024
   }
 
+  /// The time limit of a test does not end its own process.
+  private static let processSeconds: UInt32 = 600
+
   /// Runs in its own process, so that other tests do not change the number of descriptors and the
   /// memory.
   @Test func tenThousandConnectionsLeakNothing() async throws {
     await #expect(processExitsWith: .success) {
+      alarm(Self.processSeconds)
       try await Self.dropTenThousand(AttackedServer(configure: Self.manyConnections))
       try await eventually { try loopThreads() == 0 }
     }
@@ -205,7 +210,11 @@ import Testing
   /// The server allocates memory for bytes that have arrived, not for those that were announced.
   @Test func announcedBytesUseNoMemoryBeforeTheyArrive() async throws {
     await #expect(processExitsWith: .success) {
-      try await Self.announceMuch(AttackedServer(configure: Self.manyConnections))
+      alarm(Self.processSeconds)
+      // On a busy machine the first peer must not time out before the last one has connected.
+      var limits = AttackedServer.limits
+      (limits.keepaliveMilliseconds, limits.slowSenderMilliseconds) = (600_000, 600_000)
+      try await Self.announceMuch(AttackedServer(limits: limits, configure: Self.manyConnections))
       try await eventually { try loopThreads() == 0 }
     }
   }
@@ -215,7 +224,7 @@ import Testing
     try await target.expectService()
     let put = PutShadowHeader(bodyBytes: 64 << 20)
     let attack =
-      headerFrame(SlaveCloudMethods.putShadow.name, stream: 1)
+      headerFrame(SlaveCloudMethods.putShadow.name, stream: 1, seconds: 600)
       + frame(FrameType.message.rawValue, stream: 1, put.encoded())
       // Announces a frame of 1 MiB and sends one byte of it.
       + frame(FrameType.bulk.rawValue, stream: 1, [1], length: 1 << 20)

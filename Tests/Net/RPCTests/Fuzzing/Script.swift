@@ -108,8 +108,10 @@ func helloFrame(
   return frame(FrameType.hello.rawValue, hello.encoded())
 }
 
-func headerFrame(_ method: String, stream: UInt32, ends: Bool = false) -> [UInt8] {
-  let header = RequestHeader(method: method, timeoutMicroseconds: 60_000_000)
+func headerFrame(_ method: String, stream: UInt32, ends: Bool = false, seconds: UInt64 = 60)
+  -> [UInt8]
+{
+  let header = RequestHeader(method: method, timeoutMicroseconds: seconds * 1_000_000)
   return frame(
     FrameType.header.rawValue, stream: stream, flags: ends ? 1 : 0, header.encoded())
 }
