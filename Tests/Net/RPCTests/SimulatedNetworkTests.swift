@@ -234,6 +234,25 @@ private final class SimulatedPair: @unchecked Sendable {
     #expect(pair.server.unreadBytes == 0)
   }
 
+  @Test func aRequestCanBeEndedAfterItsAnswer() {
+    let pair = SimulatedPair { router, _ in
+      router.streaming(SlaveCloudMethods.putShadow) { call in
+        _ = try await call.receiveMessage()
+        try await call.send(PutShadowReply())
+      }
+    }
+    let answer = pair.begin { channel in
+      let call = try await channel.open(
+        SlaveCloudMethods.putShadow, CallOptions(timeout: .seconds(10)))
+      try await call.send(PutShadowHeader())
+      _ = try await call.receiveOnly()
+      try await call.finishSending()
+      return (try? await call.send(bulk: [1])) == nil
+    }
+    pair.advance(seconds: 1)
+    #expect(answer.value == true)
+  }
+
   @Test func noBytesAreDueAfterTheEndOfTheRequest() {
     let pair = SimulatedPair { router, time in
       router.streaming(SlaveCloudMethods.putShadow) { call in

@@ -200,7 +200,7 @@ final class Stream: @unchecked Sendable {
       for item in failed {
         connection.partIsGone(item)
         if let done = item.done {
-          loop.resume(done, returning: error ?? RPCError(.cancelled, "the call has ended"))
+          loop.resume(done, returning: error ?? Self.failure(ofUnsent: item.type, item.bytes))
         }
       }
     }
@@ -272,6 +272,12 @@ final class Stream: @unchecked Sendable {
 
   func endLocally() { localEnded = true }
 
+  /// The result of a send that a successful end has overtaken. A server may answer without
+  /// waiting for the bare end of the request, so that is no failure.
+  private static func failure(ofUnsent type: FrameType, _ bytes: [UInt8]) -> RPCError? {
+    type == .bulk && bytes.isEmpty ? nil : RPCError(.cancelled, "the call has ended")
+  }
+
   // MARK: for the call objects, on any thread
 
   /// Returns when the bytes have been written. This is the back-pressure of a slow reader.
@@ -279,7 +285,7 @@ final class Stream: @unchecked Sendable {
     let failure = await withUnsafeContinuation { (done: UnsafeContinuation<RPCError?, Never>) in
       loop.execute { [self] in
         if case .finished(let error) = finish {
-          loop.resume(done, returning: error ?? RPCError(.cancelled, "the call has ended"))
+          loop.resume(done, returning: error ?? Self.failure(ofUnsent: type, bytes))
         } else if localEnded || outgoing.contains(where: { $0.ends }) {
           loop.resume(done, returning: RPCError(.internalError, "sent after the end of the call"))
         } else if type == .message, let refusal = connection.refusal(ofMessage: bytes.count) {
@@ -337,6 +343,10 @@ final class Stream: @unchecked Sendable {
     inboxStart += 1
     if inboxStart == inbox.count {
       inbox.removeAll(keepingCapacity: true)
+      inboxStart = 0
+    } else if 2 * inboxStart >= inbox.count {
+      // The inbox of a slow reader is never empty, and must not keep what has been read.
+      inbox.removeFirst(inboxStart)
       inboxStart = 0
     }
     connection.load.unreadBytes(-part.charge)
