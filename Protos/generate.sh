@@ -14,7 +14,7 @@ if ! command -v protoc-c >/dev/null; then
   exit 1
 fi
 files=(common rpc health daemon keys trust models kce federation member
-  scs mcs mo mu pacs reader raft audit echo)
+  scs mcs mo mu pacs web reader raft audit echo)
 protoc-c --proto_path="$root/Protos" --c_out="$wire" "${files[@]/%/.proto}"
 for name in "${files[@]}"; do mv "$wire/$name.pb-c.h" "$wire/include/"; done
 

@@ -51,7 +51,8 @@ struct Manifest {
       guard let own = target.layer.flatMap(layers.firstIndex) else { return [] }
       return target.dependencies.filter { name in
         guard let layer = layerOf[name] else { return false }
-        let isPart = ["ImageUser": "Catalogue", "MasterCloud": "MasterState"][target.name] == name
+        let parts = ["ImageUser": "Catalogue", "MasterCloud": "MasterState", "WebServer": "CPage"]
+        let isPart = parts[target.name] == name
         let joinsRoles = layer == "Roles" && target.layer == "Roles" && !isPart
         return joinsRoles || layer.flatMap(layers.firstIndex) ?? .max > own
       }.map { file.problem(target.line, "\(target.name) must not import \($0): move the code up") }

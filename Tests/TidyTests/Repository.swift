@@ -6,7 +6,9 @@ enum Repository {
     .deletingLastPathComponent().deletingLastPathComponent()
 
   /// Programs write folders beside these, for example results of benchmarks.
-  private static let folders = [".ci", "Models", "Protos", "Sources", "Tests", "cluster", "docs"]
+  private static let folders = [
+    ".ci", "Clients", "Models", "Protos", "Sources", "Tests", "cluster", "docs",
+  ]
 
   /// The paths of all files, relative to the root.
   static let paths: [String] = {

@@ -61,7 +61,7 @@ class Template:
     def __init__(self, programs, folder, slaves):
         self.programs = programs
         self.folder = pathlib.Path(folder)
-        programs.run("sfmedir", "dev", "up", "--dir", self.folder, "--slaves", slaves)
+        programs.run("sfmedir", "dev", "up", "--dir", self.folder, "--no-web", "--slaves", slaves)
         programs.run("sfmedir", "dev", "down", "--dir", self.folder)
         plan = json.loads((self.folder / "cluster.json").read_text())
         self.nodes = [(node["node"], node["role"], node["port"]) for node in plan["nodes"]]

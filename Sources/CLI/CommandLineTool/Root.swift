@@ -6,18 +6,17 @@ import Terminal
 public struct SFMedIR: AsyncParsableCommand {
   public static let configuration = CommandConfiguration(
     commandName: "sfmedir",
-    abstract: "Store medical images encrypted on untrusted clouds, and find similar cases.",
+    abstract: "Store medical images on untrusted clouds, and find similar cases.",
     discussion: """
       EXAMPLE
-        sfmedir dev up
         sfmedir upload scans/
         sfmedir query case.dcm --montage similar.png
       """,
     version: "sfmedir \(Build.version) (\(Build.kind))",
     subcommands: [
-      UploadCommand.self, QueryCommand.self, ListCommand.self, GetCommand.self, RemoveCommand.self,
-      LabelCommand.self, LoginCommand.self, LogoutCommand.self, StatusCommand.self,
-      DevCommand.self, AdminCommand.self,
+      UploadCommand.self, QueryCommand.self, ListCommand.self, GetCommand.self, ExportCommand.self,
+      RemoveCommand.self, LabelCommand.self, ListsCommand.self, LoginCommand.self,
+      LogoutCommand.self, StatusCommand.self, DevCommand.self, AdminCommand.self,
     ])
 
   public init() {}
@@ -51,7 +50,7 @@ struct AdminCommand: AsyncParsableCommand {
         name: "Trust",
         subcommands: [
           MemberCommand.self, DecisionCommand.self, KeysCommand.self, ErasureCommand.self,
-          AuditCommand.self, EmergencyCommand.self,
+          AuditCommand.self, WebCommand.self, EmergencyCommand.self,
         ]),
       CommandGroup(
         name: "Cluster",

@@ -18,8 +18,8 @@ package struct DevSettings: Sendable {
   package var model: String?
   /// An absolute path, or empty for none, which is the default.
   package var encoder: String?
-  /// Add a DICOM gateway if the cluster has none.
-  package var wantsGateway = false
+  /// A daemon of each of these roles is added if the cluster has none.
+  package var addedRoles: [Role] = []
 
   package static let defaultSlaves = 5
 
@@ -73,12 +73,7 @@ package struct DevCluster: Sendable {
       folder: folder, executableDirectory: ChildProcess.programFolder)
     var plan = try plan(for: folder, settings, processes)
     plan.encoderPath = settings.encoder ?? plan.encoderPath
-    if settings.wantsGateway, plan.nodes(.gateway).isEmpty {
-      // Stopped daemons leave their ports free.
-      let port = try DevPorts.choose(plan.nodes.count + 1)
-        .filter { !plan.nodes.map(\.port).contains($0) }[0]
-      plan.nodes.append(DevNode(name: "gateway-1", role: .gateway, port: port))
-    }
+    try add(settings.addedRoles, to: &plan, processes)
     try processes.checkExecutables(plan.nodes)
     try folder.create()
     let outdated = plan.nodes.filter { processes.running($0) != nil && folder.isOutdated($0, plan) }
@@ -171,6 +166,20 @@ package struct DevCluster: Sendable {
         option: model, executableDirectory: processes.executableDirectory)
     }
     return try withFreePorts(plan, folder, processes)
+  }
+
+  private static func add(_ roles: [Role], to plan: inout DevPlan, _ processes: DevProcesses) throws
+  {
+    func freePort() throws -> UInt16 {
+      // Stopped daemons leave their ports free.
+      let taken = plan.nodes.map(\.port) + [plan.pagePort]
+      return try DevPorts.choose(taken.count + 1).filter { !taken.contains($0) }[0]
+    }
+    for role in roles where plan.nodes(role).isEmpty {
+      plan.nodes.append(DevNode(name: "\(role)-1", role: role, port: try freePort()))
+    }
+    guard let web = plan.nodes(.web).first, processes.running(web) == nil else { return }
+    if plan.pagePort == 0 || !DevPorts.isFree(plan.pagePort) { plan.pagePort = try freePort() }
   }
 
   /// The additional slaves for an existing cluster.

@@ -1,5 +1,6 @@
 import Base
 import Enrollment
+import Messages
 import RPC
 import Similarity
 import Terminal
@@ -59,17 +60,26 @@ struct DevConfigurationText {
     case .sharing: return sharing
     case .voters: return voters
     case .masters: return masters
+    case .siteDaemons: return named("image_owner", .imageOwner) + named("image_user", .imageUser)
     case .dicom: return dicom
+    case .http:
+      return [
+        "http_listen = \"127.0.0.1:\(plan.pagePort)\"", "url = \(quoted(plan.pageURL ?? ""))",
+      ]
+    case .pageURL: return plan.pageURL.map { ["page_url = \(quoted($0))"] } ?? []
+    }
+  }
+
+  /// Address and name of the first daemon of the role, if there is one.
+  private func named(_ key: String, _ role: Role) -> [String] {
+    plan.nodes(role).prefix(1).flatMap {
+      ["\(key) = \(quoted("\($0.address)"))", "\(key)_node = \(quoted($0.name))"]
     }
   }
 
   /// The PACS has Orthanc's default port. Any program on this machine may send.
   private var dicom: [String] {
     [
-      "image_owner = \(quoted("\(plan.nodes(.imageOwner)[0].address)"))",
-      "image_user = \(quoted("\(plan.nodes(.imageUser)[0].address)"))",
-      "image_owner_node = \(quoted(plan.nodes(.imageOwner)[0].name))",
-      "image_user_node = \(quoted(plan.nodes(.imageUser)[0].name))",
       "dicom_listen = \(quoted(DevPlan.dicomAddress))", #"purpose = "research""#,
       "reserve_free_mib = \(Self.reserveMebibytes)",
       "", "[[pacs]]", #"title = "PACS""#, #"from = ["127.0.0.1"]"#, #"address = "127.0.0.1:4242""#,
@@ -110,9 +120,6 @@ struct DevConfigurationText {
     let (owner, user) = (
       owners[min(number, owners.count) - 1], users[min(number, users.count) - 1]
     )
-    let gateways = plan.nodes(.gateway).flatMap {
-      ["gateway = \(quoted("\($0.address)"))", "gateway_node = \(quoted($0.name))"]
-    }
     let lines =
       [
         "# Settings of the command line for the cluster in \(printable(folder.path)).",
@@ -124,7 +131,7 @@ struct DevConfigurationText {
         "image_owner_node = \(quoted(owner.name))",
         "image_user = \(quoted("\(user.address)"))",
         "image_user_node = \(quoted(user.name))",
-      ] + gateways + masters
+      ] + named("gateway", .gateway) + named("web", .web) + masters
     return lines.joined(separator: "\n") + "\n"
   }
 

@@ -59,6 +59,8 @@ package struct DevPlan: Sendable, Equatable {
   var modelPath: String
   /// Empty: none.
   package var encoderPath = ""
+  /// The port of the web server for browsers; 0 without one.
+  var pagePort: UInt16 = 0
   /// Whether the key control entity has created its keys.
   var isInitialised = false
 
@@ -71,7 +73,7 @@ package struct DevPlan: Sendable, Equatable {
       // Two masters need a third voter for a quorum.
       .witness: masters == 2 ? 1 : 0,
       // Added on request.
-      .gateway: 0,
+      .gateway: 0, .web: 0,
     ]
     return Role.startOrder.joined().flatMap { role in
       (0..<counts[role, default: 1]).map { ("\(role)-\($0 + 1)", role) }
@@ -83,6 +85,9 @@ package struct DevPlan: Sendable, Equatable {
 
   /// Two slaves restore an image, and one more may fail.
   package static let fewestSlaves = 3
+
+  /// Nil without a web server.
+  package var pageURL: String? { pagePort == 0 ? nil : "http://127.0.0.1:\(pagePort)" }
 
   package func nodes(_ role: Role) -> [DevNode] { nodes.filter { $0.role == role } }
 
@@ -97,7 +102,7 @@ package struct DevPlan: Sendable, Equatable {
     [
       "format": .integer(Self.format), "cluster": .string(Self.cluster),
       "model": .string(modelPath), "encoder": .string(encoderPath),
-      "threshold": JSONValue(sharing.threshold),
+      "page_port": JSONValue(pagePort), "threshold": JSONValue(sharing.threshold),
       "shadows": JSONValue(sharing.shadows), "initialised": .bool(isInitialised),
       "repair_after_seconds": repair.repairAfterSeconds.map { JSONValue($0) } ?? .null,
       "spare_slaves": repair.spareSlaves.map { JSONValue($0) } ?? .null,
@@ -135,6 +140,7 @@ package struct DevPlan: Sendable, Equatable {
     }
     self.init(nodes: nodes, modelPath: model)
     encoderPath = object.string("encoder") ?? ""
+    pagePort = object.integer("page_port").flatMap(UInt16.init(exactly:)) ?? 0
     sharing.threshold = Int(threshold)
     sharing.shadows = Int(shadows)
     isInitialised = initialised

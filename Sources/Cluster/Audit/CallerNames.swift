@@ -13,6 +13,7 @@ final class CallerNames: Sendable {
 
   private struct Key: Hashable {
     let caller: CallerBudgets.Caller
+    let standIn: Identity?
     let claim: String?
   }
 
@@ -22,10 +23,11 @@ final class CallerNames: Sendable {
   func names(of context: CallContext) -> Names {
     let claim = context.metadata.first { $0.key == Attribution.personKey }
       .map { String(decoding: $0.value.prefix(300), as: UTF8.self).harmless(300) }
-    let key = Key(caller: .init(context), claim: claim)
+    let key = Key(caller: .init(context), standIn: context.standIn, claim: claim)
     if let names = known.withLock({ $0[key] }) { return names }
     var names = Names(
-      caller: key.caller.name, person: context.person?.uri ?? "", site: context.caller?.site ?? "")
+      caller: context.standIn?.uri ?? key.caller.name, person: context.person?.uri ?? "",
+      site: context.caller?.site ?? "")
     if claim != names.person { names.falseClaim = claim }
     known.withLock { known in
       if known.count >= Self.capacity { known = [:] }

@@ -70,6 +70,19 @@ extension ConfigurationSection {
     return address
   }
 
+  /// Reads the origin of a web server, such as "https://cases.example", without a last slash.
+  public func optionalOrigin(_ key: String) throws(ConfigurationError) -> String? {
+    guard let text = try optionalString(key)?.lowercased() else { return nil }
+    let origin = text.hasSuffix("/") ? String(text.dropLast()) : text
+    let host = ["http://", "https://"].first(where: origin.hasPrefix).map {
+      origin.dropFirst($0.count)
+    }
+    guard let host, (1...200).contains(host.count),
+      host.allSatisfy({ $0.isASCII && ($0.isLetter || $0.isNumber || ".-:[]".contains($0)) })
+    else { throw invalid(key, "is '\(text)', which is not \"https://host:port\" without a path") }
+    return origin
+  }
+
   /// Reads a node's name. It includes the site unless that is the main one.
   public func nodeName(_ key: String) throws(ConfigurationError) -> String {
     try required(key, optionalNodeName(key))

@@ -1,5 +1,6 @@
 import Base
 import Enrollment
+import HTTP
 import Logging
 import Messages
 import Monitoring
@@ -150,11 +151,11 @@ public final class RunningNode: RunningDaemon {
   private let service: any NodeService
   private let server: Server
   private let health: HealthService
-  private let metrics: MetricsServer?
+  private let metrics: HTTPServer?
 
   private init(
     _ node: Node, _ service: any NodeService, _ server: Server, _ health: HealthService,
-    _ metrics: MetricsServer?
+    _ metrics: HTTPServer?
   ) {
     self.metrics = metrics
     self.node = node
@@ -201,12 +202,12 @@ public final class RunningNode: RunningDaemon {
   /// Nil if the configuration has no address for it.
   private static func listenForMetrics(
     _ node: Node, _ service: any NodeService, _ server: Server
-  ) async throws -> MetricsServer? {
+  ) async throws -> HTTPServer? {
     guard let address = node.settings.metrics else { return nil }
     // The lookup of the host name may block.
     return try await offload {
       do {
-        return try MetricsServer(address: address, loop: node.group.nextLoop()) {
+        return try HTTPServer.metrics(address: address, loop: node.group.nextLoop()) {
           var page = MetricsPage()
           await node.collect(into: &page)
           server.collect(into: &page)

@@ -7,7 +7,7 @@ extension PermissionTable {
   /// The roles that may call each method of the cluster.
   ///
   /// Owners and users reach neither slaves nor each other. A slave calls the key control entity
-  /// only.
+  /// only. The web server needs the permission of the person whom it names, too.
   public static let cluster = PermissionTable(
     [
       HealthMethods.check.name: Set(Role.allCases),
@@ -69,9 +69,9 @@ extension PermissionTable {
       FederationMethods.stopCampaign.name: [.officer],
       FederationMethods.exportCampaign.name: [.officer],
 
-      ImageOwnerMethods.storeImage.name: [.uploader, .gateway],
-      ImageOwnerMethods.checkImages.name: [.uploader],
-      ImageOwnerMethods.labelImages.name: [.uploader],
+      ImageOwnerMethods.storeImage.name: [.uploader, .gateway, .web],
+      ImageOwnerMethods.checkImages.name: [.uploader, .web],
+      ImageOwnerMethods.labelImages.name: [.uploader, .web],
       ImageOwnerMethods.checkInstances.name: [.uploader, .gateway],
       ImageOwnerMethods.removeImage.name: [.uploader],
       ImageOwnerMethods.restoreImage.name: [.uploader],
@@ -87,11 +87,14 @@ extension PermissionTable {
       MemberMethods.memberStatus.name: [.operator, .officer],
       MemberMethods.checkPictures.name: [.operator, .officer],
 
-      ImageUserMethods.queryImages.name: [.reader],
-      ImageUserMethods.openPage.name: [.reader],
+      ImageUserMethods.queryImages.name: [.reader, .web],
+      ImageUserMethods.keepQuery.name: [.reader, .web],
+      ImageUserMethods.getFrame.name: [.reader, .web],
+      ImageUserMethods.getLists.name: [.reader, .web],
+      ImageUserMethods.changeList.name: [.reader, .web],
       ImageUserMethods.similar.name: [.gateway],
-      ImageUserMethods.getImage.name: [.reader],
-      ImageUserMethods.listSeries.name: [.reader, .uploader],
+      ImageUserMethods.getImage.name: [.reader, .web],
+      ImageUserMethods.listSeries.name: [.reader, .uploader, .web],
       ImageUserMethods.completeID.name: [.reader],
       ImageUserMethods.masterStatus.name: [.operator],
       ImageUserMethods.userStatus.name: [.reader, .operator],
@@ -101,6 +104,11 @@ extension PermissionTable {
       PacsGatewayMethods.discardRefused.name: [.uploader],
       PacsGatewayMethods.syncDay.name: [.uploader],
       PacsGatewayMethods.sendInstance.name: [.uploader],
+
+      WebServerMethods.makeLink.name: [.reader, .uploader],
+      WebServerMethods.admitProvider.name: [.officer],
+      WebServerMethods.endLogins.name: [.officer],
+      WebServerMethods.webStatus.name: [.officer, .auditor],
 
       MasterCloudMethods.putImage.name: [.imageOwner],
       MasterCloudMethods.hasImages.name: [.imageOwner],

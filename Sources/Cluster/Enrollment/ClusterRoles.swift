@@ -26,8 +26,14 @@ public struct RoleProfile: Sendable {
     /// The masters and the witness, if there are several masters.
     case voters
     case masters
-    /// The DICOM port, the peers, and the daemons of the site.
+    /// The owner's and the user's daemon.
+    case siteDaemons
+    /// The DICOM port and the peers.
     case dicom
+    /// The port for browsers, and its URL.
+    case http
+    /// The URL that summary pictures name.
+    case pageURL
   }
 }
 
@@ -59,9 +65,13 @@ extension Role {
     case .imageUser:
       RoleProfile(
         title: "image user", program: "sfmedir-mu", stage: 4, keys: [.image, .index],
-        settings: [.model, .masters])
+        settings: [.model, .pageURL, .masters])
     case .gateway:
-      RoleProfile(title: "DICOM gateway", program: "sfmedir-pacs", stage: 5, settings: [.dicom])
+      RoleProfile(
+        title: "DICOM gateway", program: "sfmedir-pacs", stage: 5, settings: [.siteDaemons, .dicom])
+    case .web:
+      RoleProfile(
+        title: "web server", program: "sfmedir-web", stage: 5, settings: [.siteDaemons, .http])
     case .reader: RoleProfile(title: "searches and opens images", program: "sfmedir")
     case .uploader: RoleProfile(title: "stores, lists and removes images", program: "sfmedir")
     case .operator: RoleProfile(title: "maintains slaves and masters", program: "sfmedir")

@@ -8,6 +8,8 @@ extension Label {
   public static let (patient, study) = ("patient", "study")
   public static let report = "report"
   public static let diagnosis = "diagnosis"
+  /// A coded diagnosis in words. Unlike the code, it never leaves its site.
+  public static let words = "diagnosis_text"
   /// The coding system, the evidence and the date of the diagnosis.
   public static let (system, source, date) = (
     "diagnosis_system", "diagnosis_source", "diagnosis_date"
@@ -50,7 +52,7 @@ extension [Label] {
 
   /// "diagnosis=glioma grade=4", without the labels that have places of their own.
   public var text: String {
-    let hidden = [Label.patient, Label.report, Label.system, Label.source, Label.date]
+    let hidden = [Label.patient, Label.report, Label.words, Label.system, Label.source, Label.date]
     let shown = filter { $0.key == Label.diagnosis } + filter { $0.key != Label.diagnosis }
     return shown.filter { !hidden.contains($0.key) }.map { "\($0.key)=\($0.value)" }
       .joined(separator: " ")
@@ -92,7 +94,7 @@ extension [Label] {
   /// A new diagnosis replaces system, source and date of the old one. If it is weaker, only labels
   /// that do not belong to it are changed.
   public func changed(by changes: [Label]) -> [Label] {
-    let ofDiagnosis = [Label.diagnosis, Label.system, Label.source, Label.date]
+    let ofDiagnosis = [Label.diagnosis, Label.words, Label.system, Label.source, Label.date]
     var labels = [String: Label](map { ($0.key, $0) }) { $1 }
     var changes = changes
     if changes.isWeaker(than: self) {

@@ -277,6 +277,51 @@ void   sfmedir__v1__recoded_image__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__recoded_image__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   sfmedir__v1__frame_display__init
+                     (Sfmedir__V1__FrameDisplay         *message)
+{
+  static const Sfmedir__V1__FrameDisplay init_value = SFMEDIR__V1__FRAME_DISPLAY__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__frame_display__get_packed_size
+                     (const Sfmedir__V1__FrameDisplay *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__frame_display__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__frame_display__pack
+                     (const Sfmedir__V1__FrameDisplay *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__frame_display__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__frame_display__pack_to_buffer
+                     (const Sfmedir__V1__FrameDisplay *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__frame_display__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__FrameDisplay *
+       sfmedir__v1__frame_display__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__FrameDisplay *)
+     protobuf_c_message_unpack (&sfmedir__v1__frame_display__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__frame_display__free_unpacked
+                     (Sfmedir__V1__FrameDisplay *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__frame_display__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   sfmedir__v1__study_tokens__init
                      (Sfmedir__V1__StudyTokens         *message)
 {
@@ -890,6 +935,148 @@ const ProtobufCMessageDescriptor sfmedir__v1__recoded_image__descriptor =
   sfmedir__v1__recoded_image__field_indices_by_name,
   1,  sfmedir__v1__recoded_image__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__recoded_image__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__frame_display__field_descriptors[9] =
+{
+  {
+    "slope",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FrameDisplay, slope),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "intercept",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FrameDisplay, intercept),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "window_center",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FrameDisplay, window_center),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "window_width",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FrameDisplay, window_width),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "inverted",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FrameDisplay, inverted),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "hounsfield",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FrameDisplay, hounsfield),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "right",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FrameDisplay, right),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "down",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FrameDisplay, down),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "frame_microseconds",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FrameDisplay, frame_microseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__frame_display__field_indices_by_name[] = {
+  7,   /* field[7] = down */
+  8,   /* field[8] = frame_microseconds */
+  5,   /* field[5] = hounsfield */
+  1,   /* field[1] = intercept */
+  4,   /* field[4] = inverted */
+  6,   /* field[6] = right */
+  0,   /* field[0] = slope */
+  2,   /* field[2] = window_center */
+  3,   /* field[3] = window_width */
+};
+static const ProtobufCIntRange sfmedir__v1__frame_display__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 9 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__frame_display__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.FrameDisplay",
+  "FrameDisplay",
+  "Sfmedir__V1__FrameDisplay",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__FrameDisplay),
+  9,
+  sfmedir__v1__frame_display__field_descriptors,
+  sfmedir__v1__frame_display__field_indices_by_name,
+  1,  sfmedir__v1__frame_display__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__frame_display__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__study_tokens__field_descriptors[5] =

@@ -142,6 +142,96 @@ void   sfmedir__v1__series_filter__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__series_filter__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   sfmedir__v1__filter_count__init
+                     (Sfmedir__V1__FilterCount         *message)
+{
+  static const Sfmedir__V1__FilterCount init_value = SFMEDIR__V1__FILTER_COUNT__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__filter_count__get_packed_size
+                     (const Sfmedir__V1__FilterCount *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__filter_count__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__filter_count__pack
+                     (const Sfmedir__V1__FilterCount *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__filter_count__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__filter_count__pack_to_buffer
+                     (const Sfmedir__V1__FilterCount *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__filter_count__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__FilterCount *
+       sfmedir__v1__filter_count__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__FilterCount *)
+     protobuf_c_message_unpack (&sfmedir__v1__filter_count__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__filter_count__free_unpacked
+                     (Sfmedir__V1__FilterCount *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__filter_count__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__filter_counts__init
+                     (Sfmedir__V1__FilterCounts         *message)
+{
+  static const Sfmedir__V1__FilterCounts init_value = SFMEDIR__V1__FILTER_COUNTS__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__filter_counts__get_packed_size
+                     (const Sfmedir__V1__FilterCounts *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__filter_counts__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__filter_counts__pack
+                     (const Sfmedir__V1__FilterCounts *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__filter_counts__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__filter_counts__pack_to_buffer
+                     (const Sfmedir__V1__FilterCounts *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__filter_counts__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__FilterCounts *
+       sfmedir__v1__filter_counts__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__FilterCounts *)
+     protobuf_c_message_unpack (&sfmedir__v1__filter_counts__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__filter_counts__free_unpacked
+                     (Sfmedir__V1__FilterCounts *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__filter_counts__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   sfmedir__v1__series_entry__init
                      (Sfmedir__V1__SeriesEntry         *message)
 {
@@ -682,49 +772,364 @@ void   sfmedir__v1__similar_header__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__similar_header__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
-void   sfmedir__v1__open_page_reply__init
-                     (Sfmedir__V1__OpenPageReply         *message)
+void   sfmedir__v1__keep_query_header__init
+                     (Sfmedir__V1__KeepQueryHeader         *message)
 {
-  static const Sfmedir__V1__OpenPageReply init_value = SFMEDIR__V1__OPEN_PAGE_REPLY__INIT;
+  static const Sfmedir__V1__KeepQueryHeader init_value = SFMEDIR__V1__KEEP_QUERY_HEADER__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__open_page_reply__get_packed_size
-                     (const Sfmedir__V1__OpenPageReply *message)
+size_t sfmedir__v1__keep_query_header__get_packed_size
+                     (const Sfmedir__V1__KeepQueryHeader *message)
 {
-  assert(message->base.descriptor == &sfmedir__v1__open_page_reply__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__keep_query_header__descriptor);
   return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
 }
-size_t sfmedir__v1__open_page_reply__pack
-                     (const Sfmedir__V1__OpenPageReply *message,
+size_t sfmedir__v1__keep_query_header__pack
+                     (const Sfmedir__V1__KeepQueryHeader *message,
                       uint8_t       *out)
 {
-  assert(message->base.descriptor == &sfmedir__v1__open_page_reply__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__keep_query_header__descriptor);
   return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
 }
-size_t sfmedir__v1__open_page_reply__pack_to_buffer
-                     (const Sfmedir__V1__OpenPageReply *message,
+size_t sfmedir__v1__keep_query_header__pack_to_buffer
+                     (const Sfmedir__V1__KeepQueryHeader *message,
                       ProtobufCBuffer *buffer)
 {
-  assert(message->base.descriptor == &sfmedir__v1__open_page_reply__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__keep_query_header__descriptor);
   return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
 }
-Sfmedir__V1__OpenPageReply *
-       sfmedir__v1__open_page_reply__unpack
+Sfmedir__V1__KeepQueryHeader *
+       sfmedir__v1__keep_query_header__unpack
                      (ProtobufCAllocator  *allocator,
                       size_t               len,
                       const uint8_t       *data)
 {
-  return (Sfmedir__V1__OpenPageReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__open_page_reply__descriptor,
+  return (Sfmedir__V1__KeepQueryHeader *)
+     protobuf_c_message_unpack (&sfmedir__v1__keep_query_header__descriptor,
                                 allocator, len, data);
 }
-void   sfmedir__v1__open_page_reply__free_unpacked
-                     (Sfmedir__V1__OpenPageReply *message,
+void   sfmedir__v1__keep_query_header__free_unpacked
+                     (Sfmedir__V1__KeepQueryHeader *message,
                       ProtobufCAllocator *allocator)
 {
   if(!message)
     return;
-  assert(message->base.descriptor == &sfmedir__v1__open_page_reply__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__keep_query_header__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__kept_query__init
+                     (Sfmedir__V1__KeptQuery         *message)
+{
+  static const Sfmedir__V1__KeptQuery init_value = SFMEDIR__V1__KEPT_QUERY__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__kept_query__get_packed_size
+                     (const Sfmedir__V1__KeptQuery *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__kept_query__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__kept_query__pack
+                     (const Sfmedir__V1__KeptQuery *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__kept_query__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__kept_query__pack_to_buffer
+                     (const Sfmedir__V1__KeptQuery *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__kept_query__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__KeptQuery *
+       sfmedir__v1__kept_query__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__KeptQuery *)
+     protobuf_c_message_unpack (&sfmedir__v1__kept_query__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__kept_query__free_unpacked
+                     (Sfmedir__V1__KeptQuery *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__kept_query__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__get_frame_request__init
+                     (Sfmedir__V1__GetFrameRequest         *message)
+{
+  static const Sfmedir__V1__GetFrameRequest init_value = SFMEDIR__V1__GET_FRAME_REQUEST__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__get_frame_request__get_packed_size
+                     (const Sfmedir__V1__GetFrameRequest *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__get_frame_request__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__get_frame_request__pack
+                     (const Sfmedir__V1__GetFrameRequest *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__get_frame_request__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__get_frame_request__pack_to_buffer
+                     (const Sfmedir__V1__GetFrameRequest *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__get_frame_request__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__GetFrameRequest *
+       sfmedir__v1__get_frame_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__GetFrameRequest *)
+     protobuf_c_message_unpack (&sfmedir__v1__get_frame_request__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__get_frame_request__free_unpacked
+                     (Sfmedir__V1__GetFrameRequest *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__get_frame_request__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__frame_reply__init
+                     (Sfmedir__V1__FrameReply         *message)
+{
+  static const Sfmedir__V1__FrameReply init_value = SFMEDIR__V1__FRAME_REPLY__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__frame_reply__get_packed_size
+                     (const Sfmedir__V1__FrameReply *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__frame_reply__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__frame_reply__pack
+                     (const Sfmedir__V1__FrameReply *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__frame_reply__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__frame_reply__pack_to_buffer
+                     (const Sfmedir__V1__FrameReply *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__frame_reply__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__FrameReply *
+       sfmedir__v1__frame_reply__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__FrameReply *)
+     protobuf_c_message_unpack (&sfmedir__v1__frame_reply__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__frame_reply__free_unpacked
+                     (Sfmedir__V1__FrameReply *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__frame_reply__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__case_list_entry__init
+                     (Sfmedir__V1__CaseListEntry         *message)
+{
+  static const Sfmedir__V1__CaseListEntry init_value = SFMEDIR__V1__CASE_LIST_ENTRY__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__case_list_entry__get_packed_size
+                     (const Sfmedir__V1__CaseListEntry *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__case_list_entry__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__case_list_entry__pack
+                     (const Sfmedir__V1__CaseListEntry *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__case_list_entry__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__case_list_entry__pack_to_buffer
+                     (const Sfmedir__V1__CaseListEntry *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__case_list_entry__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__CaseListEntry *
+       sfmedir__v1__case_list_entry__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__CaseListEntry *)
+     protobuf_c_message_unpack (&sfmedir__v1__case_list_entry__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__case_list_entry__free_unpacked
+                     (Sfmedir__V1__CaseListEntry *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__case_list_entry__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__case_list__init
+                     (Sfmedir__V1__CaseList         *message)
+{
+  static const Sfmedir__V1__CaseList init_value = SFMEDIR__V1__CASE_LIST__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__case_list__get_packed_size
+                     (const Sfmedir__V1__CaseList *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__case_list__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__case_list__pack
+                     (const Sfmedir__V1__CaseList *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__case_list__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__case_list__pack_to_buffer
+                     (const Sfmedir__V1__CaseList *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__case_list__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__CaseList *
+       sfmedir__v1__case_list__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__CaseList *)
+     protobuf_c_message_unpack (&sfmedir__v1__case_list__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__case_list__free_unpacked
+                     (Sfmedir__V1__CaseList *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__case_list__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__get_lists_request__init
+                     (Sfmedir__V1__GetListsRequest         *message)
+{
+  static const Sfmedir__V1__GetListsRequest init_value = SFMEDIR__V1__GET_LISTS_REQUEST__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__get_lists_request__get_packed_size
+                     (const Sfmedir__V1__GetListsRequest *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__get_lists_request__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__get_lists_request__pack
+                     (const Sfmedir__V1__GetListsRequest *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__get_lists_request__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__get_lists_request__pack_to_buffer
+                     (const Sfmedir__V1__GetListsRequest *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__get_lists_request__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__GetListsRequest *
+       sfmedir__v1__get_lists_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__GetListsRequest *)
+     protobuf_c_message_unpack (&sfmedir__v1__get_lists_request__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__get_lists_request__free_unpacked
+                     (Sfmedir__V1__GetListsRequest *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__get_lists_request__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__change_list_request__init
+                     (Sfmedir__V1__ChangeListRequest         *message)
+{
+  static const Sfmedir__V1__ChangeListRequest init_value = SFMEDIR__V1__CHANGE_LIST_REQUEST__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__change_list_request__get_packed_size
+                     (const Sfmedir__V1__ChangeListRequest *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__change_list_request__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__change_list_request__pack
+                     (const Sfmedir__V1__ChangeListRequest *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__change_list_request__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__change_list_request__pack_to_buffer
+                     (const Sfmedir__V1__ChangeListRequest *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__change_list_request__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__ChangeListRequest *
+       sfmedir__v1__change_list_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__ChangeListRequest *)
+     protobuf_c_message_unpack (&sfmedir__v1__change_list_request__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__change_list_request__free_unpacked
+                     (Sfmedir__V1__ChangeListRequest *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__change_list_request__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 static const ProtobufCFieldDescriptor sfmedir__v1__picture_region__field_descriptors[4] =
@@ -855,7 +1260,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__age_range__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__age_range__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__series_filter__field_descriptors[13] =
+static const ProtobufCFieldDescriptor sfmedir__v1__series_filter__field_descriptors[15] =
 {
   {
     "modalities",
@@ -1013,17 +1418,43 @@ static const ProtobufCFieldDescriptor sfmedir__v1__series_filter__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "consented",
+    14,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SeriesFilter, consented),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "searchable",
+    15,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SeriesFilter, searchable),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__series_filter__field_indices_by_name[] = {
   9,   /* field[9] = ages */
   2,   /* field[2] = body_parts */
   5,   /* field[5] = collections */
+  13,   /* field[13] = consented */
   8,   /* field[8] = labels */
   0,   /* field[0] = modalities */
   7,   /* field[7] = names */
   4,   /* field[4] = owners */
   6,   /* field[6] = patients */
   1,   /* field[1] = planes */
+  14,   /* field[14] = searchable */
   3,   /* field[3] = sexes */
   10,   /* field[10] = since */
   12,   /* field[12] = text */
@@ -1032,7 +1463,7 @@ static const unsigned sfmedir__v1__series_filter__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__series_filter__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 13 }
+  { 0, 15 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__series_filter__descriptor =
 {
@@ -1042,11 +1473,139 @@ const ProtobufCMessageDescriptor sfmedir__v1__series_filter__descriptor =
   "Sfmedir__V1__SeriesFilter",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SeriesFilter),
-  13,
+  15,
   sfmedir__v1__series_filter__field_descriptors,
   sfmedir__v1__series_filter__field_indices_by_name,
   1,  sfmedir__v1__series_filter__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__series_filter__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__filter_count__field_descriptors[3] =
+{
+  {
+    "filter",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FilterCount, filter),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "value",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FilterCount, value),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "series",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FilterCount, series),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__filter_count__field_indices_by_name[] = {
+  0,   /* field[0] = filter */
+  2,   /* field[2] = series */
+  1,   /* field[1] = value */
+};
+static const ProtobufCIntRange sfmedir__v1__filter_count__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__filter_count__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.FilterCount",
+  "FilterCount",
+  "Sfmedir__V1__FilterCount",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__FilterCount),
+  3,
+  sfmedir__v1__filter_count__field_descriptors,
+  sfmedir__v1__filter_count__field_indices_by_name,
+  1,  sfmedir__v1__filter_count__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__filter_count__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__filter_counts__field_descriptors[3] =
+{
+  {
+    "series",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FilterCounts, series),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "partial",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FilterCounts, partial),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "values",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__FilterCounts, n_values),
+    offsetof(Sfmedir__V1__FilterCounts, values),
+    &sfmedir__v1__filter_count__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__filter_counts__field_indices_by_name[] = {
+  1,   /* field[1] = partial */
+  0,   /* field[0] = series */
+  2,   /* field[2] = values */
+};
+static const ProtobufCIntRange sfmedir__v1__filter_counts__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__filter_counts__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.FilterCounts",
+  "FilterCounts",
+  "Sfmedir__V1__FilterCounts",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__FilterCounts),
+  3,
+  sfmedir__v1__filter_counts__field_descriptors,
+  sfmedir__v1__filter_counts__field_indices_by_name,
+  1,  sfmedir__v1__filter_counts__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__filter_counts__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__series_entry__field_descriptors[6] =
@@ -1152,7 +1711,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__series_entry__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__series_entry__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_descriptors[7] =
 {
   {
     "filter",
@@ -1202,17 +1761,56 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_series_request__field_de
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "after",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListSeriesRequest, after),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "with_counts",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListSeriesRequest, with_counts),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "image_ids",
+    7,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__ListSeriesRequest, n_image_ids),
+    offsetof(Sfmedir__V1__ListSeriesRequest, image_ids),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__list_series_request__field_indices_by_name[] = {
+  4,   /* field[4] = after */
   0,   /* field[0] = filter */
+  6,   /* field[6] = image_ids */
   1,   /* field[1] = limit */
   3,   /* field[3] = maximum_age_milliseconds */
+  5,   /* field[5] = with_counts */
   2,   /* field[2] = with_files */
 };
 static const ProtobufCIntRange sfmedir__v1__list_series_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_series_request__descriptor =
 {
@@ -1222,7 +1820,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_series_request__descriptor =
   "Sfmedir__V1__ListSeriesRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListSeriesRequest),
-  4,
+  7,
   sfmedir__v1__list_series_request__field_descriptors,
   sfmedir__v1__list_series_request__field_indices_by_name,
   1,  sfmedir__v1__list_series_request__number_ranges,
@@ -1280,7 +1878,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__listed_item__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__listed_item__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_series_reply__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_series_reply__field_descriptors[3] =
 {
   {
     "items",
@@ -1295,26 +1893,39 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_series_reply__field_desc
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "more",
+    "next",
     2,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BOOL,
+    PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ListSeriesReply, more),
+    offsetof(Sfmedir__V1__ListSeriesReply, next),
     NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "counts",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListSeriesReply, counts),
+    &sfmedir__v1__filter_counts__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
 static const unsigned sfmedir__v1__list_series_reply__field_indices_by_name[] = {
+  2,   /* field[2] = counts */
   0,   /* field[0] = items */
-  1,   /* field[1] = more */
+  1,   /* field[1] = next */
 };
 static const ProtobufCIntRange sfmedir__v1__list_series_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 0, 3 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_series_reply__descriptor =
 {
@@ -1324,7 +1935,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_series_reply__descriptor =
   "Sfmedir__V1__ListSeriesReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListSeriesReply),
-  2,
+  3,
   sfmedir__v1__list_series_reply__field_descriptors,
   sfmedir__v1__list_series_reply__field_indices_by_name,
   1,  sfmedir__v1__list_series_reply__number_ranges,
@@ -1395,7 +2006,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__preview__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__preview__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__query_images_header__field_descriptors[16] =
+static const ProtobufCFieldDescriptor sfmedir__v1__query_images_header__field_descriptors[18] =
 {
   {
     "count",
@@ -1589,6 +2200,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__query_images_header__field_de
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "query_id",
+    17,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__QueryImagesHeader, stored_case),
+    offsetof(Sfmedir__V1__QueryImagesHeader, query_id),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "other_patients",
+    18,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QueryImagesHeader, other_patients),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__query_images_header__field_indices_by_name[] = {
   8,   /* field[8] = any_kind */
@@ -1601,6 +2236,8 @@ static const unsigned sfmedir__v1__query_images_header__field_indices_by_name[] 
   15,   /* field[15] = head */
   9,   /* field[9] = image_id */
   3,   /* field[3] = maximum_age_milliseconds */
+  17,   /* field[17] = other_patients */
+  16,   /* field[16] = query_id */
   5,   /* field[5] = region */
   13,   /* field[13] = robust */
   10,   /* field[10] = series_uid */
@@ -1611,7 +2248,7 @@ static const unsigned sfmedir__v1__query_images_header__field_indices_by_name[] 
 static const ProtobufCIntRange sfmedir__v1__query_images_header__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 16 }
+  { 0, 18 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__query_images_header__descriptor =
 {
@@ -1621,14 +2258,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_images_header__descriptor =
   "Sfmedir__V1__QueryImagesHeader",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__QueryImagesHeader),
-  16,
+  18,
   sfmedir__v1__query_images_header__field_descriptors,
   sfmedir__v1__query_images_header__field_indices_by_name,
   1,  sfmedir__v1__query_images_header__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__query_images_header__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__query_summary__field_descriptors[12] =
+static const ProtobufCFieldDescriptor sfmedir__v1__query_summary__field_descriptors[13] =
 {
   {
     "by_code",
@@ -1774,11 +2411,24 @@ static const ProtobufCFieldDescriptor sfmedir__v1__query_summary__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "image_id",
+    13,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__QuerySummary, image_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__query_summary__field_indices_by_name[] = {
   0,   /* field[0] = by_code */
   11,   /* field[11] = encoder */
   2,   /* field[2] = head */
+  12,   /* field[12] = image_id */
   3,   /* field[3] = images_to_embed */
   8,   /* field[8] = own_kind */
   10,   /* field[10] = preview */
@@ -1792,7 +2442,7 @@ static const unsigned sfmedir__v1__query_summary__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__query_summary__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 12 }
+  { 0, 13 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__query_summary__descriptor =
 {
@@ -1802,7 +2452,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_summary__descriptor =
   "Sfmedir__V1__QuerySummary",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__QuerySummary),
-  12,
+  13,
   sfmedir__v1__query_summary__field_descriptors,
   sfmedir__v1__query_summary__field_indices_by_name,
   1,  sfmedir__v1__query_summary__number_ranges,
@@ -2233,68 +2883,633 @@ const ProtobufCMessageDescriptor sfmedir__v1__similar_header__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__similar_header__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__open_page_reply__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__keep_query_header__field_descriptors[1] =
 {
   {
-    "link",
+    "file_bytes",
     1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeepQueryHeader, file_bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__keep_query_header__field_indices_by_name[] = {
+  0,   /* field[0] = file_bytes */
+};
+static const ProtobufCIntRange sfmedir__v1__keep_query_header__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__keep_query_header__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.KeepQueryHeader",
+  "KeepQueryHeader",
+  "Sfmedir__V1__KeepQueryHeader",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__KeepQueryHeader),
+  1,
+  sfmedir__v1__keep_query_header__field_descriptors,
+  sfmedir__v1__keep_query_header__field_indices_by_name,
+  1,  sfmedir__v1__keep_query_header__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__keep_query_header__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__kept_query__field_descriptors[1] =
+{
+  {
+    "query_id",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeptQuery, query_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__kept_query__field_indices_by_name[] = {
+  0,   /* field[0] = query_id */
+};
+static const ProtobufCIntRange sfmedir__v1__kept_query__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__kept_query__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.KeptQuery",
+  "KeptQuery",
+  "Sfmedir__V1__KeptQuery",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__KeptQuery),
+  1,
+  sfmedir__v1__kept_query__field_descriptors,
+  sfmedir__v1__kept_query__field_indices_by_name,
+  1,  sfmedir__v1__kept_query__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__kept_query__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__get_frame_request__field_descriptors[5] =
+{
+  {
+    "image_id",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__GetFrameRequest, picture_case),
+    offsetof(Sfmedir__V1__GetFrameRequest, image_id),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "query_id",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__GetFrameRequest, picture_case),
+    offsetof(Sfmedir__V1__GetFrameRequest, query_id),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "frame_number",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GetFrameRequest, frame_number),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "side",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GetFrameRequest, side),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "with_values",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GetFrameRequest, with_values),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__get_frame_request__field_indices_by_name[] = {
+  2,   /* field[2] = frame_number */
+  0,   /* field[0] = image_id */
+  1,   /* field[1] = query_id */
+  3,   /* field[3] = side */
+  4,   /* field[4] = with_values */
+};
+static const ProtobufCIntRange sfmedir__v1__get_frame_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 5 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__get_frame_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.GetFrameRequest",
+  "GetFrameRequest",
+  "Sfmedir__V1__GetFrameRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__GetFrameRequest),
+  5,
+  sfmedir__v1__get_frame_request__field_descriptors,
+  sfmedir__v1__get_frame_request__field_indices_by_name,
+  1,  sfmedir__v1__get_frame_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__get_frame_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__frame_reply__field_descriptors[10] =
+{
+  {
+    "size_bytes",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FrameReply, size_bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "width",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FrameReply, width),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "height",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FrameReply, height),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "channels",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FrameReply, channels),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "bits",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FrameReply, bits),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "display_width",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FrameReply, display_width),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "display_height",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FrameReply, display_height),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "frame_number",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FrameReply, frame_number),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "frames",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FrameReply, frames),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "display",
+    10,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FrameReply, display),
+    &sfmedir__v1__frame_display__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__frame_reply__field_indices_by_name[] = {
+  4,   /* field[4] = bits */
+  3,   /* field[3] = channels */
+  9,   /* field[9] = display */
+  6,   /* field[6] = display_height */
+  5,   /* field[5] = display_width */
+  7,   /* field[7] = frame_number */
+  8,   /* field[8] = frames */
+  2,   /* field[2] = height */
+  0,   /* field[0] = size_bytes */
+  1,   /* field[1] = width */
+};
+static const ProtobufCIntRange sfmedir__v1__frame_reply__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 10 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__frame_reply__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.FrameReply",
+  "FrameReply",
+  "Sfmedir__V1__FrameReply",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__FrameReply),
+  10,
+  sfmedir__v1__frame_reply__field_descriptors,
+  sfmedir__v1__frame_reply__field_indices_by_name,
+  1,  sfmedir__v1__frame_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__frame_reply__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__case_list_entry__field_descriptors[4] =
+{
+  {
+    "image_id",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CaseListEntry, image_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "frame_number",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CaseListEntry, frame_number),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "label",
+    3,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__OpenPageReply, link),
+    offsetof(Sfmedir__V1__CaseListEntry, label),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "valid_seconds",
-    2,
+    "note",
+    4,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
+    PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__OpenPageReply, valid_seconds),
+    offsetof(Sfmedir__V1__CaseListEntry, note),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__case_list_entry__field_indices_by_name[] = {
+  1,   /* field[1] = frame_number */
+  0,   /* field[0] = image_id */
+  2,   /* field[2] = label */
+  3,   /* field[3] = note */
+};
+static const ProtobufCIntRange sfmedir__v1__case_list_entry__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__case_list_entry__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.CaseListEntry",
+  "CaseListEntry",
+  "Sfmedir__V1__CaseListEntry",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__CaseListEntry),
+  4,
+  sfmedir__v1__case_list_entry__field_descriptors,
+  sfmedir__v1__case_list_entry__field_indices_by_name,
+  1,  sfmedir__v1__case_list_entry__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__case_list_entry__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__case_list__field_descriptors[5] =
+{
+  {
+    "list_id",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CaseList, list_id),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "cases",
+    "name",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CaseList, name),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "author",
     3,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT32,
+    PROTOBUF_C_TYPE_STRING,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__OpenPageReply, cases),
+    offsetof(Sfmedir__V1__CaseList, author),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "changed_at_milliseconds",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CaseList, changed_at_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "entries",
+    5,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__CaseList, n_entries),
+    offsetof(Sfmedir__V1__CaseList, entries),
+    &sfmedir__v1__case_list_entry__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__case_list__field_indices_by_name[] = {
+  2,   /* field[2] = author */
+  3,   /* field[3] = changed_at_milliseconds */
+  4,   /* field[4] = entries */
+  0,   /* field[0] = list_id */
+  1,   /* field[1] = name */
+};
+static const ProtobufCIntRange sfmedir__v1__case_list__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 5 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__case_list__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.CaseList",
+  "CaseList",
+  "Sfmedir__V1__CaseList",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__CaseList),
+  5,
+  sfmedir__v1__case_list__field_descriptors,
+  sfmedir__v1__case_list__field_indices_by_name,
+  1,  sfmedir__v1__case_list__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__case_list__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__get_lists_request__field_descriptors[1] =
+{
+  {
+    "list_id",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GetListsRequest, list_id),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__open_page_reply__field_indices_by_name[] = {
-  2,   /* field[2] = cases */
-  0,   /* field[0] = link */
-  1,   /* field[1] = valid_seconds */
+static const unsigned sfmedir__v1__get_lists_request__field_indices_by_name[] = {
+  0,   /* field[0] = list_id */
 };
-static const ProtobufCIntRange sfmedir__v1__open_page_reply__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__get_lists_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 1 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__open_page_reply__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__get_lists_request__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.OpenPageReply",
-  "OpenPageReply",
-  "Sfmedir__V1__OpenPageReply",
+  "sfmedir.v1.GetListsRequest",
+  "GetListsRequest",
+  "Sfmedir__V1__GetListsRequest",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__OpenPageReply),
-  3,
-  sfmedir__v1__open_page_reply__field_descriptors,
-  sfmedir__v1__open_page_reply__field_indices_by_name,
-  1,  sfmedir__v1__open_page_reply__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__open_page_reply__init,
+  sizeof(Sfmedir__V1__GetListsRequest),
+  1,
+  sfmedir__v1__get_lists_request__field_descriptors,
+  sfmedir__v1__get_lists_request__field_indices_by_name,
+  1,  sfmedir__v1__get_lists_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__get_lists_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__change_list_request__field_descriptors[6] =
+{
+  {
+    "list_id",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ChangeListRequest, list_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "create",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ChangeListRequest, create),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "delete_list",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ChangeListRequest, delete_list),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "name",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ChangeListRequest, name),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "put",
+    5,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ChangeListRequest, n_put),
+    offsetof(Sfmedir__V1__ChangeListRequest, put),
+    &sfmedir__v1__case_list_entry__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "remove",
+    6,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__ChangeListRequest, n_remove),
+    offsetof(Sfmedir__V1__ChangeListRequest, remove),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__change_list_request__field_indices_by_name[] = {
+  1,   /* field[1] = create */
+  2,   /* field[2] = delete_list */
+  0,   /* field[0] = list_id */
+  3,   /* field[3] = name */
+  4,   /* field[4] = put */
+  5,   /* field[5] = remove */
+};
+static const ProtobufCIntRange sfmedir__v1__change_list_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 6 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__change_list_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ChangeListRequest",
+  "ChangeListRequest",
+  "Sfmedir__V1__ChangeListRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ChangeListRequest),
+  6,
+  sfmedir__v1__change_list_request__field_descriptors,
+  sfmedir__v1__change_list_request__field_indices_by_name,
+  1,  sfmedir__v1__change_list_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__change_list_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCEnumValue sfmedir__v1__likeness__enum_values_by_number[5] =
@@ -2331,9 +3546,12 @@ const ProtobufCEnumDescriptor sfmedir__v1__likeness__descriptor =
   sfmedir__v1__likeness__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descriptors[8] =
+static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descriptors[11] =
 {
-  { "OpenPage", &sfmedir__v1__query_images_header__descriptor, &sfmedir__v1__open_page_reply__descriptor },
+  { "KeepQuery", &sfmedir__v1__keep_query_header__descriptor, &sfmedir__v1__kept_query__descriptor },
+  { "GetFrame", &sfmedir__v1__get_frame_request__descriptor, &sfmedir__v1__frame_reply__descriptor },
+  { "GetLists", &sfmedir__v1__get_lists_request__descriptor, &sfmedir__v1__case_list__descriptor },
+  { "ChangeList", &sfmedir__v1__change_list_request__descriptor, &sfmedir__v1__case_list__descriptor },
   { "Similar", &sfmedir__v1__similar_header__descriptor, &sfmedir__v1__similar_header__descriptor },
   { "QueryImages", &sfmedir__v1__query_images_header__descriptor, &sfmedir__v1__query_reply__descriptor },
   { "GetImage", &sfmedir__v1__get_image_request__descriptor, &sfmedir__v1__get_image_header__descriptor },
@@ -2343,14 +3561,17 @@ static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descripto
   { "UserStatus", &sfmedir__v1__empty__descriptor, &sfmedir__v1__node_status_reply__descriptor },
 };
 const unsigned sfmedir__v1__image_user__method_indices_by_name[] = {
-  5,        /* CompleteID */
-  3,        /* GetImage */
-  4,        /* ListSeries */
-  6,        /* MasterStatus */
-  0,        /* OpenPage */
-  2,        /* QueryImages */
-  1,        /* Similar */
-  7         /* UserStatus */
+  3,        /* ChangeList */
+  8,        /* CompleteID */
+  1,        /* GetFrame */
+  6,        /* GetImage */
+  2,        /* GetLists */
+  0,        /* KeepQuery */
+  7,        /* ListSeries */
+  9,        /* MasterStatus */
+  5,        /* QueryImages */
+  4,        /* Similar */
+  10         /* UserStatus */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__image_user__descriptor =
 {
@@ -2359,17 +3580,41 @@ const ProtobufCServiceDescriptor sfmedir__v1__image_user__descriptor =
   "ImageUser",
   "Sfmedir__V1__ImageUser",
   "sfmedir.v1",
-  8,
+  11,
   sfmedir__v1__image_user__method_descriptors,
   sfmedir__v1__image_user__method_indices_by_name
 };
-void sfmedir__v1__image_user__open_page(ProtobufCService *service,
-                                        const Sfmedir__V1__QueryImagesHeader *input,
-                                        Sfmedir__V1__OpenPageReply_Closure closure,
-                                        void *closure_data)
+void sfmedir__v1__image_user__keep_query(ProtobufCService *service,
+                                         const Sfmedir__V1__KeepQueryHeader *input,
+                                         Sfmedir__V1__KeptQuery_Closure closure,
+                                         void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
   service->invoke(service, 0, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void sfmedir__v1__image_user__get_frame(ProtobufCService *service,
+                                        const Sfmedir__V1__GetFrameRequest *input,
+                                        Sfmedir__V1__FrameReply_Closure closure,
+                                        void *closure_data)
+{
+  assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
+  service->invoke(service, 1, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void sfmedir__v1__image_user__get_lists(ProtobufCService *service,
+                                        const Sfmedir__V1__GetListsRequest *input,
+                                        Sfmedir__V1__CaseList_Closure closure,
+                                        void *closure_data)
+{
+  assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
+  service->invoke(service, 2, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void sfmedir__v1__image_user__change_list(ProtobufCService *service,
+                                          const Sfmedir__V1__ChangeListRequest *input,
+                                          Sfmedir__V1__CaseList_Closure closure,
+                                          void *closure_data)
+{
+  assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
+  service->invoke(service, 3, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__image_user__similar(ProtobufCService *service,
                                       const Sfmedir__V1__SimilarHeader *input,
@@ -2377,7 +3622,7 @@ void sfmedir__v1__image_user__similar(ProtobufCService *service,
                                       void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
-  service->invoke(service, 1, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 4, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__image_user__query_images(ProtobufCService *service,
                                            const Sfmedir__V1__QueryImagesHeader *input,
@@ -2385,7 +3630,7 @@ void sfmedir__v1__image_user__query_images(ProtobufCService *service,
                                            void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
-  service->invoke(service, 2, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 5, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__image_user__get_image(ProtobufCService *service,
                                         const Sfmedir__V1__GetImageRequest *input,
@@ -2393,7 +3638,7 @@ void sfmedir__v1__image_user__get_image(ProtobufCService *service,
                                         void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
-  service->invoke(service, 3, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__image_user__list_series(ProtobufCService *service,
                                           const Sfmedir__V1__ListSeriesRequest *input,
@@ -2401,7 +3646,7 @@ void sfmedir__v1__image_user__list_series(ProtobufCService *service,
                                           void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
-  service->invoke(service, 4, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 7, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__image_user__complete_id(ProtobufCService *service,
                                           const Sfmedir__V1__CompletionRequest *input,
@@ -2409,7 +3654,7 @@ void sfmedir__v1__image_user__complete_id(ProtobufCService *service,
                                           void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
-  service->invoke(service, 5, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 8, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__image_user__master_status(ProtobufCService *service,
                                             const Sfmedir__V1__Empty *input,
@@ -2417,7 +3662,7 @@ void sfmedir__v1__image_user__master_status(ProtobufCService *service,
                                             void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
-  service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 9, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__image_user__user_status(ProtobufCService *service,
                                           const Sfmedir__V1__Empty *input,
@@ -2425,7 +3670,7 @@ void sfmedir__v1__image_user__user_status(ProtobufCService *service,
                                           void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
-  service->invoke(service, 7, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 10, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__image_user__init (Sfmedir__V1__ImageUser_Service *service,
                                     Sfmedir__V1__ImageUser_ServiceDestroy destroy)

@@ -187,7 +187,7 @@ void   sfmedir__v1__reader_reply__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__reader_reply__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
-static const ProtobufCFieldDescriptor sfmedir__v1__reader_request__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__reader_request__field_descriptors[7] =
 {
   {
     "choice",
@@ -261,6 +261,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__reader_request__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "with_values",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReaderRequest, with_values),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__reader_request__field_indices_by_name[] = {
   0,   /* field[0] = choice */
@@ -269,11 +281,12 @@ static const unsigned sfmedir__v1__reader_request__field_indices_by_name[] = {
   2,   /* field[2] = models */
   3,   /* field[3] = preview_side */
   4,   /* field[4] = with_encoder_inputs */
+  6,   /* field[6] = with_values */
 };
 static const ProtobufCIntRange sfmedir__v1__reader_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__reader_request__descriptor =
 {
@@ -283,7 +296,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__reader_request__descriptor =
   "Sfmedir__V1__ReaderRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ReaderRequest),
-  6,
+  7,
   sfmedir__v1__reader_request__field_descriptors,
   sfmedir__v1__reader_request__field_indices_by_name,
   1,  sfmedir__v1__reader_request__number_ranges,
@@ -445,7 +458,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__reader_frame__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__reader_frame__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__reader_preview__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__reader_preview__field_descriptors[5] =
 {
   {
     "width",
@@ -495,8 +508,21 @@ static const ProtobufCFieldDescriptor sfmedir__v1__reader_preview__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "display",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReaderPreview, display),
+    &sfmedir__v1__frame_display__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__reader_preview__field_indices_by_name[] = {
+  4,   /* field[4] = display */
   1,   /* field[1] = height */
   2,   /* field[2] = is_colour */
   3,   /* field[3] = is_deep */
@@ -505,7 +531,7 @@ static const unsigned sfmedir__v1__reader_preview__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__reader_preview__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__reader_preview__descriptor =
 {
@@ -515,7 +541,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__reader_preview__descriptor =
   "Sfmedir__V1__ReaderPreview",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ReaderPreview),
-  4,
+  5,
   sfmedir__v1__reader_preview__field_descriptors,
   sfmedir__v1__reader_preview__field_indices_by_name,
   1,  sfmedir__v1__reader_preview__number_ranges,

@@ -9,6 +9,8 @@ public enum Role: String, Sendable, CaseIterable, CustomStringConvertible {
   case imageUser = "mu"
   /// The DICOM node that faces a hospital's network. It has no keys.
   case gateway
+  /// The web server of a site. It has no keys, and calls in the name of people.
+  case web
   /// A person who searches and opens images.
   case reader
   /// A person who stores, lists and removes the images of their site.
@@ -37,6 +39,12 @@ public enum Role: String, Sendable, CaseIterable, CustomStringConvertible {
 public enum Delegation {
   /// Whether a daemon may say for which person of its site it calls.
   public static func isAllowed(to role: Role) -> Bool { role == .imageOwner || role == .imageUser }
+
+  /// The roles of the people for whom a daemon may stand in. A server treats such a call as the
+  /// person's own.
+  public static func rolesStoodIn(by role: Role) -> Set<Role> {
+    role == .web ? [.reader, .uploader] : []
+  }
 
   /// Whether the calls that serve this method name its caller. Masters call slaves, which must
   /// learn neither who reads nor why.

@@ -10,7 +10,7 @@ package protocol ListenerOwner: AnyObject, Sendable {
 
 /// A connection that a ``Listener`` has accepted. It stays open until it is used or closed.
 package struct AcceptedSocket: Sendable {
-  fileprivate let descriptor: Int32
+  package let descriptor: Int32
 
   /// The peer's address and port.
   package var peerName: String { SocketTransport.peerName(descriptor) }

@@ -21,9 +21,9 @@ static void on_error(j_common_ptr common) {
     longjmp(writer->back, 1);
 }
 
-SfmedirImageStatus sfmedir_jpeg_encode_gray8(
-    const uint8_t *samples, uint32_t width, uint32_t height, int quality, uint8_t **out,
-    size_t *out_size, SfmedirImageMessage *message) {
+SfmedirImageStatus sfmedir_jpeg_encode(
+    const uint8_t *samples, uint32_t width, uint32_t height, int channels, int quality,
+    uint8_t **out, size_t *out_size, SfmedirImageMessage *message) {
     JpegWriter writer = {.message = message};
     // libjpeg uses unsigned long for sizes.
     unsigned char *bytes = NULL;
@@ -39,13 +39,14 @@ SfmedirImageStatus sfmedir_jpeg_encode_gray8(
     jpeg_mem_dest(&writer.encoder, &bytes, &size);
     writer.encoder.image_width = width;
     writer.encoder.image_height = height;
-    writer.encoder.input_components = 1;
-    writer.encoder.in_color_space = JCS_GRAYSCALE;
+    writer.encoder.input_components = channels;
+    writer.encoder.in_color_space = channels == 3 ? JCS_RGB : JCS_GRAYSCALE;
     jpeg_set_defaults(&writer.encoder);
     jpeg_set_quality(&writer.encoder, quality, TRUE);
     jpeg_start_compress(&writer.encoder, TRUE);
     while (writer.encoder.next_scanline < height) {
-        JSAMPROW row = (JSAMPROW)(samples + (size_t)writer.encoder.next_scanline * width);
+        size_t start = (size_t)writer.encoder.next_scanline * width * (size_t)channels;
+        JSAMPROW row = (JSAMPROW)(samples + start);
         jpeg_write_scanlines(&writer.encoder, &row, 1);
     }
     jpeg_finish_compress(&writer.encoder);

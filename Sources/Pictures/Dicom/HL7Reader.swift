@@ -8,6 +8,8 @@ public struct HL7Result: Sendable, Equatable {
   /// Both are empty, or one word each.
   public var code = ""
   public var system = ""
+  /// The code in words.
+  public var meaning = ""
   public var isPathology = false
   /// YYYYMMDD, or empty.
   public var date = ""
@@ -90,12 +92,12 @@ private struct HL7Reader {
 
   private mutating func addCode(_ field: Int) {
     let (code, system) = (value(field), value(field, component: 2))
-    let isCode = code.isCode && system.isCode
+    let (isCode, meaning) = (code.isCode && system.isCode, value(field, component: 1))
     if isCode, order?.code == "" {
       order?.code = code
+      order?.meaning = meaning
       order?.system = ["I10": "ICD-10", "SCT": "SNOMED-CT"][system] ?? system
     }
-    let meaning = value(field, component: 1)
     add(meaning.isEmpty && !isCode ? code : meaning)
   }
 

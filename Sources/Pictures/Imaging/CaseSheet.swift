@@ -96,6 +96,14 @@ public struct CaseSheet: Sendable {
         } else {
           lines.append(String(word))
         }
+        // A URL may be wider than the cell.
+        while let line = lines.last, line.count > 1, Self.detail.width(of: line) > room {
+          let fitting = (1..<line.count).last {
+            Self.detail.width(of: String(line.prefix($0))) <= room
+          }
+          lines[lines.count - 1] = String(line.prefix(fitting ?? 1))
+          lines.append(String(line.dropFirst(fitting ?? 1)))
+        }
       }
       for line in lines where y < cell.y + cell.height {
         canvas.draw(line, x: Double(cell.x + 12), y: Double(y), style: Self.detail)

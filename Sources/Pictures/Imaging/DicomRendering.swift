@@ -38,6 +38,14 @@ struct DicomRendering: Sendable {
 
   func frame(_ index: Int, _ decoded: DicomSamples.Decoded) throws(ImageError) -> Frame {
     let attributes = FrameAttributes(set, frame: index)
+    var frame = try frame(decoded, attributes)
+    frame.notes = attributes.notes
+    return frame
+  }
+
+  private func frame(_ decoded: DicomSamples.Decoded, _ attributes: FrameAttributes)
+    throws(ImageError) -> Frame
+  {
     let type = attributes.holder(of: .frameType).string(.frameType)
     let exclusion =
       exclusion ?? type.flatMap { Exclusion(imageType: $0, modality: set.string(.modality) ?? "") }
@@ -105,12 +113,14 @@ struct DicomRendering: Sendable {
     let intercept = stated ?? 0
     if let modalityTable {
       pixels.rescale = { Double(modalityTable[$0]) }
+      pixels.hasModalityTable = true
     } else {
       pixels.rescale = { $0 * slope + intercept }
       let unit = attributes.holder(of: .intercept).rescaleType
       pixels.isHounsfield = stated != nil && isHounsfield(unit, slope: slope, intercept: intercept)
     }
-    if let display = attributes.window?.display { pixels.displays = [display] }
+    pixels.window = attributes.window
+    if let display = pixels.window?.display { pixels.displays = [display] }
     // A table that cannot be read is ignored.
     let mayBeNegative = samples.isSigned || intercept < 0
     if let item = attributes.holder(of: .voiTables).items(.voiTables).first,
@@ -139,11 +149,11 @@ struct DicomRendering: Sendable {
 
 /// The attributes of one frame. Enhanced files have them in functional groups (PS3.3 C.7.6.16).
 private struct FrameAttributes {
-  /// Pixel Value Transformation, Frame VOI LUT, Pixel Measures, Frame Pixel Data Properties, and
-  /// the frame types of MR, CT, X-ray 3D and PET.
+  /// Pixel Value Transformation, Frame VOI LUT, Pixel Measures, Frame Pixel Data Properties, the
+  /// frame types of MR, CT, X-ray 3D and PET, and Plane Orientation.
   private static let macros = [
     (0x0028, 0x9145), (0x0028, 0x9132), (0x0028, 0x9110), (0x0028, 0x9443), (0x0018, 0x9226),
-    (0x0018, 0x9329), (0x0018, 0x9504), (0x0018, 0x9751),
+    (0x0018, 0x9329), (0x0018, 0x9504), (0x0018, 0x9751), (0x0020, 0x9116),
   ].map { (group: UInt16, element: UInt16) in DicomTag(group, element, .sq) }
 
   /// Pixel Spacing, Imager Pixel Spacing, Nominal Scanned Pixel Spacing and Pixel Aspect Ratio.
@@ -181,6 +191,22 @@ private struct FrameAttributes {
     guard let center = set.numbers(.windowCenter).first, let width = set.numbers(.windowWidth).first
     else { return nil }
     return Window(center: center, width: width, function: set.string(.windowFunction) ?? "LINEAR")
+  }
+
+  var notes: FrameNotes {
+    let (image, patient) = (DicomTag(0x0020, 0x0037, .ds), DicomTag(0x0020, 0x0020, .cs))
+    let (cosines, time) = (holder(of: image).numbers(image), DicomTag(0x0018, 0x1063, .ds))
+    let stated = (holder(of: patient).string(patient) ?? "").split { $0 == "\\" || $0 == " " }
+    var notes = FrameNotes(frameMilliseconds: holder(of: time).numbers(time).first ?? 0)
+    // The cosines of a radiograph may describe its detector, so its letters have priority.
+    if stated.count == 2 {
+      (notes.right, notes.down) = (String(stated[0].prefix(3)), String(stated[1].prefix(3)))
+    } else if cosines.count == 6 {
+      (notes.right, notes.down) = (
+        FrameNotes.letters(cosines[..<3]), FrameNotes.letters(cosines[3...])
+      )
+    }
+    return notes
   }
 
   var pixelShape: Double {

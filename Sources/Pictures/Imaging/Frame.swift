@@ -9,12 +9,18 @@ public struct Frame: Sendable {
   public let storedHeight: Int
   /// Nil if the frame is a case. Includes the reason of the whole file.
   public let exclusion: Exclusion?
+  public internal(set) var notes = FrameNotes()
+  /// Nil if the values are those of ``shown``.
+  var measure: (@Sendable () -> ValueImage)?
   private let render: @Sendable () -> ShownImage?
   private let windows: @Sendable () -> [GrayImage]?
 
   /// The picture for people, with the file's window and colours. It has the size of ``measured``.
   /// Each access computes it.
   public var shown: ShownImage { render() ?? ShownImage(measured) }
+
+  /// Each access computes them.
+  public var values: ValueImage { measure?() ?? ValueImage(shown) }
 
   /// The picture for the encoder. CT has three fixed windows as its channels. Other pictures are
   /// those for people. Each access computes it.
@@ -64,7 +70,7 @@ struct Geometry: Sendable {
       image, width: max(1, Int(width * scale + 0.5)), height: max(1, Int(height * scale + 0.5)))
   }
 
-  private func upright(_ image: GrayImage) -> GrayImage {
+  func upright(_ image: GrayImage) -> GrayImage {
     // The index of the new upper left corner, and the steps to the right and downwards.
     let width = image.width
     let (right, bottom) = (width - 1, (image.height - 1) * width)

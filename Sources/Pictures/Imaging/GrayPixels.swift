@@ -7,7 +7,11 @@ struct GrayPixels: Sendable {
   var values: StoredValues
   /// Converts stored values to those of the modality.
   var rescale: @Sendable (Double) -> Double = { $0 }
+  /// `rescale` is a table of 16-bit values. Otherwise it is linear.
+  var hasModalityTable = false
   var isHounsfield = false
+  /// The file's first window, which is also in `displays`.
+  var window: Window?
   /// The file's ways from rescaled values to grey, the preferred one first. 0 is black, 1 is white.
   var displays: [@Sendable (Double) -> Double] = []
   /// Stored values that do not belong to the picture.
@@ -21,7 +25,46 @@ struct GrayPixels: Sendable {
   func frame(_ geometry: Geometry, exclusion: Exclusion?, mayBePhotograph: Bool) -> Frame {
     let isMask =
       exclusion == nil && values.areLabels(width: width, mayBePhotograph: mayBePhotograph)
-    let exclusion = isMask ? .mask : exclusion
+    var frame = displayedFrame(geometry, exclusion: isMask ? .mask : exclusion)
+    frame.measure = { valueImage(geometry) }
+    return frame
+  }
+
+  private func valueImage(_ geometry: Geometry) -> ValueImage {
+    let extremes = values.extremes
+    let (least, span) = (extremes.lowerBound, extremes.upperBound - extremes.lowerBound)
+    // The stored value of one step of the samples.
+    var step = 1.0
+    if case .reals = values, span > 0 { step = span / 65_535 }
+    let samples = values.map { stored in
+      let sample = hasModalityTable ? rescale(stored) : (stored - least) / step
+      return sample.isNaN ? 0 : UInt16(min(max(sample + 0.5, 0), 65_535))
+    }
+    var result = ValueImage(ShownImage(geometry.upright(image(samples))))
+    if !hasModalityTable {
+      result.intercept = rescale(least)
+      result.slope = span > 0 ? (rescale(least + span) - result.intercept) / span * step : 1
+    }
+    (result.isInverted, result.isHounsfield) = (isInverted, isHounsfield)
+    let range = isHounsfield ? GrayRange(black: -1000, white: 3000) : range()
+    let stated = window.flatMap { $0.display.map { Self.shows(range, $0) } == true ? $0 : nil }
+    let chosen = stated ?? (isHounsfield ? Hounsfield.windows[1] : nearestWindow(in: range))
+    result.window = (chosen.center, chosen.width > 0 ? chosen.width : 1)
+    return result
+  }
+
+  /// The part of the range in which the file's table changes, or else all of it.
+  private func nearestWindow(in range: GrayRange) -> Window {
+    var values = (0...256).map { range.black + (range.white - range.black) * Double($0) / 256 }
+    if let display = display(for: range) {
+      let changing = values.filter { (0.02...0.98).contains(display($0)) }
+      if changing.count > 1 { values = changing }
+    }
+    let (first, last) = (values[0], values[values.count - 1])
+    return Window(center: (first + last) / 2, width: abs(last - first))
+  }
+
+  private func displayedFrame(_ geometry: Geometry, exclusion: Exclusion?) -> Frame {
     guard isHounsfield else { return Frame(measured: displayed(), geometry, exclusion: exclusion) }
     let measured = hounsfield(through: Hounsfield.fraction)
     let isAir = measured.samples.count { $0 > Hounsfield.airLevel } <= values.count / 1000
@@ -82,10 +125,12 @@ struct GrayPixels: Sendable {
 
   /// Skips a window or table that was made for other values, and gives a uniform square.
   private func display(for range: GrayRange) -> (@Sendable (Double) -> Double)? {
-    displays.first { display in
-      func level(_ value: Double) -> Double { min(max(display(value), 0), 1) }
-      return range.black == range.white || abs(level(range.white) - level(range.black)) >= 1 / 16
-    }
+    displays.first { Self.shows(range, $0) }
+  }
+
+  private static func shows(_ range: GrayRange, _ display: (Double) -> Double) -> Bool {
+    func level(_ value: Double) -> Double { min(max(display(value), 0), 1) }
+    return range.black == range.white || abs(level(range.white) - level(range.black)) >= 1 / 16
   }
 
   private func image(_ samples: [UInt16]) -> GrayImage {

@@ -37,15 +37,21 @@ struct PhantomAnatomy {
     var insideSkull: Double
   }
 
-  init(shown: PhantomClass, seed: UInt64) {
+  /// - Parameter height: -1 to 1. The lesion is largest at 0, and ends at 1.
+  init(shown: PhantomClass, seed: UInt64, height: Double = 0) {
     self.shown = shown
     noise = ValueNoise(seed: SplitMix64.mixed(seed ^ 0x5EED))
     atlas = ValueNoise(seed: Self.atlasSeed(shown))
     var random = SplitMix64(seed: seed)
-    pose = Self.makePose(shown, &random)
+    var pose = Self.makePose(shown, &random)
+    pose.scaleX *= 1 - 0.04 * height
+    pose.scaleY *= 1 - 0.04 * height
+    self.pose = pose
     tissue = Tissue(shown, &random)
-    lesion = Lesion(shown, &random)
-    ventricleScale = random.uniform(0.85...1.15)
+    var lesion = Lesion(shown, &random)
+    lesion.radius *= (1 - height * height).squareRoot()
+    self.lesion = lesion
+    ventricleScale = random.uniform(0.85...1.15) * (1 - 0.2 * height)
     noiseLevel = random.uniform(0.008...0.016)
     bias = (random.uniform(-0.08...0.08), random.uniform(-0.08...0.08))
   }

@@ -45,6 +45,13 @@ public struct ShownImage: Sendable, Equatable {
     return (0..<3).map { channel in plane((0..<width * height).map { samples[3 * $0 + channel] }) }
   }
 
+  /// The samples with 8 bits. 16-bit values are divided by 257 and rounded.
+  public var eightBitSamples: [UInt8] {
+    bitsPerSample == 8
+      ? samples.map { UInt8(truncatingIfNeeded: $0) }
+      : samples.map { UInt8(truncatingIfNeeded: (UInt32($0) + 128) / 257) }
+  }
+
   /// The ITU-R BT.601 luma.
   public var gray: GrayImage { plane(channels == 1 ? samples : Self.luma(of: samples)) }
 

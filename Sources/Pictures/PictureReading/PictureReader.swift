@@ -118,10 +118,11 @@ private struct Answer {
       encoderInputs += decoded.encoderImage.fitted(side: EncoderConfiguration.side)
     }
     if request.previewSide > 0, reply.frames.isEmpty {
-      let shown = decoded.shown.limited(to: Int(request.previewSide))
+      let values = request.withValues ? decoded.values : nil
+      let shown = (values?.image ?? decoded.shown).limited(to: Int(request.previewSide))
       reply.preview = ReaderPreview(
         width: UInt32(shown.width), height: UInt32(shown.height), isColour: shown.channels > 1,
-        isDeep: shown.bitsPerSample > 8)
+        isDeep: shown.bitsPerSample > 8, display: FrameDisplay(values, decoded.notes))
       preview = shown.samples.withUnsafeBytes { Array($0) }
     }
     reply.frames.append(frame)
@@ -133,6 +134,18 @@ private struct Answer {
     frame.isNearlyConstant = fitted.isNearlyConstant
     frame.outputs = models.flatMap { $0.outputs(of: image, canvas: fitted.canvas) }
       .map(\.bitPattern)
+  }
+}
+
+extension FrameDisplay {
+  fileprivate init(_ values: ValueImage?, _ notes: FrameNotes) {
+    self.init(
+      right: notes.right, down: notes.down,
+      frameMicroseconds: UInt32(exactly: (1000 * notes.frameMilliseconds).rounded()) ?? 0)
+    guard let values else { return }
+    (slope, intercept) = (values.slope.bitPattern, values.intercept.bitPattern)
+    (windowCenter, windowWidth) = (values.window.center.bitPattern, values.window.width.bitPattern)
+    (inverted, hounsfield) = (values.isInverted, values.isHounsfield)
   }
 }
 

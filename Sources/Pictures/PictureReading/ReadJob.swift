@@ -13,12 +13,13 @@ public struct ReadJob: Sendable {
   ///   - previewSide: 0 asks for no preview.
   public init(
     _ choice: FrameChoice, frames: [UInt32] = [], models: [HashModel] = [], previewSide: Int = 0,
-    withEncoderInputs: Bool = false
+    withEncoderInputs: Bool = false, withValues: Bool = false
   ) {
     (self.models, encoder) = (models, nil)
     request = ReaderRequest(
       choice: choice, frames: Set(frames).sorted(), models: models.map(\.version),
-      previewSide: UInt32(clamping: previewSide), withEncoderInputs: withEncoderInputs)
+      previewSide: UInt32(clamping: previewSide), withEncoderInputs: withEncoderInputs,
+      withValues: withValues)
   }
 
   init(_ encoder: EncoderModel) {

@@ -30,6 +30,8 @@ public struct Reading: Sendable {
   /// Nil unless all frames of a DICOM object were decoded.
   public private(set) var pixelDigest: [UInt8]?
   public private(set) var preview: ShownImage?
+  /// Of the preview. Its numbers are finite.
+  public private(set) var display = FrameDisplay()
   /// 0 if it is not known.
   public private(set) var frameSpacingMicrometres: UInt32 = 0
   /// The only result of a job for the encoder.
@@ -81,6 +83,23 @@ public struct Reading: Sendable {
     guard request.previewSide > 0, !pictures.isEmpty else { return }
     preview = try ShownImage(
       reply.preview ?? ReaderPreview(), Array(rest), side: request.previewSide)
+    display = (reply.preview?.display ?? FrameDisplay()).checked
+  }
+}
+
+extension FrameDisplay {
+  /// Without the parts that no viewer can use.
+  fileprivate var checked: FrameDisplay {
+    var result = self
+    let numbers = [slope, intercept, windowCenter, windowWidth].map(Double.init(bitPattern:))
+    if !numbers.allSatisfy(\.isFinite) {
+      result = FrameDisplay(
+        slope: 1.0.bitPattern, windowCenter: 32_768.0.bitPattern, windowWidth: 65_536.0.bitPattern)
+    }
+    if [right, down].contains(where: { $0.utf8.count > 3 || !$0.allSatisfy("APRLHF".contains) }) {
+      (result.right, result.down) = ("", "")
+    }
+    return result
   }
 }
 

@@ -17,8 +17,10 @@ protocol Catalogue: AnyObject {
   /// - Parameter position: that of the last row of the previous page, or 0.
   func series(meeting condition: Condition, after position: Int64, limit: Int) throws -> [SeriesRow]
   func numbers(meeting condition: Condition) throws -> SeriesSet
+  func counts(meeting condition: Condition) throws -> FilterCounts
   /// In the order of their instance numbers.
   func files(ofSeries number: UInt32, from offset: Int, limit: Int) throws -> [OwnImage]
+  func file(_ id: ImageID) throws -> OwnImage?
   func slice(_ id: ImageID) throws -> CatalogueSlice?
 }
 
@@ -33,6 +35,7 @@ package struct SeriesRow: Sendable {
 /// A file with its series.
 package struct CatalogueSlice: Sendable {
   package let file: OwnImage
+  package let seriesNumber: UInt32
   /// Without its central file.
   package let series: SeriesEntry
   /// The number of slices in the files before it.

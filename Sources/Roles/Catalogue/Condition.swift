@@ -47,6 +47,8 @@ package struct Condition: Sendable {
       try require(ages.least <= min(ages.most, Self.maximumAge), "the range of ages is empty")
       groups.append(Self.facets(ofAges: ages.least...min(ages.most, Self.maximumAge)))
     }
+    if filter.consented { groups.append([Facet(.consented)]) }
+    if filter.searchable { groups.append([Facet(.searchable)]) }
     groups.removeAll(where: \.isEmpty)
     if !filter.planes.isEmpty { planes = Set(filter.planes.map(Self.number(ofPlane:))) }
     if filter.since > 0 || filter.until > 0 {

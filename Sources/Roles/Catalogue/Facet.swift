@@ -9,7 +9,7 @@ import Similarity
 struct Facet: Hashable, Sendable {
   enum Kind: Sendable {
     case everything, modality, plane, bodyPart, sex, age, ageDecade, site, owner, collection
-    case patient, name, labelKey, label
+    case patient, name, labelKey, label, consented, searchable
   }
 
   let kind: Kind
@@ -46,6 +46,7 @@ struct Facet: Hashable, Sendable {
       (.name, dicom.seriesUid), (.name, dicom.accession), (.name, tags.labels[Label.study] ?? ""),
     ]
     facets += stated.filter { !$1.isEmpty }.map { Facet($0, $1) }
+    if !image.withheld { facets.append(Facet(.consented)) }
     if let years = dicom.ageYears {
       facets += [Facet(.age, "\(years)"), Facet(.ageDecade, "\(years / 10)")]
     }

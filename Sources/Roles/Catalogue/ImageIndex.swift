@@ -184,14 +184,24 @@ package actor ImageIndex {
     try committed().series(meeting: condition, after: position, limit: limit)
   }
 
+  package func counts(meeting condition: Condition) throws -> FilterCounts {
+    try committed().counts(meeting: condition)
+  }
+
   /// In the order of their instance numbers, without their reports.
   package func files(ofSeries number: UInt32, from offset: Int, limit: Int) throws -> [OwnImage] {
     try committed().files(ofSeries: number, from: offset, limit: limit)
   }
 
+  /// Those of the files that the catalogue has.
+  package func files(_ ids: [ImageID]) throws -> [OwnImage] {
+    let catalogue = try committed()
+    return try ids.compactMap(catalogue.file)
+  }
+
   /// Those of the images that belong to another site.
   package func images(_ ids: [ImageID], outside site: String) throws -> [ImageID] {
-    try ids.filter { try slice($0).map { Identity.site(of: $0.file.owner) != site } ?? false }
+    try files(ids).filter { Identity.site(of: $0.owner) != site }.compactMap { ImageID($0.imageID) }
   }
 
   package func slice(_ id: ImageID) throws -> CatalogueSlice? { try committed().slice(id) }

@@ -21,7 +21,7 @@ package struct LabelLedger: Sendable {
   private static let maximumKeys = 16
   /// These name or describe, but are no classes.
   private static let ignored: Set = [
-    Label.patient, Label.study, Label.report, Label.system, Label.source, Label.date,
+    Label.patient, Label.study, Label.report, Label.system, Label.source, Label.date, Label.words,
   ]
 
   /// Replaces all labels of an image.

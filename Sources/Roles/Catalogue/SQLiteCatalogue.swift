@@ -26,9 +26,11 @@ final class SQLiteCatalogue: Catalogue {
     try database.execute(
       """
       -- name and study are hashes. facets, words and reports are what `search` has indexed.
+      -- counted is the SeriesFilter of FilterTally.
       CREATE TABLE series (
         number INTEGER PRIMARY KEY, name INTEGER NOT NULL UNIQUE, study INTEGER NOT NULL,
-        position INTEGER, central INTEGER, entry BLOB, facets TEXT, words TEXT, reports TEXT);
+        position INTEGER, central INTEGER, entry BLOB, facets TEXT, words TEXT, reports TEXT,
+        counted BLOB);
       CREATE INDEX series_by_study ON series (study);
       -- Files of a series with the same variant have the same facets and labels.
       CREATE TABLE files (
@@ -195,17 +197,20 @@ final class SQLiteCatalogue: Catalogue {
     (entry.labels, entry.collections) = (terms.labels, Array(terms.collections.sorted().prefix(64)))
     let reports = try reports(ofSeries: number, own: files.map(\.report))
     if !reports.isEmpty { terms.facets.insert(Facet(.labelKey, Label.report)) }
+    if entry.slices > 0 { terms.facets.insert(Facet(.searchable)) }
     let date = min(UInt32(first.tags?.dicom?.studyDate ?? "") ?? 0, Condition.lastDate)
     let position = Self.positions(on: date).upperBound - number
     try database.query(
       """
-      UPDATE series SET position = ?, central = ?, entry = ?, facets = ?, words = ?, reports = ?
+      UPDATE series SET position = ?, central = ?, entry = ?, facets = ?, words = ?, reports = ?,
+        counted = ?
       WHERE number = ?
       """,
       [
         .integer(position), .integer(central.row), .blob(entry.encoded()),
         .text(terms.facets.map(Self.token).joined(separator: " ")),
-        .text(terms.texts.joined(separator: "\n")), .text(reports.joined(separator: " ")), key,
+        .text(terms.texts.joined(separator: "\n")), .text(reports.joined(separator: " ")),
+        .blob(FilterTally.values(of: first, labels: terms.labels).encoded()), key,
       ])
     return position
   }
@@ -237,11 +242,30 @@ final class SQLiteCatalogue: Catalogue {
     return numbers
   }
 
+  func counts(meeting condition: Condition) throws -> FilterCounts {
+    let groups = try database.all(
+      """
+      SELECT counted, count(*) FROM (\(Self.matching) LIMIT \(FilterTally.maximumSeries)) found
+      JOIN series ON number = ~found.place & \(UInt32.max) GROUP BY counted
+      """, Self.arguments(of: condition, after: 0)
+    ) { (values: $0.blob(0), series: $0.integer(1)) }
+    var tally = FilterTally()
+    for group in groups {
+      tally.add(try SeriesFilter(decoding: group.values), series: UInt64(group.series))
+    }
+    return tally.result
+  }
+
   func files(ofSeries number: UInt32, from offset: Int, limit: Int) throws -> [OwnImage] {
     try database.all(
       "SELECT rowid FROM files WHERE series = ? ORDER BY instance, id LIMIT ? OFFSET ?",
       [.integer(Int64(number)), .integer(Int64(limit)), .integer(Int64(offset))]
     ) { $0.integer(0) }.map(image)
+  }
+
+  func file(_ id: ImageID) throws -> OwnImage? {
+    try database.first("SELECT image FROM files WHERE id = ?", [.blob(id.bytes)]) { $0.blob(0) }
+      .map { try OwnImage(decoding: $0) }
   }
 
   func slice(_ id: ImageID) throws -> CatalogueSlice? {
@@ -255,11 +279,23 @@ final class SQLiteCatalogue: Catalogue {
     ) { (row: $0.integer(0), series: $0.integer(1), before: $0.integer(2)) }
     guard let found, let series = try entry(of: found.series)?.entry else { return nil }
     return CatalogueSlice(
-      file: try image(inRow: found.row), series: series, slicesBefore: UInt64(found.before))
+      file: try image(inRow: found.row), seriesNumber: UInt32(found.series), series: series,
+      slicesBefore: UInt64(found.before))
   }
 
   private func scan(_ condition: Condition, after position: Int64, _ visit: (Int64) -> Bool) throws
   {
+    try database.scan(Self.matching, Self.arguments(of: condition, after: position)) {
+      visit($0.integer(0))
+    }
+  }
+
+  private static let matching = """
+    SELECT rowid AS place FROM search WHERE search MATCH ? AND rowid BETWEEN ? AND ? ORDER BY rowid
+    """
+
+  /// For ``matching``.
+  private static func arguments(of condition: Condition, after position: Int64) -> [DatabaseValue] {
     let hasTerms = !condition.groups.isEmpty || !condition.words.isEmpty
     let groups = hasTerms ? condition.groups : [[Facet(.everything)]]
     // Quotes make each word a plain phrase, whatever it contains.
@@ -267,14 +303,11 @@ final class SQLiteCatalogue: Catalogue {
       groups.map { "(\($0.map(Self.token).joined(separator: " OR ")))" }
       + condition.words.map { "words : \"\($0.replacing("\"", with: "\"\""))\"" }
     let dates = condition.dates ?? 0...Condition.lastDate
-    try database.scan(
-      "SELECT rowid FROM search WHERE search MATCH ? AND rowid BETWEEN ? AND ? ORDER BY rowid",
-      [
-        .text(terms.joined(separator: " AND ")),
-        .integer(max(position + 1, Self.positions(on: dates.upperBound).lowerBound)),
-        .integer(Self.positions(on: dates.lowerBound).upperBound),
-      ]
-    ) { visit($0.integer(0)) }
+    return [
+      .text(terms.joined(separator: " AND ")),
+      .integer(max(position + 1, Self.positions(on: dates.upperBound).lowerBound)),
+      .integer(Self.positions(on: dates.lowerBound).upperBound),
+    ]
   }
 
   private func entry(of number: Int64) throws -> (entry: SeriesEntry, central: Int64)? {

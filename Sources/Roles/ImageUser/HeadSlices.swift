@@ -4,7 +4,7 @@ import RPC
 
 /// The slices of other sites' heads that were given out as files. A face can be rebuilt from many.
 struct HeadSlices {
-  static let maximumSlices = 2 * CaseStudy.neighbours + 1
+  static let maximumSlices = 5
   /// About 20 MiB. Beyond it, the oldest series is forgotten.
   private static let maximumSeries = 50_000
 
@@ -38,6 +38,6 @@ extension ImageUser {
     throw RPCError(
       .headOfOtherSite,
       "this series of another site may show a face, so this site gets at most "
-        + "\(HeadSlices.maximumSlices) of its slices; 'sfmedir query --open' shows the found ones")
+        + "\(HeadSlices.maximumSlices) of its slices")
   }
 }

@@ -10,7 +10,7 @@ import Similarity
 
 /// The medical image user (MU): finds images similar to a query picture, and decrypts them.
 ///
-/// Decrypted images are never written to disk.
+/// Decrypted images are never written to disk, and queries only sealed.
 public final class ImageUser: Sendable {
   let identity: Identity
   let models: ModelSource
@@ -20,16 +20,22 @@ public final class ImageUser: Sendable {
   let limits: ImageUserLimits
   /// The keys of the labels that summary pictures show besides a coded diagnosis.
   let summaryLabels: Set<String>
+  /// The origin of the site's web server, which summary pictures name. Nil if it has none.
+  let pageURL: String?
   let logger: Logger
   let readers: ReaderPool
   /// Limits the summary pictures that are drawn at the same time.
   let computing: AdmissionGate
+  /// Limits the frames that are decoded, but not yet counted in `imagesInMemory`.
+  let decoding: AdmissionGate
   /// Limits the images of all calls in memory.
   let imagesInMemory: AdmissionGate
   let index: PictureIndex
   let checks: RecordChecks
   private let headKeeper = HeadKeeper()
   let headSlices = Locked(HeadSlices())
+  let recentFiles = Locked(RecentFiles())
+  let shelf: Shelf
   /// The server must use them.
   public let interceptors: [any ServerInterceptor]
   private let status: NodeStatus
@@ -40,9 +46,9 @@ public final class ImageUser: Sendable {
   public init(
     identity: Identity, certificateExpiresAtMilliseconds: @escaping @Sendable () -> UInt64,
     models: ModelSource, readers: ReaderPool, keys: KeySource, master: ServiceClient,
-    anyMaster: ServiceClient? = nil,
+    anyMaster: ServiceClient? = nil, shelf: Shelf,
     limits: ImageUserLimits = ImageUserLimits(), indexPath: String? = nil,
-    summaryLabels: Set<String> = [],
+    summaryLabels: Set<String> = [], pageURL: String? = nil,
     audit: (any AuditTrail)? = nil, logger: Logger
   ) {
     self.identity = identity
@@ -52,9 +58,12 @@ public final class ImageUser: Sendable {
     self.master = master
     reads = MasterReads(leader: master, any: anyMaster)
     (self.limits, self.summaryLabels) = (limits, summaryLabels)
-    self.logger = logger
+    (self.shelf, self.pageURL, self.logger) = (shelf, pageURL, logger)
     computing = AdmissionGate(
       name: "summary pictures", places: limits.workers, bytes: limits.memoryBytes,
+      queueLimit: limits.queueLimit)
+    decoding = AdmissionGate(
+      name: "frames", places: 2 * limits.workers, bytes: limits.memoryBytes,
       queueLimit: limits.queueLimit)
     imagesInMemory = AdmissionGate(
       name: "images in memory", places: limits.queueLimit, bytes: limits.memoryBytes,
@@ -76,15 +85,23 @@ public final class ImageUser: Sendable {
   /// Reads the index from disk, and keeps it and the heads up to date between queries.
   public func start(on workers: Workers) {
     workers.start(Worker("index", every: .seconds(5))) { [self] in
+      recentFiles.withLock { $0.removeExpired() }
       _ = await heads(of: index.current(timeout: .seconds(3600)), models.set)
       return .idle
     }
+    shelf.start(on: workers)
   }
 
   /// Writes the index file anew, without the records of erased images and retired keys.
   public func purge(through logIndex: UInt64) async throws -> [String] {
     try await index.listAgain()
-    _ = await heads(of: index.snapshot, models.set)
+    let snapshot = await index.snapshot
+    _ = await heads(of: snapshot, models.set)
+    recentFiles.withLock { $0 = RecentFiles() }
+    guard snapshot.isComplete else {
+      throw RPCError(.catalogueBehind, "the catalogue is being filled")
+    }
+    try await shelf.purge(keeping: snapshot.index, followsErasure: logIndex > 0)
     return []
   }
 
@@ -128,16 +145,11 @@ public final class ImageUser: Sendable {
   /// Metadata for the log message at the start of the daemon.
   public var facts: Logger.Metadata { status.facts }
 
-  /// - Parameter page: nil if the daemon serves none.
-  public func register(on router: inout Router, page: WebPage? = nil) {
-    router.streaming(ImageUserMethods.similar) { [self] in try await similar($0, page: page) }
-    router.streaming(ImageUserMethods.openPage) { [identity] call in
-      guard let page else {
-        throw RPCError(
-          .failedPrecondition,
-          "\(identity.node) serves no page; its administrator must set listen in [web]")
-      }
-      try await page.open(call)
+  public func register(on router: inout Router) {
+    ShelfCalls(user: self).register(on: &router)
+    router.streaming(ImageUserMethods.similar) { [self] in try await similar($0) }
+    router.streaming(ImageUserMethods.getFrame) { [self] in
+      try await FrameService(user: self).serve($0)
     }
     router.streaming(ImageUserMethods.queryImages) { [self] in try await queryImages($0) }
     router.streaming(ImageUserMethods.getImage) { [self] in try await getImage($0) }

@@ -52,6 +52,11 @@ extension Query {
         try await Query(file: $0, header, previewSide: previewSide, at: user, for: context.caller)
       }
       return
+    case .queryID(let kept):
+      self = try await user.withKeptQuery(kept, context) {
+        try await Query(file: $0, header, previewSide: previewSide, at: user, for: context.caller)
+      }
+      return
     case .imageID(let bytes):
       guard let given = ImageID(bytes) else {
         throw RPCError(.invalidArgument, "an image id has 16 bytes, but \(bytes.count) were given")
@@ -62,6 +67,9 @@ extension Query {
     context.audit(images: [id.bytes])
     let opened = try await user.fetch(id, header.maximumAgeMilliseconds, withFile: true, context)
     defer { opened.memory?.leave() }
+    guard !(opened.sealed.withheld && header.filter?.consented == true) else {
+      throw RPCError(.noSuchImage, "this case is no longer available")
+    }
     if previewSide > 0 { try await user.countHeadSlices(of: id, opened) }
     let query = try await Query(
       file: opened.file, header, previewSide: previewSide, at: user, for: context.caller)
@@ -101,9 +109,7 @@ extension Preview {
   static let side = 192
 
   init(_ image: ShownImage) {
-    let step: UInt32 = image.bitsPerSample == 8 ? 1 : 257
     self.init(
-      width: UInt32(image.width), height: UInt32(image.height),
-      samples: image.samples.map { UInt8(clamping: (UInt32($0) + step / 2) / step) })
+      width: UInt32(image.width), height: UInt32(image.height), samples: image.eightBitSamples)
   }
 }

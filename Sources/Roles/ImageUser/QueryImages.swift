@@ -41,13 +41,15 @@ extension ImageUser {
         .invalidArgument,
         "\(header.count) results were requested; 1 to \(ImageUserLimits.maximumCount) are possible")
     }
-    guard !header.byCode || (header.region == nil && header.filter == nil) else {
+    guard !header.byCode || (header.region == nil && header.filter == nil && !header.otherPatients)
+    else {
       throw RPCError(.invalidArgument, "a search by codes knows neither regions nor filters")
     }
     let query = try await Query(
       header, previewSide: header.withPreviews ? Preview.side : 0, of: call, at: self)
     var ranking = try await ranking(for: query, header, call.context)
-    ranking.summary.query = query.tags
+    try await CaseChoice(query: query, header: header, site: site).narrow(&ranking)
+    (ranking.summary.query, ranking.summary.imageID) = (query.tags, query.stored?.image.bytes ?? [])
     ranking.summary.query?.width = UInt32(query.analysed.size.width)
     ranking.summary.query?.height = UInt32(query.analysed.size.height)
     ranking.summary.preview = query.analysed.preview.map(Preview.init)
@@ -60,7 +62,8 @@ extension ImageUser {
     try await relay.run(to: call)
   }
 
-  /// Receives the file of a query, and reads it within the limit for memory.
+  /// Receives the file of a query, and reads it within the limit for memory. `read` may make one
+  /// copy.
   func receiveQuery<Request, Reply, Value: Sendable>(
     _ fileBytes: UInt64, of call: ServerCall<Request, Reply>,
     read: ([UInt8]) async throws -> Value
@@ -71,9 +74,21 @@ extension ImageUser {
     }
     let (bytes, memory) = try await call.receiveBulk(
       count: fileBytes, maximum: limits.maximumImageBytes, entering: imagesInMemory,
-      workBytes: Int(fileBytes))
+      workBytes: 2 * Int(fileBytes))
     defer { memory.leave() }
     return try await read(bytes)
+  }
+
+  /// Reads a kept query within the limit for memory.
+  func withKeptQuery<Value: Sendable>(
+    _ id: [UInt8], _ context: CallContext, read: ([UInt8]) async throws -> Value
+  ) async throws -> Value {
+    let sizeBytes = try await shelf.queries.sizeBytes(of: id)
+    context.audit(detail: "query \(id.hex)")
+    // For the sealed file and two copies while it is opened.
+    let memory = try await imagesInMemory.enter(sizeBytes: 3 * sizeBytes, for: context.caller)
+    defer { memory.leave() }
+    return try await read(shelf.queries.file(id))
   }
 
   /// - Parameters:

@@ -57,6 +57,8 @@ extension ImageUser {
       return ranking
     }
     var filter = header.filter ?? SeriesFilter()
+    // A condition that nearly all series meet is slow, so CaseChoice applies this one.
+    filter.consented = false
     let kind = query.ownKind(for: header)
     (filter.modalities, filter.planes) = (
       filter.modalities + kind.modalities, filter.planes + kind.planes

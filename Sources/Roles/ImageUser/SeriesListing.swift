@@ -1,10 +1,13 @@
+import Base
 import Catalogue
 import Messages
 import RPC
 
-/// Answers `sfmedir ls` from the catalogue.
+/// Answers `ListSeries` from the catalogue.
 struct SeriesListing {
   private let call: ServerCall<ListSeriesRequest, ListSeriesReply>
+  private let request: ListSeriesRequest
+  private let index: ImageIndex
   private var reply = ListSeriesReply()
   private var replyBytes = 0
 
@@ -12,60 +15,72 @@ struct SeriesListing {
   private static let pageRows = 200
   /// With one more item, a message still fits into a frame.
   private static let maximumReplyBytes = 256 << 10
-  private static let catchUpTimeout = Duration.seconds(20)
+  private static let maximumNamed = 1000
+
+  private init(
+    call: ServerCall<ListSeriesRequest, ListSeriesReply>, request: ListSeriesRequest,
+    index: ImageIndex
+  ) { (self.call, self.request, self.index) = (call, request, index) }
 
   static func run(_ call: ServerCall<ListSeriesRequest, ListSeriesReply>, at user: ImageUser)
     async throws
   {
     let request = try await call.receiveMessage()
-    let isReader = call.context.identity.roles.contains(.reader)
-    let condition = try Condition(
-      request.filter ?? SeriesFilter(), site: isReader ? nil : user.site)
-    var snapshot = await user.index.current(timeout: catchUpTimeout)
-    if !snapshot.problem.isEmpty || !snapshot.isComplete {
-      // Wait for an election like any other read, or for a master whose state is young enough.
-      let age = request.maximumAgeMilliseconds
-      _ = try await user.reads.ask(maximumAgeMilliseconds: age, within: call.context) {
-        try await $0.unary(
-          MasterCloudMethods.listImages, ListImagesRequest(limit: 1, maximumAgeMilliseconds: age),
-          CallOptions(within: call.context))
-      }
-      if age == 0 { snapshot = await user.index.current(timeout: catchUpTimeout) }
-      guard snapshot.isComplete, age > 0 || snapshot.problem.isEmpty else {
-        throw RPCError(
-          .catalogueBehind,
-          "the catalogue is not up to date (\(snapshot.images) of \(snapshot.storedImages) "
-            + "images): \(snapshot.problem)")
-      }
+    let site = call.context.identity.roles.contains(.reader) ? nil : user.site
+    let condition = try Condition(request.filter ?? SeriesFilter(), site: site)
+    guard request.imageIDs.count <= maximumNamed else {
+      throw RPCError(.invalidArgument, "at most \(maximumNamed) files can be named")
     }
-    var listing = SeriesListing(call: call)
-    try await listing.send(request, condition, from: snapshot.index)
+    let index = try await user.currentCatalogue(
+      call.context, maximumAgeMilliseconds: request.maximumAgeMilliseconds)
+    var listing = SeriesListing(call: call, request: request, index: index)
+    if request.imageIDs.isEmpty {
+      try await listing.add(meeting: condition)
+    } else {
+      try await listing.addNamed(at: site)
+    }
+    try await call.send(listing.reply)
   }
 
-  private mutating func send(
-    _ request: ListSeriesRequest, _ condition: Condition, from index: ImageIndex
-  ) async throws {
+  private mutating func add(meeting condition: Condition) async throws {
     var left = request.limit == 0 ? Int.max - 1 : Int(request.limit)
-    var position: Int64 = 0
+    var position = Int64(min(request.after, 1 << 62))
     while true {
       // One more row shows whether the limit cuts the list.
       let wanted = min(left + 1, Self.pageRows)
       let rows = try await index.series(meeting: condition, after: position, limit: wanted)
       for row in rows.prefix(left) {
-        try await add(.series(row.entry), naming: request.withFiles ? nil : row.entry.central)
-        var offset = 0
-        while request.withFiles, offset < row.entry.files {
-          let files = try await index.files(
-            ofSeries: row.number, from: offset, limit: Self.pageRows)
-          for file in files { try await add(.file(file), naming: file) }
-          offset += Self.pageRows
-        }
+        try await add(row.entry, number: row.number)
+        position = row.position
       }
-      reply.more = rows.count > left
-      guard !reply.more, rows.count == wanted, let last = rows.last else { break }
-      (left, position) = (left - rows.count, last.position)
+      if rows.count > left { reply.next = UInt64(position) }
+      guard rows.count <= left, rows.count == wanted else { break }
+      left -= rows.count
     }
-    try await call.send(reply)
+    if request.withCounts { reply.counts = try await index.counts(meeting: condition) }
+  }
+
+  /// - Parameter site: admits only the series of this site's owners.
+  private mutating func addNamed(at site: String?) async throws {
+    for id in request.imageIDs.compactMap(ImageID.init) {
+      guard let slice = try await index.slice(id),
+        site == nil || site == Identity.site(of: slice.file.owner),
+        !(slice.file.withheld && request.filter?.consented == true)
+      else { continue }
+      var entry = slice.series
+      entry.central = slice.file
+      try await add(entry, number: slice.seriesNumber)
+    }
+  }
+
+  private mutating func add(_ entry: SeriesEntry, number: UInt32) async throws {
+    try await add(.series(entry), naming: request.withFiles ? nil : entry.central)
+    var offset = 0
+    while request.withFiles, offset < entry.files {
+      let files = try await index.files(ofSeries: number, from: offset, limit: Self.pageRows)
+      for file in files { try await add(.file(file), naming: file) }
+      offset += Self.pageRows
+    }
   }
 
   private mutating func add(_ item: ListedItem.Item, naming image: OwnImage?) async throws {
@@ -77,5 +92,32 @@ struct SeriesListing {
     reply.items.append(listed)
     replyBytes += listed.encoded().count
     if let image { call.context.audit(images: [image.imageID]) }
+  }
+}
+
+extension ImageUser {
+  /// The catalogue with all changes from before the call. Throws `CatalogueBehind`.
+  ///
+  /// - Parameter age: not 0: it may be this old.
+  func currentCatalogue(_ context: CallContext, maximumAgeMilliseconds age: UInt64 = 0) async throws
+    -> ImageIndex
+  {
+    let timeout = Duration.seconds(20)
+    var snapshot = await index.current(timeout: timeout)
+    if snapshot.problem.isEmpty, snapshot.isComplete { return snapshot.index }
+    // Wait for an election like any other read, or for a master whose state is young enough.
+    _ = try await reads.ask(maximumAgeMilliseconds: age, within: context) {
+      try await $0.unary(
+        MasterCloudMethods.listImages, ListImagesRequest(limit: 1, maximumAgeMilliseconds: age),
+        CallOptions(within: context))
+    }
+    if age == 0 { snapshot = await index.current(timeout: timeout) }
+    guard snapshot.isComplete, age > 0 || snapshot.problem.isEmpty else {
+      throw RPCError(
+        .catalogueBehind,
+        "the catalogue is not up to date (\(snapshot.images) of \(snapshot.storedImages) "
+          + "images): \(snapshot.problem)")
+    }
+    return snapshot.index
   }
 }

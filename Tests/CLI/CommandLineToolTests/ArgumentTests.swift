@@ -31,7 +31,7 @@ import Testing
   }
 
   @Test func theHelpFitsOnOneScreen() {
-    #expect(SFMedIR.helpMessage(columns: 100).split(separator: "\n").count <= 24)
+    #expect(SFMedIR.helpMessage(columns: 80).split(separator: "\n").count <= 24)
   }
 
   private func words(_ line: String) -> CommandWords {
@@ -224,7 +224,7 @@ import Testing
 
   @Test func allCommandsHaveJSONAndAnExample() {
     let all = commands(below: SFMedIR.self)
-    #expect(all.count == 89)
+    #expect(all.count == 94)
     for command in all {
       let help = command.helpMessage(columns: 100)
       #expect(help.contains("--json"), "\(command)")

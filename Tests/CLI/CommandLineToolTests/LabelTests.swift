@@ -53,7 +53,11 @@ import Testing
     let row = try #require(try rows(message.joined(separator: "\r")).first)
     #expect(
       row.target == .accession("A1") && row.patientIDs == ["P1"] && row.origin == "a.csv line 3")
-    #expect(row.labels.map(\.value) == ["C64", "ICD-10", "pathology", "20260305", "Kidney cancer"])
+    #expect(
+      row.labels.map { "\($0.key)=\($0.value)" }.sorted() == [
+        "diagnosis=C64", "diagnosis_date=20260305", "diagnosis_source=pathology",
+        "diagnosis_system=ICD-10", "diagnosis_text=Kidney cancer", "report=Kidney cancer",
+      ])
   }
 
   @Test func theExportLeavesOutWithheldPatientsAndReportsAndCanBeImported() throws {

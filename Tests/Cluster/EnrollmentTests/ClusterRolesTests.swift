@@ -27,9 +27,9 @@ import Testing
 
   /// The roles, and the methods that exactly these roles may call.
   private static let expected = """
-    kce mo mcs witness scs mu gateway reader uploader operator officer auditor: Check Watch Join
-    kce mo mcs witness scs mu gateway reader uploader operator officer auditor: Renew
-    mo mcs witness scs mu gateway reader uploader operator officer auditor: Report
+    kce mo mcs witness scs mu gateway web reader uploader operator officer auditor: Check Watch Join
+    kce mo mcs witness scs mu gateway web reader uploader operator officer auditor: Renew
+    mo mcs witness scs mu gateway web reader uploader operator officer auditor: Report
     mo: PutImage HasImages DeleteImage MasterCloud/RestoreImage ListRecords ResealImage SetWithheld
     mo mcs mu: FetchKeys ReturnKeys
     mo: SetCodes CountCodes
@@ -41,8 +41,14 @@ import Testing
     mcs witness operator auditor: ConsensusStatus
     mcs operator: ListStateMarks ListBadShadows StartScrub SlaveStatus
     mu: SearchImages StreamChanges FetchRegions ReportResults
-    reader: QueryImages OpenPage GetImage ImageUser/CompleteID
-    reader uploader: ListSeries
+    web reader: QueryImages GetImage KeepQuery GetFrame GetLists ChangeList
+    reader: ImageUser/CompleteID
+    web reader uploader: ListSeries
+    reader uploader: MakeLink
+    officer: AdmitProvider EndLogins
+    officer auditor: WebStatus
+    web uploader: CheckImages LabelImages
+    gateway web uploader: StoreImage
     reader operator: UserStatus
     gateway: Similar
     mo mu: FollowModels
@@ -50,11 +56,11 @@ import Testing
     officer: PublishModel ActivateModel RollBackModel RetireSpace
     operator officer auditor: ModelStatus
     operator officer: OfferModel CopyModel MeasureModel AcceptModel
-    gateway uploader: StoreImage CheckInstances
+    gateway uploader: CheckInstances
     uploader: DiscardRefused SyncDay SendInstance
-    uploader: CheckImages RemoveImage ImageOwner/RestoreImage MoveImage ListOwnImages
+    uploader: RemoveImage ImageOwner/RestoreImage MoveImage ListOwnImages
     uploader operator: OwnerStatus GatewayStatus RetryRefused
-    uploader: LabelImages ImageOwner/CompleteID
+    uploader: ImageOwner/CompleteID
     uploader officer: WithholdPatient
     mo: CheckExcluded
     operator officer: ShowCampaigns AcceptCampaign LeaveCampaign MemberStatus CheckPictures

@@ -35,7 +35,8 @@ import Testing
   @Test(arguments: ["\r", "\n", "\r\n"]) func onlyFinalResultsAreRead(end: String) throws {
     let expected = [
       HL7Result(
-        accession: "A1", code: "C71.1", system: "ICD-10", isPathology: true, date: "20240305",
+        accession: "A1", code: "C71.1", system: "ICD-10", meaning: "Glioma", isPathology: true,
+        date: "20240305",
         text: "Glioma\nH&E stain\nGrade 4\nDone", patientIDs: ["7", "8"]),
       HL7Result(accession: "A3", text: "Normal", patientIDs: ["7", "8"]),
     ]

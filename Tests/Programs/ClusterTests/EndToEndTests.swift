@@ -56,7 +56,7 @@ import Testing
     try await TestCluster.run(slaves: 4) { cluster in
       let dev = cluster.directory.path("dev")
       let changed = try await cluster.lines(
-        of: ["dev", "up", "--dir", dev, "--threshold", "2", "--shadows", "3"])
+        of: ["dev", "up", "--dir", dev, "--no-web", "--threshold", "2", "--shadows", "3"])
       // Only the two masters were restarted.
       #expect(changed.last?["started"]?.number == 2)
       for id in try await cluster.upload(try await cluster.phantoms(4)).values {

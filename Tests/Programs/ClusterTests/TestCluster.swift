@@ -31,7 +31,7 @@ final class TestCluster: Sendable {
     if let threshold, let shadows {
       arguments += ["--threshold", "\(threshold)", "--shadows", "\(shadows)"]
     }
-    arguments += ["--model", Self.modelPath] + options
+    arguments += ["--model", Self.modelPath, "--no-web"] + options
     self.arguments = arguments
   }
 

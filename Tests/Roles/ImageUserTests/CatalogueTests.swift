@@ -27,7 +27,7 @@ extension UserFixture {
     try await call.sendLast(request)
     var (items, more) = ([ListedItem](), false)
     while let reply = try await call.receiveMessage() {
-      (items, more) = (items + reply.items, reply.more)
+      (items, more) = (items + reply.items, reply.next != 0)
     }
     return (items, more)
   }

@@ -19,6 +19,8 @@ final class UserFixture: Sendable {
   let server: Server
   let client: Channel
   let masterChannel: Channel
+  /// Has the shelf.
+  let folder: TemporaryDirectory
   var master: FakeMaster { network.master }
   let options = CallOptions(timeout: .seconds(300))
 
@@ -28,21 +30,27 @@ final class UserFixture: Sendable {
   ///   - network: nil for a fake master.
   init(
     keys: KeyRing = TestImages.keys(), indexPath: String? = nil, network: TestNetwork? = nil,
-    node: String = "mu-1", change: (inout ImageUserLimits) -> Void = { _ in }
+    node: String = "mu-1", folder: TemporaryDirectory? = nil,
+    change: (inout ImageUserLimits) -> Void = { _ in }
   ) throws {
     self.network = try network ?? TestNetwork()
     var limits = ImageUserLimits()
     limits.maximumImageBytes = 4 << 20
     change(&limits)
     masterChannel = try self.network.masterChannel(as: .imageOwner, "mo-1")
+    self.folder = try folder ?? TemporaryDirectory()
+    let source = self.network.keySource(keys)
     let user = ImageUser(
       identity: try self.network.identity(.imageUser, node),
       certificateExpiresAtMilliseconds: { 42 }, models: ModelSource(try TestImages.model()),
-      readers: self.network.readers(workers: limits.workers), keys: self.network.keySource(keys),
+      readers: self.network.readers(workers: limits.workers), keys: source,
       master: ServiceClient(
         over: [try self.network.masterChannel(as: .imageUser, node)],
         configuration: ServiceClient.mastersConfiguration(ConnectionLimits())),
-      limits: limits, indexPath: indexPath, audit: self.network.audit,
+      shelf: try Shelf(
+        stateDirectory: self.folder.path, keys: source, logger: self.network.log.logger),
+      limits: limits, indexPath: indexPath, pageURL: "https://cases.example",
+      audit: self.network.audit,
       logger: self.network.log.logger)
     self.user = user
     (server, client) = try self.network.serve(.imageUser, node, interceptors: user.interceptors) {

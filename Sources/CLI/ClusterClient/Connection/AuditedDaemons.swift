@@ -40,6 +40,7 @@ extension ClusterConnection {
     add(.imageOwner, configuration.imageOwnerNode, configuration.imageOwner)
     add(.imageUser, configuration.imageUserNode, configuration.imageUser)
     add(.gateway, configuration.gatewayNode, configuration.gateway)
+    add(.web, configuration.webNode, configuration.web)
     let views = await configuration.masters.concurrentMap { [self] in
       try? await channel(to: $0.address, role: .master, node: $0.node)
         .unary(ConsensusMethods.consensusStatus, Empty(), options)
@@ -65,7 +66,7 @@ extension ClusterConnection {
       failures.append(
         CommandFailure(.unavailable, "the key control entity does not list the daemons"))
     }
-    for role in [Role.imageOwner, .imageUser, .gateway] {
+    for role in [Role.imageOwner, .imageUser, .gateway, .web] {
       let own =
         nodes?.filter { $0.role == role.rawValue && Identity.site(of: $0.node) == person.site }
         ?? []

@@ -16,10 +16,12 @@ package struct ClientConfiguration: Sendable {
   package var imageOwner: Address?
   package var imageUser: Address?
   package var gateway: Address?
+  package var web: Address?
   /// The names that these daemons' certificates must have; nil accepts any node with the role.
   var imageOwnerNode: String?
   var imageUserNode: String?
   var gatewayNode: String?
+  var webNode: String?
   var masterList: MasterList
   /// Those in the file, and those that earlier commands have learned.
   package var masters: [ServiceClient.Endpoint]
@@ -85,6 +87,7 @@ package struct ClientConfiguration: Sendable {
       text += line("image_owner", imageOwner) + line("image_owner_node", imageOwnerNode)
       text += line("image_user", imageUser) + line("image_user_node", imageUserNode)
       text += line("gateway", gateway) + line("gateway_node", gatewayNode)
+      text += line("web", web) + line("web_node", webNode)
     }
     let named = masters.filter { $0.node != nil }
     if named.isEmpty { text += line("master", masters.first?.address) }
@@ -122,6 +125,8 @@ package struct ClientConfiguration: Sendable {
     gateway = try file.optionalAddress("gateway")
     // It receives originals, so a gateway of another site must not be accepted.
     gatewayNode = gateway == nil ? nil : try file.nodeName("gateway_node")
+    web = try file.optionalAddress("web")
+    webNode = web == nil ? nil : try file.nodeName("web_node")
     masterList = MasterList(configured: try file.masters(), stateDirectory: stateDirectory)
     masters = masterList.configured + masterList.learned()
     try file.finish()

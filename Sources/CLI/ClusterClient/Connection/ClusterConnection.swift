@@ -86,6 +86,8 @@ package final class ClusterConnection: Sendable {
     case .imageOwner: remote(role, at: try imageOwner())
     case .imageUser: remote(role, at: try imageUser())
     case .gateway: remote(role, at: try gateway())
+    case .web:
+      remote(role, at: try channel(configuration.web, "web", role, node: configuration.webNode))
     case .keyControl: remote(role, at: keyControl())
     default: preconditionFailure("the configuration names no \(role)")
     }

@@ -75,7 +75,7 @@ package struct DaemonDirectory: Sendable {
     var named: [(Role, Address?)] = [(.keyControl, configuration.keyControl)]
     named += configuration.masters.map { (.master, $0.address) }
     named += [(.imageOwner, configuration.imageOwner), (.imageUser, configuration.imageUser)]
-    named.append((.gateway, configuration.gateway))
+    named += [(.gateway, configuration.gateway), (.web, configuration.web)]
     return named.compactMap { role, address in
       address.map {
         DaemonTarget(role: role, address: $0, channel: cluster.channel(to: $0, role: role))

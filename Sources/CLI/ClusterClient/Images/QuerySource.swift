@@ -34,7 +34,7 @@ package enum QuerySource {
   package var name: String {
     switch self {
     case .file(let path, _): path
-    case .stored(.imageID(let id)): id.hex
+    case .stored(.imageID(let id)), .stored(.queryID(let id)): id.hex
     case .stored(.seriesUid(let uid)): uid
     }
   }

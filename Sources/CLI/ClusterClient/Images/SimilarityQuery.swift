@@ -1,6 +1,5 @@
 import Base
 import ImagePipeline
-import Imaging
 import Messages
 import RPC
 import Terminal
@@ -29,18 +28,26 @@ package struct SimilarityQuery {
     }
   }
 
-  /// Sends the picture, and returns a link to its cases on the daemon's page.
-  package func openPage(_ source: QuerySource) async throws -> OpenPageReply {
-    try await user.run(during: "querying with \(printable(source.name))") {
-      // The daemon checks the originals of the cases.
-      try await start(ImageUserMethods.openPage, source, originals: CaseSheet.maximumCases)
-        .receiveOnly()
+  /// Lets the daemon keep the picture, and returns a link to its cases on the page.
+  package func link(to source: QuerySource) async throws -> PageLink {
+    // Fail before a file is kept, if the configuration has no web server.
+    _ = try user.cluster.remote(.web)
+    var search = header
+    switch source {
+    case .stored(let stored): search.stored = stored
+    case .file(let path, let sizeBytes):
+      search.stored = try await user.run(during: "sending \(printable(path))") {
+        let call = try await user.open(
+          ImageUserMethods.keepQuery, timeout: user.timeouts.transfer(sizeBytes: sizeBytes))
+        try await call.send(KeepQueryHeader(fileBytes: sizeBytes))
+        try await call.sendFile(path, sizeBytes: sizeBytes)
+        return .queryID(try await call.receiveOnly().queryID)
+      }
     }
+    return try await PageLink(user.cluster, search: search)
   }
 
-  private func start<Reply>(
-    _ method: Method<QueryImagesHeader, Reply>, _ source: QuerySource, originals: Int
-  ) async throws -> ClientCall<QueryImagesHeader, Reply> {
+  private func start(_ source: QuerySource, originals: Int) async throws -> Call {
     var request = header
     switch source {
     case .file(_, let sizeBytes): request.fileBytes = sizeBytes
@@ -48,7 +55,8 @@ package struct SimilarityQuery {
     }
     // The sizes of the originals are not known yet: allow 16 MiB for each.
     let expected = request.fileBytes + UInt64(originals) << 24
-    let call = try await user.open(method, timeout: user.timeouts.transfer(sizeBytes: expected))
+    let call = try await user.open(
+      ImageUserMethods.queryImages, timeout: user.timeouts.transfer(sizeBytes: expected))
     if case .file(let path, let sizeBytes) = source {
       try await call.send(request)
       try await call.sendFile(path, sizeBytes: sizeBytes)
@@ -62,7 +70,7 @@ package struct SimilarityQuery {
     async throws -> QuerySummary
   {
     let originals = header.withImages || header.withPreviews ? Int(header.count) : 0
-    let call = try await start(ImageUserMethods.queryImages, source, originals: originals)
+    let call = try await start(source, originals: originals)
     var summary = QuerySummary()
     while let reply = try await call.receiveMessage() {
       switch reply.content {

@@ -72,6 +72,7 @@ package struct LabelFile {
     let pairs = [
       (Label.diagnosis, result.code), (Label.system, isCoded ? result.system : ""),
       (Label.source, result.isPathology ? "pathology" : "report"), (Label.date, result.date),
+      (Label.words, result.meaning.shortened(toBytes: 200)),
     ]
     let labels = pairs.map { Label(key: $0, value: $1) } + [Label(report: result.text)]
     var row = LabelRow(

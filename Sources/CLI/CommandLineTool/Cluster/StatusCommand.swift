@@ -8,7 +8,7 @@ import Terminal
 struct StatusCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "status",
-    abstract: "Show the state of the cluster: daemons, slaves, images, keys, certificates.",
+    abstract: "Show the state of daemons, images and keys.",
     discussion: """
       EXAMPLE
         sfmedir status
@@ -81,9 +81,9 @@ struct StatusCommand: ClusterCommand {
     var others = (report.state?.slaves ?? []).map {
       ClusterReport.Daemon(role: .slave, address: $0.address, node: $0.node)
     }
-    if let gateway = cluster.configuration.gateway {
-      others.append(ClusterReport.Daemon(role: .gateway, address: "\(gateway)"))
-    }
+    for case (let role, let address?) in [
+      (Role.gateway, cluster.configuration.gateway), (.web, cluster.configuration.web),
+    ] { others.append(ClusterReport.Daemon(role: role, address: "\(address)")) }
     others = await others.concurrentMap { [timeout = connection.timeouts.small] in
       var daemon = $0
       guard let address = Address(daemon.address) else { return daemon }

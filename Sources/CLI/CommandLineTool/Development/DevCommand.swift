@@ -2,16 +2,17 @@ import ArgumentParser
 import Base
 import ClusterClient
 import DevCluster
+import Messages
 import Terminal
 
 struct DevCommand: AsyncParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "dev",
-    abstract: "Run a complete cluster on this machine, with its state in one folder.",
+    abstract: "Run a complete cluster on this machine.",
     discussion: """
       Starts real daemons as separate processes that use mutual TLS over 127.0.0.1: a key control \
       entity (kce-1), slaves (scs-1, ...), two masters (mcs-1, mcs-2) and their witness \
-      (witness-1), an image owner (mo-1), and an image user (mu-1).
+      (witness-1), an image owner (mo-1), an image user (mu-1), and a web server (web-1).
 
       EXAMPLE
         sfmedir dev up
@@ -57,7 +58,7 @@ struct DevUpCommand: ToolCommand {
         sfmedir dev up --slaves 5
 
       JSON: a line {"type":"node"} for each daemon with node, role, pid, address, state, log; then \
-      one {"type":"cluster"} with dir, config, nodes, started.
+      one {"type":"cluster"} with dir, config, nodes, started, link (to the page; it logs in once).
 
       Exit codes: 0 all daemons are healthy; 1 all reply, but some report a problem; 66 a program \
       or the model is missing; 69 a daemon does not reply.
@@ -80,6 +81,8 @@ struct DevUpCommand: ToolCommand {
 
   @Flag(help: "Add a DICOM gateway at \(DevPlan.dicomAddress); see docs/pacs.md.")
   var pacs = false
+
+  @Flag(help: "Do not add a web server.") var noWeb = false
 
   @Option(
     help: ArgumentHelp(
@@ -166,7 +169,7 @@ struct DevUpCommand: ToolCommand {
     var settings = DevSettings(
       slaves: slaves, owners: owners, users: users, masters: masters, sharing: try sharing(),
       repair: repairSettings, model: model)
-    settings.wantsGateway = pacs
+    settings.addedRoles = (pacs ? [.gateway] : []) + (noWeb ? [] : [.web])
     settings.encoder =
       try EncoderSource.chosenPath(option: encoder) ?? folder.loadPlan()?.encoderPath
       ?? EncoderSource.standardPath
@@ -178,9 +181,11 @@ struct DevUpCommand: ToolCommand {
       logger: WarningLog.logger(output: output, verbose: dev.verbose)
     ) { output.remark($0) }
     DevTable.show(rows, cluster, to: output)
+    let link = cluster.plan.pageURL == nil ? nil : try await PageLink(cluster.connect()).url
     output.emit([
       "type": "cluster", "dir": .string(folder.path), "config": .string(folder.client(1)),
       "nodes": JSONValue(cluster.plan.nodes.count), "started": JSONValue(started.count),
+      "link": .string(link ?? ""),
     ])
     output.print()
     output.print(
@@ -190,6 +195,7 @@ struct DevUpCommand: ToolCommand {
       folder == DevFolder("./sfmedir-dev")
       && ClientConfiguration.found() == ClientConfiguration.developmentPath
     let option = isDefault ? "" : "--config \(folder.client(1)) "
+    if let link { output.print("page: \(link)") }
     output.print("next: sfmedir upload \(option)FILES...   stop: sfmedir dev down --dir \(dev.dir)")
     if rows.contains(where: { $0.1 != .ok }) {
       output.remark("some daemons report a problem; see 'sfmedir status'")

@@ -11,8 +11,12 @@ struct PhantomCommand: ToolCommand {
     discussion: """
       Alternates between 8-bit PNG and 16-bit DICOM. The same seed gives identical files.
 
+      --archive makes a DICOM series for each patient instead, and labels.csv with diagnoses and \
+      reports for 'sfmedir label --import'.
+
       EXAMPLE
         sfmedir dev phantom --out phantoms/ --count 24 --seed 1
+        sfmedir dev phantom --out archive/ --archive
 
       JSON: a line {"type":"file"} for each file with path, class, format, bytes.
       """)
@@ -23,7 +27,9 @@ struct PhantomCommand: ToolCommand {
     help: ArgumentHelp("Output folder; created if it does not exist.", valueName: "folder"))
   var out: String
 
-  @Option(help: "Number of images.") var count = 24
+  @Option(help: "Number of images, or of patients.") var count = 24
+
+  @Flag(help: "Make series with patients, reports and diagnoses.") var archive = false
 
   @Option(help: "Seed for the images.") var seed: UInt64 = 1
 
@@ -37,20 +43,38 @@ struct PhantomCommand: ToolCommand {
 
   func execute(_ output: Output) async throws -> ExitStatus {
     try Files.createDirectories(out)
-    var bytes: UInt64 = 0
-    for index in 0..<count {
+    var (files, bytes, labels) = (0, 0, "accession,diagnosis,report\n")
+    func write(_ file: [UInt8], as name: String, _ index: Int, _ format: ImageFormat) throws {
       try Task.checkCancellation()
-      let (name, file) = Phantom.file(seed: seed, index: index, side: side)
-      let path = "\(out)/\(name)"
-      try Files.write(file, to: path, mode: Files.sharedMode)
-      bytes += UInt64(file.count)
+      try Files.write(file, to: "\(out)/\(name)", mode: Files.sharedMode)
+      (files, bytes) = (files + 1, bytes + file.count)
       output.emit([
-        "type": "file", "path": .string(path),
+        "type": "file", "path": .string("\(out)/\(name)"),
         "class": .string(Phantom.phantomClass(index: index).rawValue),
-        "format": .string(Phantom.format(index: index).rawValue), "bytes": JSONValue(file.count),
+        "format": .string(format.rawValue), "bytes": JSONValue(file.count),
       ])
     }
-    output.print("\(out): \(Units.count(count, "picture")), \(Units.bytes(bytes)), seed \(seed)")
+    for index in 0..<count {
+      guard archive else {
+        let (name, file) = Phantom.file(seed: seed, index: index, side: side)
+        try write(file, as: name, index, Phantom.format(index: index))
+        continue
+      }
+      let patient = PhantomCase(seed: seed, index: index)
+      try Files.createDirectories("\(out)/\(patient.accession)")
+      for slice in 0..<PhantomCase.sliceCount {
+        try write(
+          patient.file(slice: slice, side: side), as: "\(patient.accession)/\(slice + 1).dcm",
+          index, .dicom)
+      }
+      labels += "\(patient.accession),\(patient.diagnosis),\"\(patient.report)\"\n"
+    }
+    if archive {
+      try Files.write(Array(labels.utf8), to: "\(out)/labels.csv", mode: Files.sharedMode)
+    }
+    let patients = archive ? " of \(Units.count(count, "patient"))" : ""
+    let pictures = Units.count(files, "picture") + patients
+    output.print("\(out): \(pictures), \(Units.bytes(UInt64(bytes))), seed \(seed)")
     return .success
   }
 }

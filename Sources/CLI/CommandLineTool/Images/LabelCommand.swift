@@ -11,7 +11,7 @@ import Terminal
 struct LabelCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "label",
-    abstract: "Set, change and remove labels, such as diagnoses and reports.",
+    abstract: "Set or remove labels, such as diagnoses and reports.",
     usage: """
       sfmedir label <target>... <key=value>... [--remove <key>]
       sfmedir label --import <file> [--remove <key>]

@@ -9,7 +9,7 @@ import Terminal
 struct ListCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "ls",
-    abstract: "List the stored series, or find them by what is known about them.",
+    abstract: "List the stored series, or find some by their data.",
     discussion: """
       The latest studies come first. A file that belongs to no DICOM series is a series of its \
       own. The id in a row is that of the central slice; 'query', 'get' and 'label' accept it. \
@@ -109,7 +109,7 @@ struct ListCommand: ClusterCommand {
       ImageUserMethods.listSeries, request, during: "listing the series", timeout: timeout
     ) { call in
       while let reply = try await call.receiveMessage() {
-        listed.hasMore = reply.more
+        listed.hasMore = reply.next != 0
         for item in reply.items.compactMap(\.item) {
           switch item {
           case .file(let image): add(image, to: &listed, output)

@@ -10,7 +10,7 @@ import Terminal
 struct QueryCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "query",
-    abstract: "Find the stored cases that are most similar to a picture.",
+    abstract: "Find the cases that are most similar to a picture.",
     discussion: """
       The query is a file, a folder with one DICOM series, an image id or the UID of a stored \
       series. A series is compared by its central slice. Each result is a series at its most \
@@ -49,7 +49,7 @@ struct QueryCommand: ClusterCommand {
       dicom, with --out path, and error if the original is missing; then one {"type":"summary"} \
       with results, problems, remarks, own_kind, encoder, head, by_descriptors, ranked_images, \
       stored_images, images_to_embed, unreadable_pictures, index_problem, montage, seconds. With \
-      --open only one line {"type":"page"} with link, valid_seconds, cases.
+      --open only one line {"type":"page"} with link, valid_seconds.
 
       Exit codes: 0; 1 some originals are missing; 65 the query is not an image.
       """)
@@ -154,7 +154,10 @@ struct QueryCommand: ClusterCommand {
       frameNumber: UInt32(frame ?? 0), withPreviews: montage != nil, robust: robust,
       withoutHead: noHead, head: head.map(Label.key) ?? "")
     let search = SimilarityQuery(user, header)
-    if open { return report(try await search.openPage(source), to: output) }
+    if open {
+      try await search.link(to: source).show(on: output)
+      return .success
+    }
     var results: [QueryAnswer] = []
     let summary = try await search.run(source) { result, call async throws -> Void in
       var answer = QueryAnswer(result: result, byCode: byCode)
@@ -168,17 +171,6 @@ struct QueryCommand: ClusterCommand {
     }
     let nanoseconds = SystemClock().monotonicNanoseconds() - start
     return report(results, summary, of: name, seconds: Double(nanoseconds) / 1e9, to: output)
-  }
-
-  /// Starts no browser, because other users of the machine can read a program's arguments.
-  private func report(_ page: OpenPageReply, to output: Output) -> ExitStatus {
-    output.print(printable(page.link))
-    output.remark("open this link within \(page.validSeconds / 60) minutes; it works once")
-    output.emit([
-      "type": "page", "link": .string(page.link), "valid_seconds": JSONValue(page.validSeconds),
-      "cases": JSONValue(page.cases),
-    ])
-    return .success
   }
 
   /// Receives the original that follows a result.

@@ -8,7 +8,7 @@ import Terminal
 struct RemoveCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "rm",
-    abstract: "Remove images of this owner, undo that, or erase them.",
+    abstract: "Remove images, undo that, or erase them.",
     discussion: """
       A removed image is hidden at once. It can be restored for 14 days (undo_days of the \
       masters) and is erased then; 'sfmedir ls --removed' lists such images. Erasing sooner \

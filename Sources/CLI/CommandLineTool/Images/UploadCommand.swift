@@ -8,7 +8,7 @@ import Terminal
 struct UploadCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "upload",
-    abstract: "Store \(ImageFormat.list) files in the cluster.",
+    abstract: "Store \(ImageFormat.list) files.",
     discussion: """
       For a folder, uploads all files in it and below it. Follows links. Images that are \
       already stored are not sent again, so you can simply repeat an interrupted upload.

@@ -17,11 +17,16 @@ struct LoginCommand: ClusterCommand {
       passphrase and shows your roles. Commands renew your certificate; after a pause of 4 to 12 \
       hours you log in again.
 
+      --browser prints a link that logs one browser in as you (docs/page.md). It asks for no \
+      passphrase.
+
       EXAMPLE
         sfmedir login anna.join
         sfmedir login
+        sfmedir login --browser
 
-      JSON: one line {"type":"login"} with name, site, roles, expires_at_milliseconds, config.
+      JSON: one line {"type":"login"} with name, site, roles, expires_at_milliseconds, config. \
+      With --browser one line {"type":"page"} with link, valid_seconds.
       """)
 
   @OptionGroup var connection: ConnectionOptions
@@ -30,6 +35,7 @@ struct LoginCommand: ClusterCommand {
   @Option(help: ArgumentHelp("Read the passphrase from this file's first line.", valueName: "file"))
   var passphraseFile: String?
   @Flag(help: "For scripts: store the new key without a passphrase.") var noPassphrase = false
+  @Flag(help: "Print a one-time link to the page.") var browser = false
 
   private static let passphraseBytes = 8...1000
 
@@ -39,9 +45,16 @@ struct LoginCommand: ClusterCommand {
     guard !noPassphrase || (joinFile != nil && passphraseFile == nil) else {
       throw ValidationError("--no-passphrase requires a join file, and excludes --passphrase-file")
     }
+    guard !browser || (joinFile == nil && passphraseFile == nil) else {
+      throw ValidationError("log in first, and then use --browser alone")
+    }
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
+    if browser {
+      try await PageLink(connection.connect(output)).show(on: output)
+      return .success
+    }
     do {
       let file = try joinFile.map(JoinFile.load)
       let configuration = try ClientConfiguration.load(

@@ -52,7 +52,7 @@ struct QueryPicture: Sendable {
         image.fractions, &turned, image.height, image.width, view.map, 1.15, 0.15 * mean, 0.02)
       let copy = GrayImage(fractions: turned, width: image.width).limited(
         to: max(1, max(image.width, image.height) * 9 / 10))
-      return try ImageDecoder.decode(JpegEncoder.encode(copy, quality: 60)).image
+      return try ImageDecoder.decode(JpegEncoder.encode(ShownImage(copy), quality: 60)).image
     }
   }
 }

@@ -21,6 +21,7 @@ typedef struct Sfmedir__V1__CodeOrigin Sfmedir__V1__CodeOrigin;
 typedef struct Sfmedir__V1__Coding Sfmedir__V1__Coding;
 typedef struct Sfmedir__V1__SearchablePicture Sfmedir__V1__SearchablePicture;
 typedef struct Sfmedir__V1__RecodedImage Sfmedir__V1__RecodedImage;
+typedef struct Sfmedir__V1__FrameDisplay Sfmedir__V1__FrameDisplay;
 typedef struct Sfmedir__V1__StudyTokens Sfmedir__V1__StudyTokens;
 typedef struct Sfmedir__V1__ImageRecord Sfmedir__V1__ImageRecord;
 typedef struct Sfmedir__V1__SlaveEntry Sfmedir__V1__SlaveEntry;
@@ -215,6 +216,43 @@ struct  Sfmedir__V1__RecodedImage
 #define SFMEDIR__V1__RECODED_IMAGE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__recoded_image__descriptor) \
     , {0,NULL}, {0,NULL}, 0,NULL }
+
+
+/*
+ * How to display the samples of a frame. The fixed64 fields are the bits of float64 values.
+ */
+struct  Sfmedir__V1__FrameDisplay
+{
+  ProtobufCMessage base;
+  /*
+   * value = sample * slope + intercept
+   */
+  uint64_t slope;
+  uint64_t intercept;
+  /*
+   * The window of the file, or one that suits its values.
+   */
+  uint64_t window_center;
+  uint64_t window_width;
+  /*
+   * The smallest value is white.
+   */
+  protobuf_c_boolean inverted;
+  protobuf_c_boolean hounsfield;
+  /*
+   * The directions in the patient towards the right and the lower edge, such as "L" and "PF"
+   * (PS3.3 C.7.6.1.1.1). Empty: unknown.
+   */
+  char *right;
+  char *down;
+  /*
+   * The time between the frames of a film. 0: unknown.
+   */
+  uint32_t frame_microseconds;
+};
+#define SFMEDIR__V1__FRAME_DISPLAY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__frame_display__descriptor) \
+    , 0, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0 }
 
 
 /*
@@ -487,6 +525,25 @@ Sfmedir__V1__RecodedImage *
 void   sfmedir__v1__recoded_image__free_unpacked
                      (Sfmedir__V1__RecodedImage *message,
                       ProtobufCAllocator *allocator);
+/* Sfmedir__V1__FrameDisplay methods */
+void   sfmedir__v1__frame_display__init
+                     (Sfmedir__V1__FrameDisplay         *message);
+size_t sfmedir__v1__frame_display__get_packed_size
+                     (const Sfmedir__V1__FrameDisplay   *message);
+size_t sfmedir__v1__frame_display__pack
+                     (const Sfmedir__V1__FrameDisplay   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__frame_display__pack_to_buffer
+                     (const Sfmedir__V1__FrameDisplay   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__FrameDisplay *
+       sfmedir__v1__frame_display__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__frame_display__free_unpacked
+                     (Sfmedir__V1__FrameDisplay *message,
+                      ProtobufCAllocator *allocator);
 /* Sfmedir__V1__StudyTokens methods */
 void   sfmedir__v1__study_tokens__init
                      (Sfmedir__V1__StudyTokens         *message);
@@ -602,6 +659,9 @@ typedef void (*Sfmedir__V1__SearchablePicture_Closure)
 typedef void (*Sfmedir__V1__RecodedImage_Closure)
                  (const Sfmedir__V1__RecodedImage *message,
                   void *closure_data);
+typedef void (*Sfmedir__V1__FrameDisplay_Closure)
+                 (const Sfmedir__V1__FrameDisplay *message,
+                  void *closure_data);
 typedef void (*Sfmedir__V1__StudyTokens_Closure)
                  (const Sfmedir__V1__StudyTokens *message,
                   void *closure_data);
@@ -631,6 +691,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__code_origin__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__coding__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__searchable_picture__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__recoded_image__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__frame_display__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__study_tokens__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__image_record__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__slave_entry__descriptor;

@@ -21,6 +21,8 @@ PROTOBUF_C__BEGIN_DECLS
 typedef struct Sfmedir__V1__PictureRegion Sfmedir__V1__PictureRegion;
 typedef struct Sfmedir__V1__AgeRange Sfmedir__V1__AgeRange;
 typedef struct Sfmedir__V1__SeriesFilter Sfmedir__V1__SeriesFilter;
+typedef struct Sfmedir__V1__FilterCount Sfmedir__V1__FilterCount;
+typedef struct Sfmedir__V1__FilterCounts Sfmedir__V1__FilterCounts;
 typedef struct Sfmedir__V1__SeriesEntry Sfmedir__V1__SeriesEntry;
 typedef struct Sfmedir__V1__ListSeriesRequest Sfmedir__V1__ListSeriesRequest;
 typedef struct Sfmedir__V1__ListedItem Sfmedir__V1__ListedItem;
@@ -33,7 +35,14 @@ typedef struct Sfmedir__V1__QueryResult Sfmedir__V1__QueryResult;
 typedef struct Sfmedir__V1__GetImageRequest Sfmedir__V1__GetImageRequest;
 typedef struct Sfmedir__V1__GetImageHeader Sfmedir__V1__GetImageHeader;
 typedef struct Sfmedir__V1__SimilarHeader Sfmedir__V1__SimilarHeader;
-typedef struct Sfmedir__V1__OpenPageReply Sfmedir__V1__OpenPageReply;
+typedef struct Sfmedir__V1__KeepQueryHeader Sfmedir__V1__KeepQueryHeader;
+typedef struct Sfmedir__V1__KeptQuery Sfmedir__V1__KeptQuery;
+typedef struct Sfmedir__V1__GetFrameRequest Sfmedir__V1__GetFrameRequest;
+typedef struct Sfmedir__V1__FrameReply Sfmedir__V1__FrameReply;
+typedef struct Sfmedir__V1__CaseListEntry Sfmedir__V1__CaseListEntry;
+typedef struct Sfmedir__V1__CaseList Sfmedir__V1__CaseList;
+typedef struct Sfmedir__V1__GetListsRequest Sfmedir__V1__GetListsRequest;
+typedef struct Sfmedir__V1__ChangeListRequest Sfmedir__V1__ChangeListRequest;
 
 
 /* --- enums --- */
@@ -129,10 +138,58 @@ struct  Sfmedir__V1__SeriesFilter
    * Words that must all occur in descriptions, labels or reports. None has a special meaning.
    */
   char *text;
+  /*
+   * Omit withheld patients, also those of this site.
+   */
+  protobuf_c_boolean consented;
+  /*
+   * Omit series that no search finds, such as reports and localizers.
+   */
+  protobuf_c_boolean searchable;
 };
 #define SFMEDIR__V1__SERIES_FILTER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__series_filter__descriptor) \
-    , 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0, 0, (char *)protobuf_c_empty_string }
+    , 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0, 0, (char *)protobuf_c_empty_string, 0, 0 }
+
+
+/*
+ * The number of matching series that have a value.
+ */
+struct  Sfmedir__V1__FilterCount
+{
+  ProtobufCMessage base;
+  /*
+   * modality, body_part, plane, sex, site or label
+   */
+  char *filter;
+  /*
+   * For a label: key=value.
+   */
+  char *value;
+  uint64_t series;
+};
+#define SFMEDIR__V1__FILTER_COUNT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__filter_count__descriptor) \
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0 }
+
+
+struct  Sfmedir__V1__FilterCounts
+{
+  ProtobufCMessage base;
+  uint64_t series;
+  /*
+   * More series match. Only the latest ones were counted.
+   */
+  protobuf_c_boolean partial;
+  /*
+   * The most frequent values of each filter and label key.
+   */
+  size_t n_values;
+  Sfmedir__V1__FilterCount **values;
+};
+#define SFMEDIR__V1__FILTER_COUNTS__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__filter_counts__descriptor) \
+    , 0, 0, 0,NULL }
 
 
 /*
@@ -183,10 +240,21 @@ struct  Sfmedir__V1__ListSeriesRequest
    * Not 0: the catalogue may be this old.
    */
   uint64_t maximum_age_milliseconds;
+  /*
+   * The `next` of the previous page.
+   */
+  uint64_t after;
+  protobuf_c_boolean with_counts;
+  /*
+   * Not empty: the series of these files, at most 1000, each with the named file as `central`.
+   * Unknown files are omitted. Of the filter only `consented` applies.
+   */
+  size_t n_image_ids;
+  ProtobufCBinaryData *image_ids;
 };
 #define SFMEDIR__V1__LIST_SERIES_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_series_request__descriptor) \
-    , NULL, 0, 0, 0 }
+    , NULL, 0, 0, 0, 0, 0, 0,NULL }
 
 
 typedef enum {
@@ -219,13 +287,14 @@ struct  Sfmedir__V1__ListSeriesReply
   size_t n_items;
   Sfmedir__V1__ListedItem **items;
   /*
-   * Only in the last message: the limit has cut the list.
+   * These are only in the last message. Not 0: the limit has cut the list.
    */
-  protobuf_c_boolean more;
+  uint64_t next;
+  Sfmedir__V1__FilterCounts *counts;
 };
 #define SFMEDIR__V1__LIST_SERIES_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_series_reply__descriptor) \
-    , 0,NULL, 0 }
+    , 0,NULL, 0, NULL }
 
 
 /*
@@ -249,7 +318,8 @@ struct  Sfmedir__V1__Preview
 typedef enum {
   SFMEDIR__V1__QUERY_IMAGES_HEADER__STORED__NOT_SET = 0,
   SFMEDIR__V1__QUERY_IMAGES_HEADER__STORED_IMAGE_ID = 10,
-  SFMEDIR__V1__QUERY_IMAGES_HEADER__STORED_SERIES_UID = 11
+  SFMEDIR__V1__QUERY_IMAGES_HEADER__STORED_SERIES_UID = 11,
+  SFMEDIR__V1__QUERY_IMAGES_HEADER__STORED_QUERY_ID = 17
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__QUERY_IMAGES_HEADER__STORED__CASE)
 } Sfmedir__V1__QueryImagesHeader__StoredCase;
 
@@ -306,6 +376,10 @@ struct  Sfmedir__V1__QueryImagesHeader
    * A label key.
    */
   char *head;
+  /*
+   * Omit the query's patient also for a file, and each patient who has the query's own picture.
+   */
+  protobuf_c_boolean other_patients;
   Sfmedir__V1__QueryImagesHeader__StoredCase stored_case;
   union {
     ProtobufCBinaryData image_id;
@@ -313,11 +387,15 @@ struct  Sfmedir__V1__QueryImagesHeader
      * The query is the central slice of this series.
      */
     char *series_uid;
+    /*
+     * From KeepQuery. It counts as a file.
+     */
+    ProtobufCBinaryData query_id;
   };
 };
 #define SFMEDIR__V1__QUERY_IMAGES_HEADER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__query_images_header__descriptor) \
-    , 0, 0, 0, 0, 0, NULL, 0, NULL, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, SFMEDIR__V1__QUERY_IMAGES_HEADER__STORED__NOT_SET, {0} }
+    , 0, 0, 0, 0, 0, NULL, 0, NULL, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0, SFMEDIR__V1__QUERY_IMAGES_HEADER__STORED__NOT_SET, {0} }
 
 
 /*
@@ -367,10 +445,14 @@ struct  Sfmedir__V1__QuerySummary
    * The name of the encoder. Empty if the ranking has used none.
    */
   char *encoder;
+  /*
+   * Empty unless the query is a stored image.
+   */
+  ProtobufCBinaryData image_id;
 };
 #define SFMEDIR__V1__QUERY_SUMMARY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__query_summary__descriptor) \
-    , 0, 0,NULL, NULL, 0, 0, 0, 0, (char *)protobuf_c_empty_string, NULL, NULL, NULL, (char *)protobuf_c_empty_string }
+    , 0, 0,NULL, NULL, 0, 0, 0, 0, (char *)protobuf_c_empty_string, NULL, NULL, NULL, (char *)protobuf_c_empty_string, {0,NULL} }
 
 
 typedef enum {
@@ -481,19 +563,174 @@ struct  Sfmedir__V1__SimilarHeader
     , 0 }
 
 
-struct  Sfmedir__V1__OpenPageReply
+/*
+ * Sent before the file.
+ */
+struct  Sfmedir__V1__KeepQueryHeader
+{
+  ProtobufCMessage base;
+  uint64_t file_bytes;
+};
+#define SFMEDIR__V1__KEEP_QUERY_HEADER__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__keep_query_header__descriptor) \
+    , 0 }
+
+
+struct  Sfmedir__V1__KeptQuery
 {
   ProtobufCMessage base;
   /*
-   * Logs one browser in as the caller, and shows the cases.
+   * 8 bytes. The same file gets the same id.
    */
-  char *link;
-  uint32_t valid_seconds;
-  uint32_t cases;
+  ProtobufCBinaryData query_id;
 };
-#define SFMEDIR__V1__OPEN_PAGE_REPLY__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__open_page_reply__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0 }
+#define SFMEDIR__V1__KEPT_QUERY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__kept_query__descriptor) \
+    , {0,NULL} }
+
+
+typedef enum {
+  SFMEDIR__V1__GET_FRAME_REQUEST__PICTURE__NOT_SET = 0,
+  SFMEDIR__V1__GET_FRAME_REQUEST__PICTURE_IMAGE_ID = 1,
+  SFMEDIR__V1__GET_FRAME_REQUEST__PICTURE_QUERY_ID = 2
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__GET_FRAME_REQUEST__PICTURE__CASE)
+} Sfmedir__V1__GetFrameRequest__PictureCase;
+
+struct  Sfmedir__V1__GetFrameRequest
+{
+  ProtobufCMessage base;
+  /*
+   * Counted from 1. 0: the middle one.
+   */
+  uint32_t frame_number;
+  /*
+   * The frame is scaled down to fit into a square of this side, 16 to 4096.
+   */
+  uint32_t side;
+  /*
+   * False: a JPEG file with the window of the file.
+   */
+  protobuf_c_boolean with_values;
+  Sfmedir__V1__GetFrameRequest__PictureCase picture_case;
+  union {
+    ProtobufCBinaryData image_id;
+    ProtobufCBinaryData query_id;
+  };
+};
+#define SFMEDIR__V1__GET_FRAME_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__get_frame_request__descriptor) \
+    , 0, 0, 0, SFMEDIR__V1__GET_FRAME_REQUEST__PICTURE__NOT_SET, {0} }
+
+
+/*
+ * Sent before the JPEG file, or before the samples: row by row, little endian, and for colour in
+ * the order red, green, blue.
+ */
+struct  Sfmedir__V1__FrameReply
+{
+  ProtobufCMessage base;
+  uint64_t size_bytes;
+  uint32_t width;
+  uint32_t height;
+  uint32_t channels;
+  /*
+   * 8 or 16.
+   */
+  uint32_t bits;
+  /*
+   * The full size with square pixels, to which a PictureRegion refers.
+   */
+  uint32_t display_width;
+  uint32_t display_height;
+  uint32_t frame_number;
+  uint32_t frames;
+  Sfmedir__V1__FrameDisplay *display;
+};
+#define SFMEDIR__V1__FRAME_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__frame_reply__descriptor) \
+    , 0, 0, 0, 0, 0, 0, 0, 0, 0, NULL }
+
+
+/*
+ * A saved case. A list has each image once.
+ */
+struct  Sfmedir__V1__CaseListEntry
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData image_id;
+  /*
+   * Counted from 1. 0: the middle one.
+   */
+  uint32_t frame_number;
+  char *label;
+  char *note;
+};
+#define SFMEDIR__V1__CASE_LIST_ENTRY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__case_list_entry__descriptor) \
+    , {0,NULL}, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
+
+
+/*
+ * All readers of the site can read a list if they know its id. Only its author can change it.
+ */
+struct  Sfmedir__V1__CaseList
+{
+  ProtobufCMessage base;
+  /*
+   * 16 random bytes.
+   */
+  ProtobufCBinaryData list_id;
+  char *name;
+  char *author;
+  uint64_t changed_at_milliseconds;
+  /*
+   * Without withheld patients, and without images that this site cannot open now.
+   */
+  size_t n_entries;
+  Sfmedir__V1__CaseListEntry **entries;
+};
+#define SFMEDIR__V1__CASE_LIST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__case_list__descriptor) \
+    , {0,NULL}, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0,NULL }
+
+
+struct  Sfmedir__V1__GetListsRequest
+{
+  ProtobufCMessage base;
+  /*
+   * Empty: all lists of the caller, the latest change first.
+   */
+  ProtobufCBinaryData list_id;
+};
+#define SFMEDIR__V1__GET_LISTS_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__get_lists_request__descriptor) \
+    , {0,NULL} }
+
+
+struct  Sfmedir__V1__ChangeListRequest
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData list_id;
+  /*
+   * Makes the list unless it exists.
+   */
+  protobuf_c_boolean create;
+  protobuf_c_boolean delete_list;
+  /*
+   * Empty: the name stays.
+   */
+  char *name;
+  /*
+   * Each replaces the entry of its image, or is appended.
+   */
+  size_t n_put;
+  Sfmedir__V1__CaseListEntry **put;
+  size_t n_remove;
+  ProtobufCBinaryData *remove;
+};
+#define SFMEDIR__V1__CHANGE_LIST_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__change_list_request__descriptor) \
+    , {0,NULL}, 0, 0, (char *)protobuf_c_empty_string, 0,NULL, 0,NULL }
 
 
 /* Sfmedir__V1__PictureRegion methods */
@@ -552,6 +789,44 @@ Sfmedir__V1__SeriesFilter *
                       const uint8_t       *data);
 void   sfmedir__v1__series_filter__free_unpacked
                      (Sfmedir__V1__SeriesFilter *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__FilterCount methods */
+void   sfmedir__v1__filter_count__init
+                     (Sfmedir__V1__FilterCount         *message);
+size_t sfmedir__v1__filter_count__get_packed_size
+                     (const Sfmedir__V1__FilterCount   *message);
+size_t sfmedir__v1__filter_count__pack
+                     (const Sfmedir__V1__FilterCount   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__filter_count__pack_to_buffer
+                     (const Sfmedir__V1__FilterCount   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__FilterCount *
+       sfmedir__v1__filter_count__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__filter_count__free_unpacked
+                     (Sfmedir__V1__FilterCount *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__FilterCounts methods */
+void   sfmedir__v1__filter_counts__init
+                     (Sfmedir__V1__FilterCounts         *message);
+size_t sfmedir__v1__filter_counts__get_packed_size
+                     (const Sfmedir__V1__FilterCounts   *message);
+size_t sfmedir__v1__filter_counts__pack
+                     (const Sfmedir__V1__FilterCounts   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__filter_counts__pack_to_buffer
+                     (const Sfmedir__V1__FilterCounts   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__FilterCounts *
+       sfmedir__v1__filter_counts__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__filter_counts__free_unpacked
+                     (Sfmedir__V1__FilterCounts *message,
                       ProtobufCAllocator *allocator);
 /* Sfmedir__V1__SeriesEntry methods */
 void   sfmedir__v1__series_entry__init
@@ -781,24 +1056,157 @@ Sfmedir__V1__SimilarHeader *
 void   sfmedir__v1__similar_header__free_unpacked
                      (Sfmedir__V1__SimilarHeader *message,
                       ProtobufCAllocator *allocator);
-/* Sfmedir__V1__OpenPageReply methods */
-void   sfmedir__v1__open_page_reply__init
-                     (Sfmedir__V1__OpenPageReply         *message);
-size_t sfmedir__v1__open_page_reply__get_packed_size
-                     (const Sfmedir__V1__OpenPageReply   *message);
-size_t sfmedir__v1__open_page_reply__pack
-                     (const Sfmedir__V1__OpenPageReply   *message,
+/* Sfmedir__V1__KeepQueryHeader methods */
+void   sfmedir__v1__keep_query_header__init
+                     (Sfmedir__V1__KeepQueryHeader         *message);
+size_t sfmedir__v1__keep_query_header__get_packed_size
+                     (const Sfmedir__V1__KeepQueryHeader   *message);
+size_t sfmedir__v1__keep_query_header__pack
+                     (const Sfmedir__V1__KeepQueryHeader   *message,
                       uint8_t             *out);
-size_t sfmedir__v1__open_page_reply__pack_to_buffer
-                     (const Sfmedir__V1__OpenPageReply   *message,
+size_t sfmedir__v1__keep_query_header__pack_to_buffer
+                     (const Sfmedir__V1__KeepQueryHeader   *message,
                       ProtobufCBuffer     *buffer);
-Sfmedir__V1__OpenPageReply *
-       sfmedir__v1__open_page_reply__unpack
+Sfmedir__V1__KeepQueryHeader *
+       sfmedir__v1__keep_query_header__unpack
                      (ProtobufCAllocator  *allocator,
                       size_t               len,
                       const uint8_t       *data);
-void   sfmedir__v1__open_page_reply__free_unpacked
-                     (Sfmedir__V1__OpenPageReply *message,
+void   sfmedir__v1__keep_query_header__free_unpacked
+                     (Sfmedir__V1__KeepQueryHeader *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__KeptQuery methods */
+void   sfmedir__v1__kept_query__init
+                     (Sfmedir__V1__KeptQuery         *message);
+size_t sfmedir__v1__kept_query__get_packed_size
+                     (const Sfmedir__V1__KeptQuery   *message);
+size_t sfmedir__v1__kept_query__pack
+                     (const Sfmedir__V1__KeptQuery   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__kept_query__pack_to_buffer
+                     (const Sfmedir__V1__KeptQuery   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__KeptQuery *
+       sfmedir__v1__kept_query__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__kept_query__free_unpacked
+                     (Sfmedir__V1__KeptQuery *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__GetFrameRequest methods */
+void   sfmedir__v1__get_frame_request__init
+                     (Sfmedir__V1__GetFrameRequest         *message);
+size_t sfmedir__v1__get_frame_request__get_packed_size
+                     (const Sfmedir__V1__GetFrameRequest   *message);
+size_t sfmedir__v1__get_frame_request__pack
+                     (const Sfmedir__V1__GetFrameRequest   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__get_frame_request__pack_to_buffer
+                     (const Sfmedir__V1__GetFrameRequest   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__GetFrameRequest *
+       sfmedir__v1__get_frame_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__get_frame_request__free_unpacked
+                     (Sfmedir__V1__GetFrameRequest *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__FrameReply methods */
+void   sfmedir__v1__frame_reply__init
+                     (Sfmedir__V1__FrameReply         *message);
+size_t sfmedir__v1__frame_reply__get_packed_size
+                     (const Sfmedir__V1__FrameReply   *message);
+size_t sfmedir__v1__frame_reply__pack
+                     (const Sfmedir__V1__FrameReply   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__frame_reply__pack_to_buffer
+                     (const Sfmedir__V1__FrameReply   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__FrameReply *
+       sfmedir__v1__frame_reply__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__frame_reply__free_unpacked
+                     (Sfmedir__V1__FrameReply *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__CaseListEntry methods */
+void   sfmedir__v1__case_list_entry__init
+                     (Sfmedir__V1__CaseListEntry         *message);
+size_t sfmedir__v1__case_list_entry__get_packed_size
+                     (const Sfmedir__V1__CaseListEntry   *message);
+size_t sfmedir__v1__case_list_entry__pack
+                     (const Sfmedir__V1__CaseListEntry   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__case_list_entry__pack_to_buffer
+                     (const Sfmedir__V1__CaseListEntry   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__CaseListEntry *
+       sfmedir__v1__case_list_entry__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__case_list_entry__free_unpacked
+                     (Sfmedir__V1__CaseListEntry *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__CaseList methods */
+void   sfmedir__v1__case_list__init
+                     (Sfmedir__V1__CaseList         *message);
+size_t sfmedir__v1__case_list__get_packed_size
+                     (const Sfmedir__V1__CaseList   *message);
+size_t sfmedir__v1__case_list__pack
+                     (const Sfmedir__V1__CaseList   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__case_list__pack_to_buffer
+                     (const Sfmedir__V1__CaseList   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__CaseList *
+       sfmedir__v1__case_list__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__case_list__free_unpacked
+                     (Sfmedir__V1__CaseList *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__GetListsRequest methods */
+void   sfmedir__v1__get_lists_request__init
+                     (Sfmedir__V1__GetListsRequest         *message);
+size_t sfmedir__v1__get_lists_request__get_packed_size
+                     (const Sfmedir__V1__GetListsRequest   *message);
+size_t sfmedir__v1__get_lists_request__pack
+                     (const Sfmedir__V1__GetListsRequest   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__get_lists_request__pack_to_buffer
+                     (const Sfmedir__V1__GetListsRequest   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__GetListsRequest *
+       sfmedir__v1__get_lists_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__get_lists_request__free_unpacked
+                     (Sfmedir__V1__GetListsRequest *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__ChangeListRequest methods */
+void   sfmedir__v1__change_list_request__init
+                     (Sfmedir__V1__ChangeListRequest         *message);
+size_t sfmedir__v1__change_list_request__get_packed_size
+                     (const Sfmedir__V1__ChangeListRequest   *message);
+size_t sfmedir__v1__change_list_request__pack
+                     (const Sfmedir__V1__ChangeListRequest   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__change_list_request__pack_to_buffer
+                     (const Sfmedir__V1__ChangeListRequest   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__ChangeListRequest *
+       sfmedir__v1__change_list_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__change_list_request__free_unpacked
+                     (Sfmedir__V1__ChangeListRequest *message,
                       ProtobufCAllocator *allocator);
 /* --- per-message closures --- */
 
@@ -810,6 +1218,12 @@ typedef void (*Sfmedir__V1__AgeRange_Closure)
                   void *closure_data);
 typedef void (*Sfmedir__V1__SeriesFilter_Closure)
                  (const Sfmedir__V1__SeriesFilter *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__FilterCount_Closure)
+                 (const Sfmedir__V1__FilterCount *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__FilterCounts_Closure)
+                 (const Sfmedir__V1__FilterCounts *message,
                   void *closure_data);
 typedef void (*Sfmedir__V1__SeriesEntry_Closure)
                  (const Sfmedir__V1__SeriesEntry *message,
@@ -847,8 +1261,29 @@ typedef void (*Sfmedir__V1__GetImageHeader_Closure)
 typedef void (*Sfmedir__V1__SimilarHeader_Closure)
                  (const Sfmedir__V1__SimilarHeader *message,
                   void *closure_data);
-typedef void (*Sfmedir__V1__OpenPageReply_Closure)
-                 (const Sfmedir__V1__OpenPageReply *message,
+typedef void (*Sfmedir__V1__KeepQueryHeader_Closure)
+                 (const Sfmedir__V1__KeepQueryHeader *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__KeptQuery_Closure)
+                 (const Sfmedir__V1__KeptQuery *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__GetFrameRequest_Closure)
+                 (const Sfmedir__V1__GetFrameRequest *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__FrameReply_Closure)
+                 (const Sfmedir__V1__FrameReply *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__CaseListEntry_Closure)
+                 (const Sfmedir__V1__CaseListEntry *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__CaseList_Closure)
+                 (const Sfmedir__V1__CaseList *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__GetListsRequest_Closure)
+                 (const Sfmedir__V1__GetListsRequest *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__ChangeListRequest_Closure)
+                 (const Sfmedir__V1__ChangeListRequest *message,
                   void *closure_data);
 
 /* --- services --- */
@@ -857,10 +1292,22 @@ typedef struct Sfmedir__V1__ImageUser_Service Sfmedir__V1__ImageUser_Service;
 struct Sfmedir__V1__ImageUser_Service
 {
   ProtobufCService base;
-  void (*open_page)(Sfmedir__V1__ImageUser_Service *service,
-                    const Sfmedir__V1__QueryImagesHeader *input,
-                    Sfmedir__V1__OpenPageReply_Closure closure,
+  void (*keep_query)(Sfmedir__V1__ImageUser_Service *service,
+                     const Sfmedir__V1__KeepQueryHeader *input,
+                     Sfmedir__V1__KeptQuery_Closure closure,
+                     void *closure_data);
+  void (*get_frame)(Sfmedir__V1__ImageUser_Service *service,
+                    const Sfmedir__V1__GetFrameRequest *input,
+                    Sfmedir__V1__FrameReply_Closure closure,
                     void *closure_data);
+  void (*get_lists)(Sfmedir__V1__ImageUser_Service *service,
+                    const Sfmedir__V1__GetListsRequest *input,
+                    Sfmedir__V1__CaseList_Closure closure,
+                    void *closure_data);
+  void (*change_list)(Sfmedir__V1__ImageUser_Service *service,
+                      const Sfmedir__V1__ChangeListRequest *input,
+                      Sfmedir__V1__CaseList_Closure closure,
+                      void *closure_data);
   void (*similar)(Sfmedir__V1__ImageUser_Service *service,
                   const Sfmedir__V1__SimilarHeader *input,
                   Sfmedir__V1__SimilarHeader_Closure closure,
@@ -897,7 +1344,10 @@ void sfmedir__v1__image_user__init (Sfmedir__V1__ImageUser_Service *service,
     { &sfmedir__v1__image_user__descriptor, protobuf_c_service_invoke_internal, NULL }
 #define SFMEDIR__V1__IMAGE_USER__INIT(function_prefix__) \
     { SFMEDIR__V1__IMAGE_USER__BASE_INIT,\
-      function_prefix__ ## open_page,\
+      function_prefix__ ## keep_query,\
+      function_prefix__ ## get_frame,\
+      function_prefix__ ## get_lists,\
+      function_prefix__ ## change_list,\
       function_prefix__ ## similar,\
       function_prefix__ ## query_images,\
       function_prefix__ ## get_image,\
@@ -905,10 +1355,22 @@ void sfmedir__v1__image_user__init (Sfmedir__V1__ImageUser_Service *service,
       function_prefix__ ## complete_id,\
       function_prefix__ ## master_status,\
       function_prefix__ ## user_status  }
-void sfmedir__v1__image_user__open_page(ProtobufCService *service,
-                                        const Sfmedir__V1__QueryImagesHeader *input,
-                                        Sfmedir__V1__OpenPageReply_Closure closure,
+void sfmedir__v1__image_user__keep_query(ProtobufCService *service,
+                                         const Sfmedir__V1__KeepQueryHeader *input,
+                                         Sfmedir__V1__KeptQuery_Closure closure,
+                                         void *closure_data);
+void sfmedir__v1__image_user__get_frame(ProtobufCService *service,
+                                        const Sfmedir__V1__GetFrameRequest *input,
+                                        Sfmedir__V1__FrameReply_Closure closure,
                                         void *closure_data);
+void sfmedir__v1__image_user__get_lists(ProtobufCService *service,
+                                        const Sfmedir__V1__GetListsRequest *input,
+                                        Sfmedir__V1__CaseList_Closure closure,
+                                        void *closure_data);
+void sfmedir__v1__image_user__change_list(ProtobufCService *service,
+                                          const Sfmedir__V1__ChangeListRequest *input,
+                                          Sfmedir__V1__CaseList_Closure closure,
+                                          void *closure_data);
 void sfmedir__v1__image_user__similar(ProtobufCService *service,
                                       const Sfmedir__V1__SimilarHeader *input,
                                       Sfmedir__V1__SimilarHeader_Closure closure,
@@ -944,6 +1406,8 @@ extern const ProtobufCEnumDescriptor    sfmedir__v1__likeness__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__picture_region__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__age_range__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__series_filter__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__filter_count__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__filter_counts__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__series_entry__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_series_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__listed_item__descriptor;
@@ -956,7 +1420,14 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__query_result__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__get_image_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__get_image_header__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__similar_header__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__open_page_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__keep_query_header__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__kept_query__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__get_frame_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__frame_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__case_list_entry__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__case_list__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__get_lists_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__change_list_request__descriptor;
 extern const ProtobufCServiceDescriptor sfmedir__v1__image_user__descriptor;
 
 PROTOBUF_C__END_DECLS

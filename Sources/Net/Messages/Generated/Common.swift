@@ -136,6 +136,48 @@ public struct RecodedImage: WireMessage, Equatable {
   }
 }
 
+public struct FrameDisplay: WireMessage, Equatable {
+  public var slope: UInt64 = 0
+  public var intercept: UInt64 = 0
+  public var windowCenter: UInt64 = 0
+  public var windowWidth: UInt64 = 0
+  public var inverted: Bool = false
+  public var hounsfield: Bool = false
+  public var right: String = ""
+  public var down: String = ""
+  public var frameMicroseconds: UInt32 = 0
+
+  public init() {}
+  public init(
+    slope: UInt64 = 0, intercept: UInt64 = 0, windowCenter: UInt64 = 0, windowWidth: UInt64 = 0,
+    inverted: Bool = false, hounsfield: Bool = false, right: String = "", down: String = "",
+    frameMicroseconds: UInt32 = 0
+  ) {
+    self.slope = slope
+    self.intercept = intercept
+    self.windowCenter = windowCenter
+    self.windowWidth = windowWidth
+    self.inverted = inverted
+    self.hounsfield = hounsfield
+    self.right = right
+    self.down = down
+    self.frameMicroseconds = frameMicroseconds
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FrameDisplay>) { sfmedir__v1__frame_display__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__FrameDisplay, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&slope, &c.slope)
+    try a.copy(&intercept, &c.intercept)
+    try a.copy(&windowCenter, &c.window_center)
+    try a.copy(&windowWidth, &c.window_width)
+    try a.copy(&inverted, &c.inverted)
+    try a.copy(&hounsfield, &c.hounsfield)
+    try a.copy(&right, &c.right)
+    try a.copy(&down, &c.down)
+    try a.copy(&frameMicroseconds, &c.frame_microseconds)
+  }
+}
+
 public struct StudyTokens: WireMessage, Equatable {
   public var study: [UInt8] = []
   public var series: [UInt8] = []

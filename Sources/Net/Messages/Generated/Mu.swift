@@ -60,13 +60,16 @@ public struct SeriesFilter: WireMessage, Equatable {
   public var since: UInt32 = 0
   public var until: UInt32 = 0
   public var text: String = ""
+  public var consented: Bool = false
+  public var searchable: Bool = false
 
   public init() {}
   public init(
     modalities: [String] = [], planes: [String] = [], bodyParts: [String] = [],
     sexes: [String] = [], owners: [String] = [], collections: [String] = [],
     patients: [String] = [], names: [String] = [], labels: [Label] = [], ages: AgeRange? = nil,
-    since: UInt32 = 0, until: UInt32 = 0, text: String = ""
+    since: UInt32 = 0, until: UInt32 = 0, text: String = "", consented: Bool = false,
+    searchable: Bool = false
   ) {
     self.modalities = modalities
     self.planes = planes
@@ -81,6 +84,8 @@ public struct SeriesFilter: WireMessage, Equatable {
     self.since = since
     self.until = until
     self.text = text
+    self.consented = consented
+    self.searchable = searchable
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SeriesFilter>) { sfmedir__v1__series_filter__init(c) }
@@ -98,6 +103,52 @@ public struct SeriesFilter: WireMessage, Equatable {
     try a.copy(&since, &c.since)
     try a.copy(&until, &c.until)
     try a.copy(&text, &c.text)
+    try a.copy(&consented, &c.consented)
+    try a.copy(&searchable, &c.searchable)
+  }
+}
+
+public struct FilterCount: WireMessage, Equatable {
+  public var filter: String = ""
+  public var value: String = ""
+  public var series: UInt64 = 0
+
+  public init() {}
+  public init(
+    filter: String = "", value: String = "", series: UInt64 = 0
+  ) {
+    self.filter = filter
+    self.value = value
+    self.series = series
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FilterCount>) { sfmedir__v1__filter_count__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__FilterCount, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&filter, &c.filter)
+    try a.copy(&value, &c.value)
+    try a.copy(&series, &c.series)
+  }
+}
+
+public struct FilterCounts: WireMessage, Equatable {
+  public var series: UInt64 = 0
+  public var partial: Bool = false
+  public var values: [FilterCount] = []
+
+  public init() {}
+  public init(
+    series: UInt64 = 0, partial: Bool = false, values: [FilterCount] = []
+  ) {
+    self.series = series
+    self.partial = partial
+    self.values = values
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FilterCounts>) { sfmedir__v1__filter_counts__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__FilterCounts, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&series, &c.series)
+    try a.copy(&partial, &c.partial)
+    try a.copy(&values, &c.values, &c.n_values)
   }
 }
 
@@ -138,16 +189,23 @@ public struct ListSeriesRequest: WireMessage, Equatable {
   public var limit: UInt32 = 0
   public var withFiles: Bool = false
   public var maximumAgeMilliseconds: UInt64 = 0
+  public var after: UInt64 = 0
+  public var withCounts: Bool = false
+  public var imageIDs: [[UInt8]] = []
 
   public init() {}
   public init(
     filter: SeriesFilter? = nil, limit: UInt32 = 0, withFiles: Bool = false,
-    maximumAgeMilliseconds: UInt64 = 0
+    maximumAgeMilliseconds: UInt64 = 0, after: UInt64 = 0, withCounts: Bool = false,
+    imageIDs: [[UInt8]] = []
   ) {
     self.filter = filter
     self.limit = limit
     self.withFiles = withFiles
     self.maximumAgeMilliseconds = maximumAgeMilliseconds
+    self.after = after
+    self.withCounts = withCounts
+    self.imageIDs = imageIDs
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListSeriesRequest>) { sfmedir__v1__list_series_request__init(c) }
@@ -156,6 +214,9 @@ public struct ListSeriesRequest: WireMessage, Equatable {
     try a.copy(&limit, &c.limit)
     try a.copy(&withFiles, &c.with_files)
     try a.copy(&maximumAgeMilliseconds, &c.maximum_age_milliseconds)
+    try a.copy(&after, &c.after)
+    try a.copy(&withCounts, &c.with_counts)
+    try a.copy(&imageIDs, &c.image_ids, &c.n_image_ids)
   }
 }
 
@@ -198,20 +259,23 @@ public struct ListedItem: WireMessage, Equatable {
 
 public struct ListSeriesReply: WireMessage, Equatable {
   public var items: [ListedItem] = []
-  public var more: Bool = false
+  public var next: UInt64 = 0
+  public var counts: FilterCounts?
 
   public init() {}
   public init(
-    items: [ListedItem] = [], more: Bool = false
+    items: [ListedItem] = [], next: UInt64 = 0, counts: FilterCounts? = nil
   ) {
     self.items = items
-    self.more = more
+    self.next = next
+    self.counts = counts
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListSeriesReply>) { sfmedir__v1__list_series_reply__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__ListSeriesReply, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&items, &c.items, &c.n_items)
-    try a.copy(&more, &c.more)
+    try a.copy(&next, &c.next)
+    try a.copy(&counts, &c.counts)
   }
 }
 
@@ -241,6 +305,7 @@ public struct QueryImagesHeader: WireMessage, Equatable {
   public enum Stored: Equatable, Sendable {
     case imageID([UInt8])
     case seriesUid(String)
+    case queryID([UInt8])
   }
 
   public var count: UInt32 = 0
@@ -258,6 +323,7 @@ public struct QueryImagesHeader: WireMessage, Equatable {
   public var robust: Bool = false
   public var withoutHead: Bool = false
   public var head: String = ""
+  public var otherPatients: Bool = false
 
   public init() {}
   public init(
@@ -265,7 +331,7 @@ public struct QueryImagesHeader: WireMessage, Equatable {
     maximumAgeMilliseconds: UInt64 = 0, byCode: Bool = false, region: PictureRegion? = nil,
     everySeries: Bool = false, filter: SeriesFilter? = nil, anyKind: Bool = false,
     stored: Stored? = nil, frameNumber: UInt32 = 0, withPreviews: Bool = false,
-    robust: Bool = false, withoutHead: Bool = false, head: String = ""
+    robust: Bool = false, withoutHead: Bool = false, head: String = "", otherPatients: Bool = false
   ) {
     self.count = count
     self.withImages = withImages
@@ -282,6 +348,7 @@ public struct QueryImagesHeader: WireMessage, Equatable {
     self.robust = robust
     self.withoutHead = withoutHead
     self.head = head
+    self.otherPatients = otherPatients
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__QueryImagesHeader>) { sfmedir__v1__query_images_header__init(c) }
@@ -303,12 +370,16 @@ public struct QueryImagesHeader: WireMessage, Equatable {
       case .seriesUid(let v):
         c.stored_case.rawValue = 11
         c.series_uid = v.wire(in: a)
+      case .queryID(let v):
+        c.stored_case.rawValue = 17
+        c.query_id = v.wire(in: a)
       case nil: break
       }
     } else {
       switch c.stored_case.rawValue {
       case 10: stored = .imageID(.init(wire: c.image_id, in: a))
       case 11: stored = .seriesUid(try .init(wire: c.series_uid, in: a))
+      case 17: stored = .queryID(.init(wire: c.query_id, in: a))
       default: break
       }
     }
@@ -317,6 +388,7 @@ public struct QueryImagesHeader: WireMessage, Equatable {
     try a.copy(&robust, &c.robust)
     try a.copy(&withoutHead, &c.without_head)
     try a.copy(&head, &c.head)
+    try a.copy(&otherPatients, &c.other_patients)
   }
 }
 
@@ -333,13 +405,14 @@ public struct QuerySummary: WireMessage, Equatable {
   public var query: ImageTags?
   public var preview: Preview?
   public var encoder: String = ""
+  public var imageID: [UInt8] = []
 
   public init() {}
   public init(
     byCode: Bool = false, remarks: [PictureRemark] = [], head: HeadStatus? = nil,
     imagesToEmbed: UInt64 = 0, rankedImages: UInt64 = 0, storedImages: UInt64 = 0,
     unreadablePictures: UInt64 = 0, problem: String = "", ownKind: SeriesFilter? = nil,
-    query: ImageTags? = nil, preview: Preview? = nil, encoder: String = ""
+    query: ImageTags? = nil, preview: Preview? = nil, encoder: String = "", imageID: [UInt8] = []
   ) {
     self.byCode = byCode
     self.remarks = remarks
@@ -353,6 +426,7 @@ public struct QuerySummary: WireMessage, Equatable {
     self.query = query
     self.preview = preview
     self.encoder = encoder
+    self.imageID = imageID
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__QuerySummary>) { sfmedir__v1__query_summary__init(c) }
@@ -369,6 +443,7 @@ public struct QuerySummary: WireMessage, Equatable {
     try a.copy(&query, &c.query)
     try a.copy(&preview, &c.preview)
     try a.copy(&encoder, &c.encoder)
+    try a.copy(&imageID, &c.image_id)
   }
 }
 
@@ -538,32 +613,241 @@ public struct SimilarHeader: WireMessage, Equatable {
   }
 }
 
-public struct OpenPageReply: WireMessage, Equatable {
-  public var link: String = ""
-  public var validSeconds: UInt32 = 0
-  public var cases: UInt32 = 0
+public struct KeepQueryHeader: WireMessage, Equatable {
+  public var fileBytes: UInt64 = 0
 
   public init() {}
   public init(
-    link: String = "", validSeconds: UInt32 = 0, cases: UInt32 = 0
+    fileBytes: UInt64 = 0
   ) {
-    self.link = link
-    self.validSeconds = validSeconds
-    self.cases = cases
+    self.fileBytes = fileBytes
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__OpenPageReply>) { sfmedir__v1__open_page_reply__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__OpenPageReply, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&link, &c.link)
-    try a.copy(&validSeconds, &c.valid_seconds)
-    try a.copy(&cases, &c.cases)
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__KeepQueryHeader>) { sfmedir__v1__keep_query_header__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__KeepQueryHeader, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&fileBytes, &c.file_bytes)
+  }
+}
+
+public struct KeptQuery: WireMessage, Equatable {
+  public var queryID: [UInt8] = []
+
+  public init() {}
+  public init(
+    queryID: [UInt8] = []
+  ) {
+    self.queryID = queryID
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__KeptQuery>) { sfmedir__v1__kept_query__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__KeptQuery, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&queryID, &c.query_id)
+  }
+}
+
+public struct GetFrameRequest: WireMessage, Equatable {
+  public enum Picture: Equatable, Sendable {
+    case imageID([UInt8])
+    case queryID([UInt8])
+  }
+
+  public var picture: Picture?
+  public var frameNumber: UInt32 = 0
+  public var side: UInt32 = 0
+  public var withValues: Bool = false
+
+  public init() {}
+  public init(
+    picture: Picture? = nil, frameNumber: UInt32 = 0, side: UInt32 = 0, withValues: Bool = false
+  ) {
+    self.picture = picture
+    self.frameNumber = frameNumber
+    self.side = side
+    self.withValues = withValues
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GetFrameRequest>) { sfmedir__v1__get_frame_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__GetFrameRequest, _ a: borrowing Arena) throws(WireError) {
+    if a.encodes {
+      switch picture {
+      case .imageID(let v):
+        c.picture_case.rawValue = 1
+        c.image_id = v.wire(in: a)
+      case .queryID(let v):
+        c.picture_case.rawValue = 2
+        c.query_id = v.wire(in: a)
+      case nil: break
+      }
+    } else {
+      switch c.picture_case.rawValue {
+      case 1: picture = .imageID(.init(wire: c.image_id, in: a))
+      case 2: picture = .queryID(.init(wire: c.query_id, in: a))
+      default: break
+      }
+    }
+    try a.copy(&frameNumber, &c.frame_number)
+    try a.copy(&side, &c.side)
+    try a.copy(&withValues, &c.with_values)
+  }
+}
+
+public struct FrameReply: WireMessage, Equatable {
+  public var sizeBytes: UInt64 = 0
+  public var width: UInt32 = 0
+  public var height: UInt32 = 0
+  public var channels: UInt32 = 0
+  public var bits: UInt32 = 0
+  public var displayWidth: UInt32 = 0
+  public var displayHeight: UInt32 = 0
+  public var frameNumber: UInt32 = 0
+  public var frames: UInt32 = 0
+  public var display: FrameDisplay?
+
+  public init() {}
+  public init(
+    sizeBytes: UInt64 = 0, width: UInt32 = 0, height: UInt32 = 0, channels: UInt32 = 0,
+    bits: UInt32 = 0, displayWidth: UInt32 = 0, displayHeight: UInt32 = 0, frameNumber: UInt32 = 0,
+    frames: UInt32 = 0, display: FrameDisplay? = nil
+  ) {
+    self.sizeBytes = sizeBytes
+    self.width = width
+    self.height = height
+    self.channels = channels
+    self.bits = bits
+    self.displayWidth = displayWidth
+    self.displayHeight = displayHeight
+    self.frameNumber = frameNumber
+    self.frames = frames
+    self.display = display
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FrameReply>) { sfmedir__v1__frame_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__FrameReply, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&sizeBytes, &c.size_bytes)
+    try a.copy(&width, &c.width)
+    try a.copy(&height, &c.height)
+    try a.copy(&channels, &c.channels)
+    try a.copy(&bits, &c.bits)
+    try a.copy(&displayWidth, &c.display_width)
+    try a.copy(&displayHeight, &c.display_height)
+    try a.copy(&frameNumber, &c.frame_number)
+    try a.copy(&frames, &c.frames)
+    try a.copy(&display, &c.display)
+  }
+}
+
+public struct CaseListEntry: WireMessage, Equatable {
+  public var imageID: [UInt8] = []
+  public var frameNumber: UInt32 = 0
+  public var label: String = ""
+  public var note: String = ""
+
+  public init() {}
+  public init(
+    imageID: [UInt8] = [], frameNumber: UInt32 = 0, label: String = "", note: String = ""
+  ) {
+    self.imageID = imageID
+    self.frameNumber = frameNumber
+    self.label = label
+    self.note = note
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CaseListEntry>) { sfmedir__v1__case_list_entry__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__CaseListEntry, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&imageID, &c.image_id)
+    try a.copy(&frameNumber, &c.frame_number)
+    try a.copy(&label, &c.label)
+    try a.copy(&note, &c.note)
+  }
+}
+
+public struct CaseList: WireMessage, Equatable {
+  public var listID: [UInt8] = []
+  public var name: String = ""
+  public var author: String = ""
+  public var changedAtMilliseconds: UInt64 = 0
+  public var entries: [CaseListEntry] = []
+
+  public init() {}
+  public init(
+    listID: [UInt8] = [], name: String = "", author: String = "", changedAtMilliseconds: UInt64 = 0,
+    entries: [CaseListEntry] = []
+  ) {
+    self.listID = listID
+    self.name = name
+    self.author = author
+    self.changedAtMilliseconds = changedAtMilliseconds
+    self.entries = entries
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CaseList>) { sfmedir__v1__case_list__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__CaseList, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&listID, &c.list_id)
+    try a.copy(&name, &c.name)
+    try a.copy(&author, &c.author)
+    try a.copy(&changedAtMilliseconds, &c.changed_at_milliseconds)
+    try a.copy(&entries, &c.entries, &c.n_entries)
+  }
+}
+
+public struct GetListsRequest: WireMessage, Equatable {
+  public var listID: [UInt8] = []
+
+  public init() {}
+  public init(
+    listID: [UInt8] = []
+  ) {
+    self.listID = listID
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GetListsRequest>) { sfmedir__v1__get_lists_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__GetListsRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&listID, &c.list_id)
+  }
+}
+
+public struct ChangeListRequest: WireMessage, Equatable {
+  public var listID: [UInt8] = []
+  public var create: Bool = false
+  public var deleteList: Bool = false
+  public var name: String = ""
+  public var put: [CaseListEntry] = []
+  public var remove: [[UInt8]] = []
+
+  public init() {}
+  public init(
+    listID: [UInt8] = [], create: Bool = false, deleteList: Bool = false, name: String = "",
+    put: [CaseListEntry] = [], remove: [[UInt8]] = []
+  ) {
+    self.listID = listID
+    self.create = create
+    self.deleteList = deleteList
+    self.name = name
+    self.put = put
+    self.remove = remove
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ChangeListRequest>) { sfmedir__v1__change_list_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ChangeListRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&listID, &c.list_id)
+    try a.copy(&create, &c.create)
+    try a.copy(&deleteList, &c.delete_list)
+    try a.copy(&name, &c.name)
+    try a.copy(&put, &c.put, &c.n_put)
+    try a.copy(&remove, &c.remove, &c.n_remove)
   }
 }
 
 /// Methods of the service ImageUser.
 public enum ImageUserMethods {
-  public static let openPage = Method<QueryImagesHeader, OpenPageReply>(
-    "sfmedir.v1.ImageUser/OpenPage", clientStreams: true, serverStreams: false, idempotency: .noSideEffects)
+  public static let keepQuery = Method<KeepQueryHeader, KeptQuery>(
+    "sfmedir.v1.ImageUser/KeepQuery", clientStreams: true, serverStreams: false, idempotency: .idempotent)
+  public static let getFrame = Method<GetFrameRequest, FrameReply>(
+    "sfmedir.v1.ImageUser/GetFrame", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
+  public static let getLists = Method<GetListsRequest, CaseList>(
+    "sfmedir.v1.ImageUser/GetLists", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
+  public static let changeList = Method<ChangeListRequest, CaseList>(
+    "sfmedir.v1.ImageUser/ChangeList", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let similar = Method<SimilarHeader, SimilarHeader>(
     "sfmedir.v1.ImageUser/Similar", clientStreams: true, serverStreams: true, idempotency: .noSideEffects)
   public static let queryImages = Method<QueryImagesHeader, QueryReply>(

@@ -21,11 +21,13 @@ public struct ReaderRequest: WireMessage, Equatable {
   public var previewSide: UInt32 = 0
   public var withEncoderInputs: Bool = false
   public var encoder: String = ""
+  public var withValues: Bool = false
 
   public init() {}
   public init(
     choice: FrameChoice = FrameChoice(rawValue: 0), frames: [UInt32] = [], models: [String] = [],
-    previewSide: UInt32 = 0, withEncoderInputs: Bool = false, encoder: String = ""
+    previewSide: UInt32 = 0, withEncoderInputs: Bool = false, encoder: String = "",
+    withValues: Bool = false
   ) {
     self.choice = choice
     self.frames = frames
@@ -33,6 +35,7 @@ public struct ReaderRequest: WireMessage, Equatable {
     self.previewSide = previewSide
     self.withEncoderInputs = withEncoderInputs
     self.encoder = encoder
+    self.withValues = withValues
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReaderRequest>) { sfmedir__v1__reader_request__init(c) }
@@ -43,6 +46,7 @@ public struct ReaderRequest: WireMessage, Equatable {
     try a.copy(&previewSide, &c.preview_side)
     try a.copy(&withEncoderInputs, &c.with_encoder_inputs)
     try a.copy(&encoder, &c.encoder)
+    try a.copy(&withValues, &c.with_values)
   }
 }
 
@@ -96,15 +100,18 @@ public struct ReaderPreview: WireMessage, Equatable {
   public var height: UInt32 = 0
   public var isColour: Bool = false
   public var isDeep: Bool = false
+  public var display: FrameDisplay?
 
   public init() {}
   public init(
-    width: UInt32 = 0, height: UInt32 = 0, isColour: Bool = false, isDeep: Bool = false
+    width: UInt32 = 0, height: UInt32 = 0, isColour: Bool = false, isDeep: Bool = false,
+    display: FrameDisplay? = nil
   ) {
     self.width = width
     self.height = height
     self.isColour = isColour
     self.isDeep = isDeep
+    self.display = display
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReaderPreview>) { sfmedir__v1__reader_preview__init(c) }
@@ -113,6 +120,7 @@ public struct ReaderPreview: WireMessage, Equatable {
     try a.copy(&height, &c.height)
     try a.copy(&isColour, &c.is_colour)
     try a.copy(&isDeep, &c.is_deep)
+    try a.copy(&display, &c.display)
   }
 }
 

@@ -49,7 +49,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case drained = "Drained"
   /// this side has shut down
   case cut = "Cut"
-  /// the user's daemon gives out [no more slices](../docs/page.md#use-the-page) of this series
+  /// the user's daemon gives out [no more slices](../docs/page.md#cases-of-other-sites) of this series
   case headOfOtherSite = "HeadOfOtherSite"
   /// `sfmedir-reader` is missing or cannot confine itself
   case noReader = "NoReader"
@@ -69,6 +69,16 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case severalPatients = "SeveralPatients"
   /// no stored series has the UID of the query
   case noSuchSeries = "NoSuchSeries"
+  /// the user's daemon keeps a query for 28 days, or until an erasure
+  case noSuchQuery = "NoSuchQuery"
+  /// the user's daemon has no such list of cases
+  case noSuchList = "NoSuchList"
+  /// the file has fewer frames
+  case noSuchFrame = "NoSuchFrame"
+  /// a list, or the number of lists, has reached its limit
+  case listFull = "ListFull"
+  /// the OpenID Connect provider does not answer as the standard says
+  case providerFailed = "ProviderFailed"
   /// the catalogue lacks changes, or is being filled
   case catalogueBehind = "CatalogueBehind"
   /// the bytes that were sent or rebuilt differ from those announced
@@ -448,6 +458,11 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .unusableFilter: .invalidArgument
     case .severalPatients: .invalidArgument
     case .noSuchSeries: .notFound
+    case .noSuchQuery: .notFound
+    case .noSuchList: .notFound
+    case .noSuchFrame: .notFound
+    case .listFull: .failedPrecondition
+    case .providerFailed: .failedPrecondition
     case .catalogueBehind: .unavailable
     case .digestMismatch: .dataLoss
     case .sealMismatch: .invalidArgument
@@ -646,6 +661,10 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .unusableFilter: "--text finds plain words; 'sfmedir help ls' describes the filters"
     case .severalPatients: "name the study by its UID instead; 'sfmedir ls --uids' shows it"
     case .noSuchSeries: "'sfmedir ls --uids' shows the UIDs of series"
+    case .noSuchQuery: "search with the file again"
+    case .noSuchList: "'sfmedir lists' shows your lists"
+    case .listFull: "start another list, or delete one"
+    case .providerFailed: "check the issuer's URL, and that the web server can reach it and trusts its certificate"
     case .catalogueBehind: "wait until 'sfmedir status' shows a complete index, and try again"
     case .patientWithheld: "'sfmedir admin study release' ends this, if the patient agrees"
     case .quotaExceeded: "removed images count until they are erased; 'sfmedir admin quota set' raises the quota"

@@ -15,12 +15,28 @@ extension CallContext {
   public var person: Identity? {
     guard let caller else { return nil }
     if caller.role.isPerson { return caller }
-    guard Delegation.isAllowed(to: caller.role),
-      let claim = text(Attribution.personKey, Attribution.maximumPersonBytes),
+    return Delegation.isAllowed(to: caller.role) ? claimedPerson : nil
+  }
+
+  private var claimedPerson: Identity? {
+    guard let caller, let claim = text(Attribution.personKey, Attribution.maximumPersonBytes),
       let person = Identity(uri: claim), person.role.isPerson,
       person.cluster == caller.cluster, person.site == caller.site
     else { return nil }
     return person
+  }
+
+  /// Makes the person for whom the caller stands in the caller, so that permissions, budgets and
+  /// the audit apply to that person.
+  mutating func resolveStandIn(_ permissions: PermissionTable) throws(RPCError) {
+    guard let daemon = caller, permissions.needsPerson(method, from: daemon) else { return }
+    guard let person = claimedPerson,
+      Delegation.rolesStoodIn(by: daemon.role).isSuperset(of: person.roles)
+    else {
+      throw RPCError(.permissionDenied, "\(daemon.node) must name a person of its site").asRefusal
+    }
+    (caller, standIn) = (person, daemon)
+    if let refusal = permissions.refusal(of: method, to: person) { throw refusal.asRefusal }
   }
 
   /// The reason that the caller gave. It may contain any character.
@@ -34,13 +50,18 @@ extension CallContext {
 }
 
 extension CallOptions {
+  /// Names the person for whom the call is made, and the reason that the person gave.
+  public mutating func attribute(to person: Identity, purpose: String?) {
+    metadata.append(MetadataEntry(key: Attribution.personKey, value: Array(person.uri.utf8)))
+    if let purpose {
+      metadata.append(MetadataEntry(key: Attribution.purposeKey, value: Array(purpose.utf8)))
+    }
+  }
+
   mutating func attribute(to context: CallContext) {
     guard let caller = context.caller, caller.role.isPerson,
       Delegation.isPassedOn(by: context.method)
     else { return }
-    metadata.append(MetadataEntry(key: Attribution.personKey, value: Array(caller.uri.utf8)))
-    if let purpose = context.purpose {
-      metadata.append(MetadataEntry(key: Attribution.purposeKey, value: Array(purpose.utf8)))
-    }
+    attribute(to: caller, purpose: context.purpose)
   }
 }

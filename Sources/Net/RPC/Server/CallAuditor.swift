@@ -24,17 +24,6 @@ extension CallContext {
   public func commitAudit() async throws(RPCError) {
     try await callAudit?.commit(self)
   }
-
-  /// Runs work that a caller has requested by another protocol, and records it like a call.
-  package func run<Reply>(
-    auditedBy auditor: (any CallAuditor)?, _ work: (CallContext) async throws -> Reply
-  ) async throws -> Reply {
-    guard let auditor else { return try await work(self) }
-    let audit = CallAudit(auditor)
-    var context = self
-    context.callAudit = audit
-    return try await audit.run(context) { try await work(context) }
-  }
 }
 
 /// The audit of one call.

@@ -11,6 +11,13 @@ public struct PermissionTable: Sendable {
     self.open = open
   }
 
+  /// Whether the caller must name a person who may call the method. A method that all members may
+  /// call needs none.
+  func needsPerson(_ method: String, from caller: Identity) -> Bool {
+    !Delegation.rolesStoodIn(by: caller.role).isEmpty && !open.contains(method)
+      && !roles(of: method).isSuperset(of: Role.people)
+  }
+
   /// Why the caller may not call the method; nil if it may.
   public func refusal(of method: String, to caller: Identity?) -> RPCError? {
     if open.contains(method) { return nil }

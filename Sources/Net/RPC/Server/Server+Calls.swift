@@ -23,6 +23,10 @@ extension Server {
       arrivalNanoseconds: now, metadata: start.metadata,
       idempotency: entry.route.idempotency, loop: connection.loop)
     context.callAudit = configuration.auditor.map(CallAudit.init)
+    do { try context.resolveStandIn(configuration.permissions) } catch {
+      report(error, start, connection.peer)
+      return refuse(stream, error, context, waits: true)
+    }
     for (index, interceptor) in configuration.interceptors.enumerated() {
       do throws(RPCError) {
         try interceptor.begins(context)

@@ -5,7 +5,9 @@ import Messages
 public struct CallContext: Sendable {
   public let method: String
   /// Nil for a caller without a certificate, which can call open methods only.
-  public let caller: Identity?
+  public internal(set) var caller: Identity?
+  /// The daemon that stands in for the caller; nil if the caller has called itself.
+  public internal(set) var standIn: Identity?
   /// The IPv4 address or /64 network of IPv6 of a caller without a certificate. Empty for a caller
   /// in this process.
   public let network: String

@@ -148,10 +148,10 @@ SfmedirImageStatus sfmedir_png_encode_gray16(
     const uint16_t *samples, uint32_t width, uint32_t height, uint8_t **out, size_t *out_size,
     SfmedirImageMessage *message);
 
-/// Encodes rows of 8-bit grey samples. Quality is 1 to 100.
-SfmedirImageStatus sfmedir_jpeg_encode_gray8(
-    const uint8_t *samples, uint32_t width, uint32_t height, int quality, uint8_t **out,
-    size_t *out_size, SfmedirImageMessage *message);
+/// Encodes rows of 8-bit samples with 1 or 3 channels. Quality is 1 to 100.
+SfmedirImageStatus sfmedir_jpeg_encode(
+    const uint8_t *samples, uint32_t width, uint32_t height, int channels, int quality,
+    uint8_t **out, size_t *out_size, SfmedirImageMessage *message);
 
 void sfmedir_image_free(uint8_t *bytes);
 

@@ -9,9 +9,6 @@ import RPC
 
 /// A query and the most similar cases, each of another patient.
 struct CaseSearch: Sendable {
-  /// The page keeps query pictures in memory.
-  static let querySide = 1024
-
   struct Case: Sendable {
     let candidate: Ranking.Candidate
     let site: String
@@ -22,9 +19,7 @@ struct CaseSearch: Sendable {
 
     /// Two cases that share one of these texts are of one patient.
     var marks: Set<String> {
-      let aliases = tags.labels.filter { $0.key == Label.patient }.map(\.value)
-      var marks = CaseSearch.marks(
-        patients: aliases + [tags.dicom?.patientID ?? ""], study: tags.dicom?.studyUid ?? "", site)
+      var marks = CaseChoice.marks(of: tags, at: site)
       // Sites have different pseudonyms for a patient who has brought pictures along.
       if let thumbnail { marks.insert("pixels \(thumbnail.samples.hashValue)") }
       return marks
@@ -43,11 +38,6 @@ struct CaseSearch: Sendable {
       preconditionFailure("a query has no preview")
     }
     return picture
-  }
-
-  static func marks(patients: [String], study: String, _ site: String) -> Set<String> {
-    Set(patients.filter { !$0.isEmpty }.map { "patient \(site) \($0)" })
-      .union(study.isEmpty ? [] : ["study \(study)"])
   }
 }
 
@@ -72,9 +62,7 @@ extension ImageUser {
         head: header.head),
       context)
     var search = CaseSearch(query: query)
-    var seen = CaseSearch.marks(
-      patients: [query.tags.patient], study: search.subject.studyUid,
-      query.stored.map { Identity.site(of: $0.owner) } ?? site)
+    var seen = CaseChoice(query: query, header: header, site: site).ownMarks
     var (rest, hasGaps) = (ranking.candidates[...], false)
     while !rest.isEmpty, search.cases.count < CaseSheet.maximumCases {
       let batch = Array(rest.prefix(CaseSheet.maximumCases - search.cases.count))
@@ -108,7 +96,7 @@ extension ImageUser {
   }
 
   /// A label of any file describes its whole series.
-  func tagsWithSeriesLabels(_ opened: Opened) async -> ImageTags {
+  private func tagsWithSeriesLabels(_ opened: Opened) async -> ImageTags {
     var tags = opened.record.tags
     guard let id = ImageID(opened.sealed.imageID),
       let series = try? await index.snapshot.index.slice(id)?.series

@@ -2,7 +2,7 @@ import ImagePipeline
 import Imaging
 import Messages
 
-/// The words that the summary picture and the page share.
+/// The words of the summary picture.
 enum CaseText {
   /// More than a card can show. Tags of other sites can have any length.
   private static let maximumPartBytes = 64

@@ -7,9 +7,9 @@ import RPC
 
 extension ImageUser {
   /// Answers a DICOM picture with a summary picture for the same study.
-  func similar(_ call: ServerCall<SimilarHeader, SimilarHeader>, page: WebPage?) async throws {
+  func similar(_ call: ServerCall<SimilarHeader, SimilarHeader>) async throws {
     let header = try await call.receiveMessage()
-    let (query, study) = try await receiveQuery(header.fileBytes, of: call) { [self] file in
+    let (query, study, link) = try await receiveQuery(header.fileBytes, of: call) { [self] file in
       // A copy of the start, so that the attributes do not keep the whole file in memory.
       let attributes = try await offload {
         try Self.attributes(of: Array(file.prefix(4 << 20))).dataSet
@@ -21,41 +21,44 @@ extension ImageUser {
         throw RPCError(.invalidArgument, "the query has no Study Instance UID for the answer")
       }
       var query = try await Query(
-        file: file, QueryImagesHeader(), previewSide: CaseSearch.querySide, at: self,
+        file: file, QueryImagesHeader(), previewSide: CaseSheet.pictureSide, at: self,
         for: call.context.caller)
       // The summary would have to hide their pictures.
       query.admitsUnstated = false
-      return (query, attributes)
+      return (query, attributes, await keptLink(to: file, for: call.context.identity))
     }
     call.context.audit(detail: "summary picture for the PACS")
     let search = try await findCases(like: query, QueryImagesHeader(), call.context)
-    let number = await page?.keep(search, for: nil)
     let file = try await computing.run(for: nil) {
       try await offload { [summaryLabels] in
-        search.answer(in: study, number: number, showing: summaryLabels)
+        search.answer(in: study, link: link, showing: summaryLabels)
       }
     }
     try await call.send(SimilarHeader(fileBytes: UInt64(file.count)))
     try await call.send(bulk: file)
+  }
+
+  /// The search for this file on the page. A full disk must not keep cases from readers.
+  private func keptLink(to file: [UInt8], for gateway: Identity) async -> String? {
+    guard let pageURL else { return nil }
+    do { return "\(pageURL)/#q/\(try await shelf.queries.keep(file, for: gateway).hex)" } catch {
+      logger.warning("a query cannot be kept", metadata: ["reason": "\(error)"])
+      return nil
+    }
   }
 }
 
 extension CaseSearch {
   /// A retry gets the same UIDs, so the PACS keeps one copy. If the cases have changed, the picture
   /// is another instance of the same series.
-  ///
-  /// - Parameter number: of the search on the page.
-  fileprivate func answer(in study: DataSet, number: String?, showing keys: Set<String>) -> [UInt8]
-  {
+  fileprivate func answer(in study: DataSet, link: String?, showing keys: Set<String>) -> [UInt8] {
     let sheet = CaseSheet(
       query: CaseSheet.Card(
         image: picture, title: "Query",
         note: subject.instanceNumber > 0 ? "image \(subject.instanceNumber)" : "",
         detail: caption),
       cases: cases.enumerated().map { $1.card(rank: $0 + 1, showing: keys) },
-      notes: notes
-        + (number.map { ["Series and reports: search \($0) on the SFMedIR page."] } ?? [])
-    )
+      notes: notes + (link.map { ["Series and reports:", $0] } ?? []))
     let series = sha256(Array("SFMedIR/answer/1 \(subject.studyUid) \(subject.instanceUid)".utf8))
     return DataSet.answer(
       to: study, pixels: sheet.pixels, width: sheet.width, height: sheet.height,

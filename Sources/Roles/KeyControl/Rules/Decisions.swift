@@ -16,7 +16,7 @@ struct Proposal: Sendable {
   /// over the whole cluster.
   static let addedAlone: Set<Role> = [.reader, .uploader]
   /// A stolen key must end quickly, but one officer must not be able to stop other sites.
-  static let revokedAlone = addedAlone.union([.auditor, .imageOwner, .imageUser, .gateway])
+  static let revokedAlone = addedAlone.union([.auditor, .imageOwner, .imageUser, .gateway, .web])
 
   static func needsSignatures(
     for roles: Set<Role>, at site: String, by officer: Identity, alone: Set<Role> = addedAlone

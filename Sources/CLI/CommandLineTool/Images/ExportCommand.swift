@@ -1,0 +1,119 @@
+import ArgumentParser
+import Base
+import ClusterClient
+import ImagePipeline
+import Messages
+import RPC
+import Terminal
+
+struct ExportCommand: ClusterCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "export",
+    abstract: "Download the series of a list, or those that match.",
+    discussion: """
+      Writes the originals as PATIENT/STUDY/SERIES/FILE, and manifest.csv with a row for each. \
+      Withheld patients are left out. After an interruption, run it again: files with the same \
+      content stay.
+
+      EXAMPLE
+        sfmedir export cohort/ --modality CT --text nodule
+        sfmedir export teaching/ --list 5d1c0e6a9b2f4c7d8e3a1b0c9d8e7f6a
+
+      JSON: a line {"type":"image"} for each file with image_id, path, and for a missing one \
+      error, advice, code, reason; then one {"type":"summary"} with exported, failed.
+
+      Exit codes: 0; 1 some files are missing; 66 nothing matches.
+      """)
+
+  @Argument(help: "The folder to write.") var folder: String
+  @Option(
+    help: ArgumentHelp("The cases of this list; 'sfmedir lists' shows its id.", valueName: "id"))
+  var list: String?
+  @Flag(help: "All series that your site can open.") var all = false
+
+  @OptionGroup(title: FilterOptions.title) var filters: FilterOptions
+  @OptionGroup var connection: ConnectionOptions
+
+  func validate() throws {
+    guard [all, list != nil, !filters.isEmpty].count(where: { $0 }) == 1 else {
+      throw ValidationError("give either filters, --list or --all")
+    }
+    if let list, ImageID(hex: list) == nil {
+      throw ValidationError("--list needs 32 hexadecimal digits")
+    }
+  }
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    let user = try await connection.remote(.imageUser, output)
+    var (request, entries) = (
+      ListSeriesRequest(filter: try filters.filter(), withFiles: true), [CaseListEntry]()
+    )
+    request.filter?.consented = true
+    if let id = list.flatMap({ ImageID(hex: $0) }) {
+      entries = try await user.stream(
+        ImageUserMethods.getLists, GetListsRequest(listID: id.bytes), during: "getting the list"
+      ) { try await $0.receiveOnly().entries }
+      request.imageIDs = entries.map(\.imageID)
+    }
+    let files = list != nil && entries.isEmpty ? [] : try await files(request, at: user)
+    guard !files.isEmpty else {
+      throw CommandFailure(.notFound, "there is no such case", code: "NOT_FOUND")
+    }
+    try OutputPaths.makeImageFolder(folder)
+    var (manifest, exported, failures) = (ExportManifest(entries: entries), 0, [CommandFailure]())
+    for (row, file) in files where !manifest.contains(file) {
+      let name = manifest.path(of: file, in: row)
+      var line: JSONObject = [
+        "type": "image", "image_id": .string(file.imageID.hex), "path": .string(name),
+      ]
+      do {
+        try Files.createDirectories("\(folder)/\(name)".parentFolder, mode: 0o700)
+        _ = try await user.download(
+          GetImageRequest(imageID: file.imageID), to: .file("\(folder)/\(name)", replacing: false))
+        manifest.add(file, in: row, path: name, problem: "")
+        exported += 1
+      } catch {
+        let failure = CommandFailure(error, during: "downloading \(file.imageID.shortID)")
+        if failure.status == .interrupted
+          || failure.isUnanswered && failure.reason != .notEnoughShadows
+            && failure.reason != .headOfOtherSite
+        {
+          throw failure
+        }
+        manifest.add(file, in: row, path: name, problem: failure.message)
+        failures.append(failure)
+        failure.add(to: &line)
+      }
+      output.emit(line)
+      try Task.checkCancellation()
+    }
+    try Files.write(manifest.bytes, to: "\(folder)/\(ExportManifest.fileName)")
+    output.fail(items: failures)
+    output.emit([
+      "type": "summary", "exported": JSONValue(exported), "failed": JSONValue(failures.count),
+    ])
+    output.print(
+      "\(printable(folder)): \(Units.count(exported, "file")) and \(ExportManifest.fileName)")
+    return failures.isEmpty ? .success : .someFailed
+  }
+
+  private func files(_ request: ListSeriesRequest, at user: Remote) async throws -> [(
+    CaseSummary, OwnImage
+  )] {
+    try await user.stream(
+      ImageUserMethods.listSeries, request, during: "listing the series",
+      timeout: user.timeouts.transfer(sizeBytes: .max)
+    ) { call in
+      var (row, files) = (CaseSummary(SeriesEntry()), [(CaseSummary, OwnImage)]())
+      while let reply = try await call.receiveMessage() {
+        for item in reply.items.compactMap(\.item) {
+          switch item {
+          case .series(let series): row = CaseSummary(series)
+          case .file(let file): if !file.withheld { files.append((row, file)) }
+          }
+        }
+      }
+      return files
+    }
+  }
+}

@@ -1,0 +1,119 @@
+import ArgumentParser
+import Base
+import ClusterClient
+import Messages
+import RPC
+import Terminal
+
+struct ListsCommand: ClusterCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "lists",
+    abstract: "Show and change your lists of cases.",
+    discussion: """
+      These are the lists of the page. The first --add makes a list. The id of a list, which its \
+      link contains, also shows the list of another reader.
+
+      EXAMPLE
+        sfmedir lists
+        sfmedir lists teaching --add 3f9c2a1b7d40 --label glioma --note "ring enhancement"
+        sfmedir lists teaching
+
+      JSON: for one list a line {"type":"entry"} for each case with image_id, frame_number, label, \
+      note; then a line {"type":"list"} for each list with list_id, name, author, cases.
+
+      Exit codes: 0; 66 no such list or image.
+      """)
+
+  @Argument(help: "The name or the id of a list.") var list: String?
+  @Option(help: ArgumentHelp("Add this image, or replace its entry.", valueName: "id")) var add:
+    [ImageID.Prefix] = []
+  @Option(help: ArgumentHelp("The label of the added cases.", valueName: "text")) var label = ""
+  @Option(help: ArgumentHelp("The note on the added cases.", valueName: "text")) var note = ""
+  @Option(help: ArgumentHelp("Take this image off the list.", valueName: "id")) var remove:
+    [ImageID.Prefix] = []
+  @Flag(help: "Delete the list with its notes.") var delete = false
+
+  @OptionGroup var connection: ConnectionOptions
+
+  private var changes: Bool { delete || !(add + remove).isEmpty }
+
+  func validate() throws {
+    guard list != nil || !changes else { throw ValidationError("name the list") }
+    guard !delete || (add + remove).isEmpty else {
+      throw ValidationError("--delete excludes --add and --remove")
+    }
+    guard !add.isEmpty || (label + note).isEmpty else {
+      throw ValidationError("--label and --note require --add")
+    }
+  }
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    let user = try await connection.remote(.imageUser, output)
+    let id = list.flatMap { ImageID(hex: $0) }?.bytes
+    let all = try await user.stream(
+      ImageUserMethods.getLists, GetListsRequest(listID: id ?? []), during: "getting the lists"
+    ) { call in
+      var lists: [CaseList] = []
+      while let next = try await call.receiveMessage() { lists.append(next) }
+      return lists
+    }
+    guard let list else { return show(all, output) }
+    let named = all.filter { id != nil || $0.name == list }
+    guard named.count == 1 || (named.isEmpty && !add.isEmpty) else {
+      let count = named.isEmpty ? "no list" : "several lists"
+      throw CommandFailure(
+        .notFound, "you have \(count) named '\(printable(list))'",
+        advice: "'sfmedir lists' shows their ids")
+    }
+    let result = changes ? try await change(named.first, named: list, at: user) : named[0]
+    guard !delete else {
+      output.print("the list is deleted")
+      return .success
+    }
+    var table = Table([.init("id"), .init("label"), .init("note", isCut: true)])
+    for entry in result.entries {
+      output.emit("entry", entry)
+      table.add([entry.imageID.shortID, entry.label, entry.note])
+    }
+    output.emit(Self.line(of: result))
+    output.print(table)
+    return .success
+  }
+
+  private func change(_ list: CaseList?, named name: String, at user: Remote) async throws
+    -> CaseList
+  {
+    var request = ChangeListRequest(
+      listID: list?.listID ?? SystemEntropy().bytes(16), create: list == nil, deleteList: delete,
+      name: list == nil ? name : "")
+    let complete = IDCompletion(user)
+    for prefix in add {
+      request.put.append(
+        CaseListEntry(imageID: try await complete(prefix).bytes, label: label, note: note))
+    }
+    for prefix in remove { request.remove.append(try await complete(prefix).bytes) }
+    return try await user.call(ImageUserMethods.changeList, request, during: "changing the list")
+  }
+
+  private func show(_ lists: [CaseList], _ output: Output) -> ExitStatus {
+    var table = Table([
+      .init("id"), .init("cases", .right), .init("changed"), .init("name", isCut: true),
+    ])
+    for list in lists {
+      output.emit(Self.line(of: list))
+      table.add([
+        list.listID.hex, "\(list.entries.count)",
+        Units.time(milliseconds: list.changedAtMilliseconds), list.name,
+      ])
+    }
+    if lists.isEmpty { output.print("you have no list") } else { output.print(table) }
+    return .success
+  }
+
+  private static func line(of list: CaseList) -> JSONObject {
+    [
+      "type": "list", "list_id": .string(list.listID.hex), "name": .string(list.name),
+      "author": .string(list.author), "cases": JSONValue(list.entries.count),
+    ]
+  }
+}

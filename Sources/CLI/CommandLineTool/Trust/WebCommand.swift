@@ -1,0 +1,162 @@
+import ArgumentParser
+import Base
+import ClusterClient
+import Messages
+import RPC
+import Terminal
+
+struct WebCommand: AsyncParsableCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "web",
+    abstract: "Decide who can log in to the page and the HTTP API.",
+    subcommands: [WebStatusCommand.self, WebAdmitCommand.self, WebRevokeCommand.self])
+}
+
+struct WebStatusCommand: ClusterCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "status",
+    abstract: "Show the login provider, and who has sessions and tokens.",
+    discussion: """
+      EXAMPLE
+        sfmedir admin web status
+
+      JSON: a line {"type":"person"} for each person with person, title, sessions, tokens, \
+      used_at_milliseconds; then one {"type":"web"} with url, issuer.
+      """)
+
+  @OptionGroup var connection: ConnectionOptions
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    Self.show(
+      try await connection.remote(.web, output).call(WebServerMethods.webStatus, Empty()), output)
+    return .success
+  }
+
+  static func show(_ status: WebStatusReply, _ output: Output) {
+    var lines = ["page       \(status.url)", "provider   none; 'sfmedir admin web admit' adds one"]
+    if let provider = status.provider {
+      func holders(_ values: [String]) -> String {
+        values.isEmpty ? "nobody" : "\(provider.rolesClaim) has \(values.joined(separator: " or "))"
+      }
+      lines[1] = "provider   \(provider.issuer), client \(provider.clientID)"
+      lines += [
+        "redirect   \(status.url)/auth/callback", "readers    \(holders(provider.readers))",
+        "uploaders  \(holders(provider.uploaders))",
+      ]
+    }
+    for line in lines { output.print(printable(line)) }
+    var table = Table([
+      .init("person"), .init("sessions", .right), .init("tokens", .right), .init("last use"),
+      .init("full name", isCut: true),
+    ])
+    for person in status.people {
+      output.emit("person", person)
+      table.add([
+        person.person, "\(person.sessions)", "\(person.tokens)",
+        Units.time(milliseconds: person.usedAtMilliseconds), person.title,
+      ])
+    }
+    output.emit([
+      "type": "web", "url": .string(status.url), "issuer": .string(status.provider?.issuer ?? ""),
+    ])
+    guard !status.people.isEmpty else { return }
+    output.print()
+    output.print(table)
+  }
+}
+
+struct WebAdmitCommand: ClusterCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "admit",
+    abstract: "Let the people of an OpenID Connect provider log in at this site.",
+    discussion: """
+      Register a client at the provider first, with the code flow and the redirect URL \
+      PAGE/auth/callback. The ID token must have the claim that gives the roles. Other settings \
+      replace the present ones, and end the sessions and tokens of the provider's people.
+
+      EXAMPLE
+        sfmedir admin web admit https://login.example/realms/staff --client sfmedir \\
+          --claim groups --reader radiology --uploader pacs-team --secret-file secret.txt
+
+      JSON: the lines of 'sfmedir admin web status'.
+
+      Exit codes: 0; 69 the provider does not answer, and nothing was changed.
+      """)
+
+  @OptionGroup var connection: ConnectionOptions
+
+  @Argument(help: "The provider's issuer URL.") var issuer: String
+  @Option(help: ArgumentHelp("The client's id at the provider.", valueName: "id")) var client:
+    String
+  @Option(
+    help: ArgumentHelp(
+      "A file with the client's secret (default: a public client).", valueName: "file"))
+  var secretFile: String?
+  @Option(
+    help: ArgumentHelp(
+      "The claim with groups or roles; dots separate nested ones.", valueName: "name"))
+  var claim: String
+  @Option(help: ArgumentHelp("A value of the claim that makes a reader.", valueName: "value"))
+  var reader: [String] = []
+  @Option(help: ArgumentHelp("A value of the claim that makes an uploader.", valueName: "value"))
+  var uploader: [String] = []
+  @Option(help: "The scopes to request besides openid.") var scopes = "profile"
+
+  func validate() throws {
+    guard !(reader + uploader).isEmpty else { throw ValidationError("give --reader or --uploader") }
+  }
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    var text = try secretFile.map { try RegularFile.contents(of: $0, maximumBytes: 4096) } ?? []
+    var provider = IdentityProvider(
+      issuer: issuer, clientID: client, clientSecret: Array(text.prefix { $0 != 10 && $0 != 13 }),
+      scopes: scopes.split { $0 == " " || $0 == "," }.map(String.init), rolesClaim: claim,
+      readers: reader, uploaders: uploader)
+    defer {
+      zero(&text)
+      zero(&provider.clientSecret)
+    }
+    let status = try await connection.remote(.web, output).call(
+      WebServerMethods.admitProvider, provider, during: "admitting the provider")
+    WebStatusCommand.show(status, output)
+    return .success
+  }
+}
+
+struct WebRevokeCommand: ClusterCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "revoke",
+    abstract: "End the sessions and tokens of a person, or remove the provider.",
+    discussion: """
+      A person can log in again as long as the provider or a certificate admits them. \
+      'sfmedir admin member revoke' also ends the logins that a certificate has started.
+
+      EXAMPLE
+        sfmedir admin web revoke anna-meier-3f9c2a1b7d
+        sfmedir admin web revoke --provider
+
+      JSON: one line {"type":"summary"} with ended.
+
+      Exit codes: 0; 66 the person has no login.
+      """)
+
+  @OptionGroup var connection: ConnectionOptions
+
+  @Argument(help: "A name from 'sfmedir admin web status'.") var person: String?
+  @Flag(help: "Remove the provider, with all logins of its people.") var provider = false
+
+  func validate() throws {
+    guard provider == (person == nil) else {
+      throw ValidationError("give either a person or --provider")
+    }
+  }
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    let request = EndLoginsRequest(target: person.map { .person($0) } ?? .provider(Empty()))
+    let reply = try await connection.remote(.web, output).call(
+      WebServerMethods.endLogins, request, during: "ending the logins")
+    output.emit(["type": "summary", "ended": JSONValue(reply.logins)])
+    output.print("\(Units.count(reply.logins, "login")) ended")
+    return reply.logins > 0 || provider ? .success : .notFound
+  }
+}

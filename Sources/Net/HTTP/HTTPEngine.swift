@@ -1,0 +1,163 @@
+import Base
+import CMicroHTTPD
+
+/// One daemon of libmicrohttpd, and its callbacks. They run on the thread of their connection.
+final class HTTPEngine: @unchecked Sendable {
+  private let connections: HTTPConnections
+  private let handler: HTTPServer.Handler
+  /// Set once, before the first callback.
+  private var daemon: OpaquePointer?
+
+  private static let idleSeconds: UInt32 = 120
+  /// A client that is still sending may miss an early answer. So smaller bodies are read first.
+  private static let largestDrainedBytes: UInt64 = 8 << 20
+
+  /// The engine lives until ``stop()``.
+  init(
+    tls: HTTPServer.TLS?, _ connections: HTTPConnections, limit: Int,
+    _ handler: @escaping HTTPServer.Handler
+  ) throws(HTTPError) {
+    (self.connections, self.handler) = (connections, handler)
+    let context = Unmanaged.passRetained(self)
+    if let tls {
+      var key = [UInt8](repeating: 0, count: tls.key.count + 1)
+      defer { zero(&key) }
+      tls.key.withBytes { key.replaceSubrange(0..<$0.count, with: $0) }
+      daemon = Self.start(tls.certificate + [0], key, limit, context.toOpaque())
+    } else {
+      daemon = Self.start(nil, nil, limit, context.toOpaque())
+    }
+    guard daemon != nil else {
+      context.release()
+      throw .cannotStart
+    }
+  }
+
+  func add(_ socket: Int32) { sfm_httpd_add(daemon, socket) }
+
+  /// Closes all connections in the background. Call it once, after their exchanges have ended.
+  func stop() {
+    _ = startDetachedThread { [self] in
+      MHD_stop_daemon(daemon)
+      Unmanaged.passUnretained(self).release()
+    }
+  }
+
+  private static func start(
+    _ certificate: UnsafePointer<UInt8>?, _ key: UnsafePointer<UInt8>?, _ limit: Int,
+    _ context: UnsafeMutableRawPointer
+  ) -> OpaquePointer? {
+    sfm_httpd_start(
+      certificate, key, UInt32(limit), idleSeconds, context,
+      { context, connection, _, event in
+        let (table, socket) = (
+          (object(at: context) as HTTPEngine).connections, sfm_httpd_socket(connection)
+        )
+        if event == .CONNECTION_NOTIFY_STARTED {
+          table.opened(socket)
+        } else {
+          table.closes(socket)
+        }
+      },
+      { context, connection, path, method, _, piece, pieceBytes, slot in
+        guard let path, let method, let pieceBytes, let slot else { return .NO }
+        guard slot.pointee != nil else {
+          let head = HTTPRequest(method: String(cString: method), path: String(cString: path))
+          return (object(at: context) as HTTPEngine).begin(head, connection, &slot.pointee)
+        }
+        let exchange: HTTPExchange = object(at: slot.pointee)
+        guard pieceBytes.pointee > 0 else {
+          return queue(exchange.response(), exchange, connection)
+        }
+        defer { pieceBytes.pointee = 0 }
+        return exchange.receive(.init(start: piece, count: pieceBytes.pointee)) ? .YES : .NO
+      },
+      { _, _, slot, _ in
+        guard let pointer = slot?.pointee.take() else { return }
+        Unmanaged<HTTPExchange>.fromOpaque(pointer).takeRetainedValue().end()
+      })
+  }
+
+  private func begin(
+    _ head: HTTPRequest, _ connection: OpaquePointer?, _ slot: inout UnsafeMutableRawPointer?
+  ) -> MHD_Result {
+    let socket = sfm_httpd_socket(connection)
+    let exchange = HTTPExchange(socket: socket)
+    guard connections.began(exchange, on: socket) else { return .NO }
+    slot = Unmanaged.passRetained(exchange).toOpaque()
+    var request = head
+    request.query = pairs(.GET_ARGUMENT_KIND, of: connection)
+    for (name, value) in pairs(.HEADER_KIND, of: connection) {
+      request.fields.merge([name.lowercased(): value]) { "\($0),\($1)" }
+    }
+    let sizeBytes =
+      request.fields["transfer-encoding"] == nil
+      ? UInt64(request.fields["content-length"] ?? "0") : nil
+    request.body = HTTPBody(sizeBytes: sizeBytes) { try await exchange.read() }
+    exchange.start { [handler, request] in
+      await handler(request)
+    } done: { [connections] in
+      connections.handled(exchange, on: socket)
+    }
+    guard sizeBytes ?? .max > Self.largestDrainedBytes, let refusal = exchange.earlyResponse()
+    else { return .YES }
+    return queue(refusal, exchange, connection)
+  }
+}
+
+private func object<Object: AnyObject>(at pointer: UnsafeMutableRawPointer?) -> Object {
+  Unmanaged<Object>.fromOpaque(pointer!).takeUnretainedValue()
+}
+
+private func pairs(_ kind: MHD_ValueKind, of connection: OpaquePointer?) -> [(String, String)] {
+  var pairs: [(String, String)] = []
+  _ = withUnsafeMutablePointer(to: &pairs) { pairs in
+    MHD_get_connection_values_n(
+      connection, kind,
+      { pairs, _, name, nameBytes, value, valueBytes in
+        func text(_ start: UnsafePointer<CChar>?, _ count: Int) -> String {
+          String(decoding: UnsafeRawBufferPointer(start: start, count: count), as: UTF8.self)
+        }
+        pairs?.assumingMemoryBound(to: [(String, String)].self).pointee
+          .append((text(name, nameBytes), text(value, valueBytes)))
+        return .YES
+      }, pairs)
+  }
+  return pairs
+}
+
+private func queue(
+  _ response: HTTPResponse?, _ exchange: HTTPExchange, _ connection: OpaquePointer?
+)
+  -> MHD_Result
+{
+  guard let response, let made = make(response.body, exchange) else { return .NO }
+  defer { MHD_destroy_response(made) }
+  // It refuses a value with a line break.
+  for (name, value) in response.fields where MHD_add_response_header(made, name, value) != .YES {
+    return .NO
+  }
+  return MHD_queue_response(connection, UInt32(response.status), made)
+}
+
+private func make(_ body: HTTPResponse.Body, _ exchange: HTTPExchange) -> OpaquePointer? {
+  switch body {
+  case .bytes(let bytes):
+    return bytes.withUnsafeBytes {
+      MHD_create_response_from_buffer(
+        $0.count, UnsafeMutableRawPointer(mutating: $0.baseAddress), .RESPMEM_MUST_COPY)
+    }
+  case .stream(let sizeBytes, _):
+    // The slot of the request keeps the exchange alive. -1 ends the body, and -2 breaks it off.
+    return MHD_create_response_from_callback(
+      sizeBytes ?? .max, 64 << 10,
+      { exchange, _, buffer, size in
+        switch (object(at: exchange) as HTTPExchange).send(into: .init(start: buffer, count: size))
+        {
+        case .bytes(let count): count
+        case .end: -1
+        case .broken: -2
+        }
+      }, Unmanaged.passUnretained(exchange).toOpaque(), nil)
+  }
+}

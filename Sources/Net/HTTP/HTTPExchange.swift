@@ -1,0 +1,139 @@
+import Base
+import Glibc
+
+/// Passes the bodies of one request and its answer between the connection's thread, which blocks,
+/// and the handler's task. It holds one piece at a time.
+final class HTTPExchange: Sendable {
+  private struct State {
+    /// The handler waits for a piece of the request.
+    var reader: CheckedContinuation<[UInt8]?, any Error>?
+    var isRequestComplete = false
+    var response: HTTPResponse?
+    /// Invariant: `writer` is set as long as this is not empty.
+    var unsent: ArraySlice<UInt8> = []
+    var writer: CheckedContinuation<Void, any Error>?
+    var isResponseComplete = false
+    var isBroken = false
+    var task: Task<Void, Never>?
+  }
+
+  enum Output {
+    case bytes(count: Int)
+    case end
+    case broken
+  }
+
+  private let state = Monitor(State())
+  private let socket: Int32
+  /// Handlers have shorter deadlines of their own.
+  private static let patienceSeconds = 3600
+
+  init(socket: Int32) { self.socket = socket }
+
+  // MARK: The handler's task
+
+  /// - Parameter done: runs after the handler and its stream.
+  func start(
+    _ handler: @escaping @Sendable () async -> HTTPResponse, done: @escaping @Sendable () -> Void
+  ) {
+    let task = Task.detached { [self] in
+      defer { done() }
+      let response = await handler()
+      state.withLockSignalling { $0.response = response }
+      guard case .stream(_, let produce) = response.body else { return }
+      do {
+        try await produce { [self] in try await write($0) }
+        state.withLockSignalling { $0.isResponseComplete = true }
+      } catch { end() }
+    }
+    state.withLock { if $0.isBroken { task.cancel() } else { $0.task = task } }
+  }
+
+  func read() async throws -> [UInt8]? {
+    try await withCheckedThrowingContinuation { continuation in
+      state.withLockSignalling { state in
+        if state.isBroken { return continuation.resume(throwing: HTTPError.brokenOff) }
+        if state.isRequestComplete { return continuation.resume(returning: nil) }
+        precondition(state.reader == nil, "two tasks read one body")
+        state.reader = continuation
+      }
+    }
+  }
+
+  private func write(_ bytes: [UInt8]) async throws {
+    if bytes.isEmpty { return }
+    try await withCheckedThrowingContinuation { (continuation: CheckedContinuation<Void, _>) in
+      state.withLockSignalling { state in
+        if state.isBroken { return continuation.resume(throwing: HTTPError.brokenOff) }
+        precondition(state.writer == nil, "two tasks write one body")
+        (state.unsent, state.writer) = (bytes[...], continuation)
+      }
+    }
+  }
+
+  /// Wakes both sides, and cancels the handler. Any thread may call it.
+  func end() {
+    let task = state.withLockSignalling { state in
+      (state.isBroken, state.unsent) = (true, [])
+      state.reader.take()?.resume(throwing: HTTPError.brokenOff)
+      state.writer.take()?.resume(throwing: HTTPError.brokenOff)
+      return state.task.take()
+    }
+    task?.cancel()
+  }
+
+  // MARK: The connection's thread
+
+  /// Waits until the handler reads the body or answers. Returns the answer, if it comes first.
+  func earlyResponse() -> HTTPResponse? {
+    wait { $0.response != nil ? .some($0.response) : $0.reader != nil ? .some(nil) : nil } ?? nil
+  }
+
+  /// Waits until the handler takes the piece, and drops it if the handler has answered. Returns
+  /// false if the connection must end.
+  func receive(_ piece: UnsafeRawBufferPointer) -> Bool {
+    wait { state -> Bool? in
+      if state.response != nil { return true }
+      guard let reader = state.reader.take() else { return nil }
+      reader.resume(returning: Array(piece))
+      return true
+    } ?? false
+  }
+
+  /// Ends the request's body, and waits for the answer. Nil if the connection must end.
+  func response() -> HTTPResponse? {
+    state.withLock { state in
+      state.isRequestComplete = true
+      state.reader.take()?.resume(returning: nil)
+    }
+    return wait { $0.response }
+  }
+
+  /// Waits for the next bytes of a streamed answer.
+  func send(into buffer: UnsafeMutableRawBufferPointer) -> Output {
+    wait { state -> Output? in
+      if state.unsent.isEmpty { return state.isResponseComplete ? .end : nil }
+      let piece = state.unsent.prefix(buffer.count)
+      piece.withUnsafeBytes { buffer.copyMemory(from: $0) }
+      state.unsent = state.unsent.dropFirst(piece.count)
+      if state.unsent.isEmpty { state.writer.take()?.resume() }
+      return .bytes(count: piece.count)
+    } ?? .broken
+  }
+
+  /// Nil if the exchange is broken, or if the client is gone.
+  private func wait<Value>(for body: (inout State) -> Value?) -> Value? {
+    for _ in 0..<Self.patienceSeconds {
+      let deadline = SystemClock().monotonicNanoseconds() + 1_000_000_000
+      let outcome: Value?? = state.wait(untilNanoseconds: deadline) { state in
+        state.isBroken ? .some(nil) : body(&state).map { .some($0) }
+      }
+      if let outcome { return outcome }
+      // libmicrohttpd does not watch the socket while its thread waits here.
+      var byte: UInt8 = 0
+      let count = recv(socket, &byte, 1, Int32(MSG_PEEK | MSG_DONTWAIT))
+      if count == 0 || count < 0 && errno == ECONNRESET { break }
+    }
+    return nil
+  }
+}

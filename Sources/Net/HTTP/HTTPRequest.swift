@@ -1,0 +1,65 @@
+import Base
+
+/// The head of a request, and the way to its body.
+package struct HTTPRequest: Sendable {
+  package var method: String
+  /// Decoded, and without the query.
+  package var path: String
+  /// Decoded, in their order.
+  package var query: [(name: String, value: String)]
+  /// Names are in lower case. The values of a repeated field are joined by commas.
+  package var fields: [String: String]
+  package var body: HTTPBody
+
+  package init(
+    method: String, path: String, query: [(name: String, value: String)] = [],
+    fields: [String: String] = [:], body: HTTPBody = HTTPBody([])
+  ) {
+    (self.method, self.path, self.query) = (method, path, query)
+    (self.fields, self.body) = (fields, body)
+  }
+
+  package func cookie(_ name: String) -> String? {
+    let pairs = (fields["cookie"] ?? "").split { $0 == ";" || $0 == " " }
+    return pairs.first { $0.hasPrefix(name + "=") }.map { String($0.dropFirst(name.count + 1)) }
+  }
+}
+
+/// The body of a request. The client can send only as fast as it is read.
+package struct HTTPBody: Sendable {
+  /// Nil if the client sends chunks.
+  package let sizeBytes: UInt64?
+  /// The next piece; nil at the end. Throws ``HTTPError``.
+  package let next: @Sendable () async throws -> [UInt8]?
+
+  /// The whole body. It must arrive within a minute.
+  package func collect(maximumBytes: Int) async throws -> [UInt8] {
+    guard sizeBytes ?? 0 <= maximumBytes else { throw HTTPError.tooLarge(maximumBytes) }
+    let deadline = ContinuousClock.now + .seconds(60)
+    var bytes: [UInt8] = []
+    while let piece = try await next() {
+      guard bytes.count + piece.count <= maximumBytes else {
+        throw HTTPError.tooLarge(maximumBytes)
+      }
+      guard ContinuousClock.now < deadline else { throw HTTPError.brokenOff }
+      bytes += piece
+    }
+    return bytes
+  }
+}
+
+extension HTTPBody {
+  package init(_ bytes: [UInt8]) {
+    let rest = Locked(bytes.isEmpty ? nil : bytes)
+    self.init(sizeBytes: UInt64(bytes.count)) { rest.withLock { $0.take() } }
+  }
+}
+
+package enum HTTPError: Error, Equatable {
+  /// The client is gone or too slow, or the server stops.
+  case brokenOff
+  /// The body has more than this number of bytes.
+  case tooLarge(Int)
+  /// libmicrohttpd does not start, for example because key and certificate do not match.
+  case cannotStart
+}

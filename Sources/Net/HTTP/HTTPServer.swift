@@ -1,0 +1,96 @@
+import Base
+import Transport
+
+/// An HTTP/1.1 server on libmicrohttpd. Each request is answered in a task, which is cancelled
+/// when its connection ends.
+package final class HTTPServer: ListenerOwner, Sendable {
+  package typealias Handler = @Sendable (HTTPRequest) async -> HTTPResponse
+
+  /// A certificate chain and its key, as PEM.
+  package struct TLS: Sendable, Equatable {
+    let certificate: [UInt8]
+    let key: SecretBytes
+
+    package init(certificate: [UInt8], key: SecretBytes) {
+      (self.certificate, self.key) = (certificate, key)
+    }
+  }
+
+  private struct State {
+    /// The last one takes new connections. Earlier ones have older certificates.
+    var engines: [HTTPEngine] = []
+    var tls: TLS?
+  }
+
+  /// The port in use. It differs from the configured one if that is 0.
+  package let port: UInt16
+  private let loop: EventLoop
+  private let listener: Listener
+  private let connections: HTTPConnections
+  private let makeEngine: @Sendable (TLS?) throws(HTTPError) -> HTTPEngine
+  private let state: Locked<State>
+
+  /// Listens on the address. The lookup of its host may block.
+  package init(
+    address: Address, loop: EventLoop, tls: TLS? = nil, maximumConnections: Int,
+    handler: @escaping Handler
+  ) throws {
+    let connections = HTTPConnections(maximum: maximumConnections)
+    makeEngine = { tls throws(HTTPError) in
+      // Dropped connections take a moment to end.
+      try HTTPEngine(tls: tls, connections, limit: 4 * maximumConnections, handler)
+    }
+    let engine = try makeEngine(tls)
+    do { listener = try Listener(address: address, loop: loop) } catch {
+      engine.stop()
+      throw error
+    }
+    (self.loop, self.connections, port) = (loop, connections, listener.port)
+    state = Locked(State(engines: [engine], tls: tls))
+  }
+
+  /// Throws if the certificate and its key cannot be used.
+  package static func check(_ tls: TLS) throws(HTTPError) {
+    try HTTPEngine(tls: tls, HTTPConnections(maximum: 1), limit: 1) { _ in HTTPResponse() }.stop()
+  }
+
+  package func start() { loop.execute { [self] in listener.start(owner: self) } }
+
+  /// Uses another certificate for new connections. After an error the old one stays in use.
+  package func reload(_ tls: TLS) throws(HTTPError) {
+    if state.withLock({ $0.tls == tls }) { return }
+    let engine = try makeEngine(tls)
+    state.withLock { state in
+      if state.engines.isEmpty { return engine.stop() }
+      state.engines.append(engine)
+      state.tls = tls
+    }
+  }
+
+  /// Stops listening, and waits for running handlers for at most this time. Then closes.
+  package func drain(for patience: Duration) async {
+    loop.execute { [self] in listener.close() }
+    let deadline = ContinuousClock.now + patience
+    repeat {
+      // The last answer needs a moment to reach its socket.
+      do { try await Task.sleep(for: .milliseconds(20)) } catch { break }
+    } while !connections.areIdle && ContinuousClock.now < deadline
+    close()
+  }
+
+  /// Stops listening and closes all connections.
+  package func close() {
+    loop.execute { [self] in listener.close() }
+    connections.endAll()
+    for engine in state.withLock({ exchange(&$0.engines, with: []) }) { engine.stop() }
+  }
+
+  package func acceptingPaused() {}
+
+  package func accepted(_ socket: AcceptedSocket) {
+    // The lock keeps the engine from stopping meanwhile.
+    state.withLock { state in
+      if let engine = state.engines.last { engine.add(socket.descriptor) } else { socket.close() }
+    }
+  }
+}

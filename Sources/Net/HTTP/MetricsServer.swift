@@ -1,0 +1,47 @@
+import Base
+import Monitoring
+import Transport
+
+extension HTTPServer {
+  package static let maximumMetricsConnections = 16
+
+  /// A server that answers GET /metrics, without encryption. The lookup of its host may block.
+  package static func metrics(
+    address: Address, loop: EventLoop, collect: @escaping @Sendable () async -> MetricsPage
+  ) throws -> HTTPServer {
+    let pages = MetricsCache(collect)
+    return try HTTPServer(
+      address: address, loop: loop, maximumConnections: maximumMetricsConnections
+    ) { request in
+      guard request.path == "/metrics" else {
+        return HTTPResponse(status: 404, text: "not found\n")
+      }
+      guard ["GET", "HEAD"].contains(request.method) else {
+        var refusal = HTTPResponse(status: 405)
+        refusal.fields["Allow"] = "GET, HEAD"
+        return refusal
+      }
+      return HTTPResponse(type: "text/plain; version=0.0.4; charset=utf-8", text: await pages.text)
+    }
+  }
+}
+
+/// Shares a page among the requests of one second, so that frequent requests cost little.
+private actor MetricsCache {
+  private let collect: @Sendable () async -> MetricsPage
+  private var latest: Task<String, Never>?
+  /// Nil while `latest` runs.
+  private var expiry: ContinuousClock.Instant?
+
+  init(_ collect: @escaping @Sendable () async -> MetricsPage) { self.collect = collect }
+
+  var text: String {
+    get async {
+      if let latest, expiry.map({ .now < $0 }) ?? true { return await latest.value }
+      let task = Task { [collect] in await collect().text }
+      (latest, expiry) = (task, nil)
+      defer { expiry = .now + .seconds(1) }
+      return await task.value
+    }
+  }
+}

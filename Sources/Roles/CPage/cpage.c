@@ -1,0 +1,72 @@
+#include "cpage.h"
+
+#include <string.h>
+
+#pragma clang diagnostic ignored "-Wc23-extensions"
+
+static const struct {
+    const char *name;
+    const unsigned char *text;
+} files[] = {
+    {"index.html", (const unsigned char[]){
+#embed "../WebServer/Page/index.html" suffix(, 0)
+    }},
+    {"page.css", (const unsigned char[]){
+#embed "../WebServer/Page/page.css" suffix(, 0)
+    }},
+    {"icon.svg", (const unsigned char[]){
+#embed "../WebServer/Page/icon.svg" suffix(, 0)
+    }},
+    {"openapi.yaml", (const unsigned char[]){
+#embed "../WebServer/Page/openapi.yaml" suffix(, 0)
+    }},
+    {"app.js", (const unsigned char[]){
+#embed "../WebServer/Page/app.js" suffix(, 0)
+    }},
+    {"api.js", (const unsigned char[]){
+#embed "../WebServer/Page/api.js" suffix(, 0)
+    }},
+    {"dom.js", (const unsigned char[]){
+#embed "../WebServer/Page/dom.js" suffix(, 0)
+    }},
+    {"cases.js", (const unsigned char[]){
+#embed "../WebServer/Page/cases.js" suffix(, 0)
+    }},
+    {"filters.js", (const unsigned char[]){
+#embed "../WebServer/Page/filters.js" suffix(, 0)
+    }},
+    {"library.js", (const unsigned char[]){
+#embed "../WebServer/Page/library.js" suffix(, 0)
+    }},
+    {"compare.js", (const unsigned char[]){
+#embed "../WebServer/Page/compare.js" suffix(, 0)
+    }},
+    {"details.js", (const unsigned char[]){
+#embed "../WebServer/Page/details.js" suffix(, 0)
+    }},
+    {"viewer.js", (const unsigned char[]){
+#embed "../WebServer/Page/viewer.js" suffix(, 0)
+    }},
+    {"viewport.js", (const unsigned char[]){
+#embed "../WebServer/Page/viewport.js" suffix(, 0)
+    }},
+    {"stack.js", (const unsigned char[]){
+#embed "../WebServer/Page/stack.js" suffix(, 0)
+    }},
+    {"lists.js", (const unsigned char[]){
+#embed "../WebServer/Page/lists.js" suffix(, 0)
+    }},
+    {"drop.js", (const unsigned char[]){
+#embed "../WebServer/Page/drop.js" suffix(, 0)
+    }},
+    {"tokens.js", (const unsigned char[]){
+#embed "../WebServer/Page/tokens.js" suffix(, 0)
+    }},
+};
+
+const char *sfm_page_file(const char *name) {
+    for (size_t at = 0; at < sizeof files / sizeof *files; at++) {
+        if (strcmp(files[at].name, name) == 0) return (const char *)files[at].text;
+    }
+    return NULL;
+}

@@ -1,0 +1,107 @@
+import Base
+import Imaging
+import Messages
+import PictureReading
+import RPC
+
+/// Answers `GetFrame`.
+struct FrameService {
+  let user: ImageUser
+
+  private static let sides: ClosedRange<UInt32> = 16...4096
+  private static let jpegQuality = 82
+
+  func serve(_ call: ServerCall<GetFrameRequest, FrameReply>) async throws {
+    let (request, context) = (try await call.receiveMessage(), call.context)
+    guard Self.sides.contains(request.side) else {
+      throw RPCError(
+        .invalidArgument, "the side must be \(Self.sides.lowerBound) to \(Self.sides.upperBound)")
+    }
+    let place = try await user.decoding.enter(for: context.caller)
+    defer { place.leave() }
+    let reading = try await read(request, context)
+    if request.frameNumber > reading.frameCount, reading.frameCount > 0 {
+      throw RPCError(.noSuchFrame, "the file has no frame \(request.frameNumber)")
+    }
+    let picture = try reading.picture
+    guard let image = reading.preview else { throw Unreadable.crashed }
+    // A frame can be much larger than its file.
+    let memory = try await user.imagesInMemory.enter(
+      sizeBytes: 4 * image.samples.count, for: context.caller)
+    defer { memory.leave() }
+    place.leave()
+    let bytes = try await offload {
+      guard request.withValues else { return JpegEncoder.encode(image, quality: Self.jpegQuality) }
+      return image.bitsPerSample == 8
+        ? image.eightBitSamples : image.samples.withUnsafeBytes { [UInt8]($0) }
+    }
+    try await call.send(
+      FrameReply(
+        sizeBytes: UInt64(bytes.count), width: UInt32(image.width), height: UInt32(image.height),
+        channels: UInt32(image.channels),
+        bits: request.withValues ? UInt32(image.bitsPerSample) : 8,
+        displayWidth: UInt32(picture.size.width), displayHeight: UInt32(picture.size.height),
+        frameNumber: picture.frame + 1, frames: reading.frameCount, display: reading.display))
+    try await call.send(bulk: bytes)
+  }
+
+  private func read(_ request: GetFrameRequest, _ context: CallContext) async throws -> Reading {
+    let job = ReadJob(
+      request.frameNumber == 0 ? .middle : .listed,
+      frames: request.frameNumber == 0 ? [] : [request.frameNumber - 1],
+      previewSide: Int(request.side), withValues: request.withValues)
+    switch request.picture {
+    case .queryID(let id):
+      return try await user.withKeptQuery(id, context) {
+        try await user.readers.read($0, job, for: context.caller)
+      }
+    case .imageID(let bytes):
+      guard let id = ImageID(bytes) else { break }
+      context.audit(images: [id.bytes])
+      let opened = try await open(id, context)
+      defer { opened.memory?.leave() }
+      return try await user.readers.read(opened.file, job, for: context.caller)
+    case nil: break
+    }
+    throw RPCError(.invalidArgument, "name an image by its 16 bytes, or a kept query")
+  }
+
+  private func open(_ id: ImageID, _ context: CallContext) async throws -> ImageUser.Opened {
+    let recent = user.recentFiles.withLock { $0.file(id) }
+    // The masters check grants and consent for each frame, also if the file is here.
+    var opened = try await user.fetch(id, 0, withFile: recent == nil, context)
+    guard !opened.sealed.withheld, opened.match?.isFalse != true else {
+      throw RPCError(.noSuchImage, "this case is no longer available")
+    }
+    if let recent {
+      opened.file = recent
+    } else {
+      try await user.countHeadSlices(of: id, opened)
+      if opened.record.tags.frames > 1 {
+        user.recentFiles.withLock { $0.keep(opened.file, as: id) }
+      }
+    }
+    return opened
+  }
+}
+
+/// Files with several frames that were opened a moment ago. A viewer asks for one frame at a time.
+struct RecentFiles {
+  private static let (maximumFiles, maximumBytes) = (16, 256 << 20)
+  private static let life = Duration.seconds(120)
+
+  /// The oldest first.
+  private var entries: [(id: ImageID, file: [UInt8], end: ContinuousClock.Instant)] = []
+
+  func file(_ id: ImageID) -> [UInt8]? { entries.first { $0.id == id }?.file }
+
+  mutating func keep(_ file: [UInt8], as id: ImageID) {
+    entries.removeAll { $0.id == id }
+    entries.append((id, file, .now + Self.life))
+    while entries.count > Self.maximumFiles
+      || entries.reduce(0, { $0 + $1.file.count }) > Self.maximumBytes
+    { entries.removeFirst() }
+  }
+
+  mutating func removeExpired() { entries.removeAll { $0.end <= .now } }
+}

@@ -1,0 +1,108 @@
+import Base
+import Messages
+import RPC
+
+/// The files of searches, so that their links outlast a restart.
+///
+/// It has a thread of its own, because it blocks on the disk.
+actor KeptQueries {
+  private struct Entry {
+    let id: String
+    /// A hash of the name of the person or gateway.
+    let keeper: String
+    let keptAtMilliseconds: UInt64
+    var sizeBytes = 0
+
+    var name: String { "\(id).\(keeper).\(keptAtMilliseconds)" }
+  }
+
+  static let lifeMilliseconds: UInt64 = 28 * 86_400_000
+  private static let idBytes = 8
+  /// Small files count as this size, which bounds their number.
+  private static let leastBytes = 128 << 10
+
+  private let thread = SerialThread()
+  private let folder: SealedFolder
+  private let clock: any Clock
+  private let quotaBytes: Int
+  private var entries: [String: Entry] = [:]
+
+  nonisolated var unownedExecutor: UnownedSerialExecutor { thread.asUnownedSerialExecutor() }
+
+  /// Blocks on the disk.
+  init(_ folder: SealedFolder, quotaBytes: Int = 2 << 30, clock: any Clock = SystemClock()) throws {
+    (self.folder, self.quotaBytes, self.clock) = (folder, quotaBytes, clock)
+    var found: [String: Entry] = [:]
+    for name in try folder.names() {
+      let parts = name.split(separator: ".").map(String.init)
+      guard parts.count == 3, let time = UInt64(parts[2]) else { continue }
+      let entry = Entry(
+        id: parts[0], keeper: parts[1], keptAtMilliseconds: time,
+        sizeBytes: max(try folder.sizeBytes(of: name), Self.leastBytes))
+      // A crash can leave two copies.
+      if let other = found.updateValue(entry, forKey: entry.id) { try folder.remove(other.name) }
+    }
+    entries = found
+  }
+
+  deinit { thread.stop() }
+
+  /// Returns the id of the file when it is on stable storage.
+  func keep(_ file: [UInt8], for caller: Identity) throws -> [UInt8] {
+    let id = Array(try folder.keyedHash(of: file).prefix(Self.idBytes))
+    let entry = Entry(
+      id: id.hex, keeper: Array(sha256(Array(caller.node.utf8)).prefix(8)).hex,
+      keptAtMilliseconds: clock.wallMilliseconds(), sizeBytes: max(file.count, Self.leastBytes))
+    try folder.write(file, as: entry.name)
+    if let old = entries.updateValue(entry, forKey: entry.id), old.name != entry.name {
+      try folder.remove(old.name)
+    }
+    try makeRoom(sparing: entry.id)
+    return id
+  }
+
+  /// An upper bound. Throws `NoSuchQuery`.
+  func sizeBytes(of id: [UInt8]) throws -> Int { try entry(id).sizeBytes }
+
+  /// Throws `NoSuchQuery`.
+  func file(_ id: [UInt8]) throws -> [UInt8] {
+    let name = try entry(id).name
+    guard let file = try? folder.read(name).bytes else { throw Self.unknown }
+    return file
+  }
+
+  func removeExpired() throws {
+    for entry in entries.values where isExpired(entry) { try remove(entry) }
+  }
+  func removeAll() throws { for entry in entries.values { try remove(entry) } }
+
+  private static let unknown = RPCError(
+    .noSuchQuery, "the picture of this search is no longer kept")
+
+  private func entry(_ id: [UInt8]) throws -> Entry {
+    guard let entry = entries[id.hex], !isExpired(entry) else { throw Self.unknown }
+    return entry
+  }
+
+  private func isExpired(_ entry: Entry) -> Bool {
+    entry.keptAtMilliseconds.addingClamped(Self.lifeMilliseconds) <= clock.wallMilliseconds()
+  }
+
+  /// The caller who keeps most loses the oldest file, so nobody can push out the files of others.
+  private func makeRoom(sparing id: String) throws {
+    while entries.values.reduce(0, { $0 + $1.sizeBytes }) > quotaBytes {
+      let shares = Dictionary(grouping: entries.values.filter { $0.id != id }, by: \.keeper).values
+        .map { (entries: $0, bytes: $0.reduce(0) { $0 + $1.sizeBytes }) }
+      let largest = shares.max { $0.bytes < $1.bytes }?.entries
+      guard let oldest = largest?.min(by: { $0.keptAtMilliseconds < $1.keptAtMilliseconds }) else {
+        return
+      }
+      try remove(oldest)
+    }
+  }
+
+  private func remove(_ entry: Entry) throws {
+    try folder.remove(entry.name)
+    entries[entry.id] = nil
+  }
+}

@@ -1,0 +1,175 @@
+import Base
+import HTTP
+import Messages
+import RPC
+
+/// A method and a path of the API. Page/openapi.yaml describes each.
+struct Route: Sendable {
+  enum Handler: Sendable {
+    case open(@Sendable (WebContext, HTTPRequest) async throws -> HTTPResponse)
+    case loggedIn(@Sendable (Visit) async throws -> HTTPResponse)
+  }
+
+  /// For example "GET /api/cases/{id}".
+  let name: String
+  let handler: Handler
+
+  init(
+    _ name: String, open: @escaping @Sendable (WebContext, HTTPRequest) async throws -> HTTPResponse
+  ) {
+    (self.name, handler) = (name, .open(open))
+  }
+
+  init(_ name: String, _ loggedIn: @escaping @Sendable (Visit) async throws -> HTTPResponse) {
+    (self.name, handler) = (name, .loggedIn(loggedIn))
+  }
+
+  var method: String { String(name.prefix { $0 != " " }) }
+
+  /// The parts of the path that stand for names in braces; nil if it is another path.
+  func names(in path: [Substring]) -> [String]? {
+    let pattern = name.split(separator: "/").dropFirst()
+    guard pattern.count == path.count,
+      zip(pattern, path).allSatisfy({ $0 == $1 || $0.first == "{" })
+    else { return nil }
+    return zip(pattern, path).filter { $0.0.first == "{" }.map { String($1) }
+  }
+
+  static let all: [Route] = [
+    Route("GET /api/cases") { try await CaseRoutes(visit: $0).list() },
+    Route("GET /api/cases/{id}") { try await CaseRoutes(visit: $0).describe() },
+    Route("POST /api/search") { try await SearchRoutes(visit: $0).search() },
+    Route("POST /api/queries") { try await SearchRoutes(visit: $0).keep() },
+    Route("POST /api/feedback") { try await SearchRoutes(visit: $0).feedback() },
+    Route("GET /api/queries/{id}/preview") {
+      try await PictureRoutes(visit: $0).frame(kept: true, values: false)
+    },
+    Route("GET /api/queries/{id}/values") {
+      try await PictureRoutes(visit: $0).frame(kept: true, values: true)
+    },
+    Route("GET /api/files/{id}/preview") {
+      try await PictureRoutes(visit: $0).frame(kept: false, values: false)
+    },
+    Route("GET /api/files/{id}/values") {
+      try await PictureRoutes(visit: $0).frame(kept: false, values: true)
+    },
+    Route("GET /api/files/{id}") { try await PictureRoutes(visit: $0).original() },
+    Route("POST /api/files") { try await FileRoutes(visit: $0).store() },
+    Route("POST /api/digests") { try await FileRoutes(visit: $0).check() },
+    Route("PATCH /api/labels") { try await FileRoutes(visit: $0).label() },
+    Route("POST /api/export") { try await ExportRoutes(visit: $0).export() },
+    Route("POST /api/downloads") { try await ExportRoutes(visit: $0).makeTicket() },
+    Route("GET /api/downloads/{id}", open: { try await ExportRoutes.download($1, at: $0) }),
+    Route("GET /api/lists") { try await ListRoutes(visit: $0).all() },
+    Route("POST /api/lists") { try await ListRoutes(visit: $0).make() },
+    Route("GET /api/lists/{id}") { try await ListRoutes(visit: $0).describe() },
+    Route("PATCH /api/lists/{id}") { try await ListRoutes(visit: $0).change() },
+    Route("DELETE /api/lists/{id}") { try await ListRoutes(visit: $0).delete() },
+    Route("GET /api/tokens") { TokenRoutes(visit: $0).list() },
+    Route("POST /api/tokens") { try await TokenRoutes(visit: $0).make() },
+    Route("DELETE /api/tokens/{id}") { try await TokenRoutes(visit: $0).revoke() },
+    Route("GET /api/server", open: { LoginRoutes(web: $0).describe($1) }),
+    Route("POST /api/session", open: { try await LoginRoutes(web: $0).logIn($1) }),
+    Route("GET /api/session") { LoginRoutes(web: $0.web).session($0) },
+    Route("DELETE /api/session") { try await LoginRoutes(web: $0.web).logOut($0) },
+    Route("GET /auth/start", open: { await LoginRoutes(web: $0).goToProvider($1) }),
+    Route("GET /auth/callback", open: { await LoginRoutes(web: $0).comeFromProvider($1) }),
+  ]
+}
+
+/// Finds the route of a request, checks who asks, and sets the fields of every answer.
+struct Dispatcher {
+  let web: WebContext
+
+  static let maximumOfPerson = 32
+  private static let protections = [
+    "Cache-Control": "no-store",
+    "Content-Security-Policy":
+      "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; "
+      + "img-src 'self' blob:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; "
+      + "require-trusted-types-for 'script'",
+    "Cross-Origin-Opener-Policy": "same-origin",
+    "Cross-Origin-Resource-Policy": "same-origin",
+    "Referrer-Policy": "same-origin",
+    "X-Content-Type-Options": "nosniff",
+  ]
+
+  func answer(_ request: HTTPRequest) async -> HTTPResponse {
+    var response = await route(request)
+    response.fields.merge(Self.protections) { own, _ in own }
+    return response
+  }
+
+  private func route(_ request: HTTPRequest) async -> HTTPResponse {
+    let method = request.method == "HEAD" ? "GET" : request.method
+    if method == "GET", let file = PageFiles.response(for: request.path) { return file }
+    let path = request.path.split(separator: "/", omittingEmptySubsequences: false).dropFirst()
+    let found = Route.all.compactMap { route in route.names(in: Array(path)).map { (route, $0) } }
+    guard let (route, names) = found.first(where: { $0.0.method == method }) else {
+      if found.isEmpty { return Problem(404, "There is no such path.").response }
+      var refusal = Problem(405, "This path has other methods.").response
+      refusal.fields["Allow"] = found.map(\.0.method).joined(separator: ", ")
+      return refusal
+    }
+    let response: HTTPResponse
+    do { response = try await run(route, request, names) } catch {
+      response = Problem(error).response
+    }
+    web.usage.withLock { $0.requests[route.name, default: [:]][response.status, default: 0] += 1 }
+    return response
+  }
+
+  private func run(_ route: Route, _ request: HTTPRequest, _ names: [String]) async throws
+    -> HTTPResponse
+  {
+    if request.path.hasPrefix("/api/"), Self.isFromOtherOrigin(request) {
+      throw Problem(403, "Pages of other origins may not use this API.")
+    }
+    switch route.handler {
+    case .open(let handler): return try await handler(web, request)
+    case .loggedIn(let handler):
+      // The page asks for its session to learn that it has ended.
+      let login = try LoginRoutes(web: web).login(
+        of: request, prolongs: route.name != "GET /api/session")
+      return try await Self.run(
+        Visit(web: web, login: login, request: request, names: names), handler)
+    }
+  }
+
+  /// Counts the request until its answer has been produced.
+  static func run(_ visit: Visit, _ handler: (Visit) async throws -> HTTPResponse) async throws
+    -> HTTPResponse
+  {
+    @Sendable @discardableResult func count(_ step: Int) -> Int {
+      visit.web.running.withLock { running in
+        let count = running[visit.site.person.node, default: 0] + step
+        running[visit.site.person.node] = count == 0 ? nil : count
+        return count
+      }
+    }
+    defer {
+      count(-1)
+      visit.releaseBody()
+    }
+    guard count(1) <= maximumOfPerson else {
+      throw Problem(
+        429, "You have \(maximumOfPerson) requests running.", advice: "Send fewer at a time.")
+    }
+    var response = try await handler(visit)
+    guard case .stream(let sizeBytes, let produce) = response.body else { return response }
+    count(1)
+    response.body = .stream(sizeBytes: sizeBytes) { write in
+      defer { count(-1) }
+      try await produce(write)
+    }
+    return response
+  }
+
+  private static func isFromOtherOrigin(_ request: HTTPRequest) -> Bool {
+    if let site = request.fields["sec-fetch-site"] {
+      return !["same-origin", "none"].contains(site)
+    }
+    guard let origin = request.fields["origin"] else { return false }
+    return !["http://", "https://"].contains { origin == $0 + (request.fields["host"] ?? "") }
+  }
+}

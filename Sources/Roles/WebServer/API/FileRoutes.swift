@@ -1,0 +1,81 @@
+import Base
+import HTTP
+import ImagePipeline
+import Messages
+import RPC
+
+/// Uploads and labels.
+struct FileRoutes {
+  let visit: Visit
+
+  private static let targets = ["case", "image", "digest", "uid", "accession"]
+
+  /// Answers when the masters have committed the file.
+  func store() async throws -> HTTPResponse {
+    let parameters = try visit.parameters(["name", "label", "collection"])
+    guard let name = try parameters.text("name") else { throw Problem(400, "'name' is missing.") }
+    let header = StoreImageHeader(
+      fileName: name, fileBytes: try visit.fileBytes(), labels: parameters.labels,
+      collection: try parameters.text("collection") ?? "")
+    let reply = try await visit.site.send(
+      ImageOwnerMethods.storeImage, header, pieces: visit.request.body.next
+    ) {
+      try await $0.receiveOnly()
+    }
+    let outcome = !reply.dropped.isEmpty ? "dropped" : reply.existed ? "already_stored" : "stored"
+    let remarks = [reply.dropped, reply.staysAtSite, reply.tags?.noCase ?? ""].filter {
+      !$0.isEmpty
+    }
+    return HTTPResponse(
+      status: outcome == "stored" ? 201 : 200,
+      json: [
+        "id": .string(reply.imageID.hex), "outcome": .string(outcome),
+        "remarks": JSONValue(remarks),
+      ])
+  }
+
+  func check() async throws -> HTTPResponse {
+    let digests = try await visit.body(keys: ["digests"]).ids("digests", count: 1...1000, bytes: 32)
+    let reply = try await visit.site.call(
+      ImageOwnerMethods.checkImages, CheckImagesRequest(fileDigests: digests))
+    return HTTPResponse(json: [
+      "ids": .array(zip(reply.stored, reply.imageIDs).map { $0 ? .string($1.hex) : .null })
+    ])
+  }
+
+  /// All changes are checked before the first one is made. Each has its own result.
+  func label() async throws -> HTTPResponse {
+    let requests = try await visit.body(keys: ["changes"])
+      .objects("changes", count: 1...200, keys: Self.targets + ["labels"]).map(Self.request)
+    var results: [JSONObject] = []
+    for request in requests {
+      var (reply, problem) = (LabelImagesReply(), Problem?.none)
+      do { reply = try await visit.site.call(ImageOwnerMethods.labelImages, request) } catch {
+        problem = Problem(error)
+      }
+      if let problem, problem.endsRequest { throw problem }
+      var result: JSONObject = [
+        "files": JSONValue(reply.images), "changed": JSONValue(reply.changed),
+        "outranked": JSONValue(reply.outranked),
+      ]
+      result["problem"] = problem.map { .object($0.json) }
+      results.append(result)
+    }
+    return HTTPResponse(json: ["results": .list(results)])
+  }
+
+  private static func request(_ change: JSONFields) throws -> LabelImagesRequest {
+    let key = try change.choice(among: targets)
+    let target: LabelImagesRequest.Target =
+      switch key {
+      case "case": .seriesOf(try change.id(key))
+      case "image": .imageID(try change.id(key))
+      case "digest": .fileDigest(try change.id(key, bytes: 32))
+      case "uid": .uid(try change.text(key, bytes: 1...64))
+      default: .accession(try change.text(key, bytes: 1...64))
+      }
+    let labels = try change.pairs("labels").map { Label(writtenKey: $0.key, value: $0.value) }
+    try labels.check()
+    return LabelImagesRequest(target: target, labels: labels)
+  }
+}

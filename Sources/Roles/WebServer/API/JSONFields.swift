@@ -1,0 +1,100 @@
+import Base
+import RPC
+
+/// The members of an object in a request. Each getter throws a problem that names the member.
+struct JSONFields {
+  private let object: JSONObject
+
+  init(_ value: JSONValue, keys: [String]) throws(Problem) {
+    guard case .object(let object) = value else { throw Problem(400, "An object is expected.") }
+    if let other = object.keys.first(where: { !keys.contains($0) }) {
+      throw Problem(
+        400, "The member '\(other.shortened(toBytes: 64))' is unknown.",
+        advice: "Known are: \(keys.joined(separator: ", ")).")
+    }
+    self.object = object
+  }
+
+  func has(_ key: String) -> Bool { object[key] != nil }
+
+  /// The one of these keys that the object has.
+  func choice(among keys: [String]) throws(Problem) -> String {
+    let given = keys.filter(has)
+    guard given.count == 1 else {
+      throw Problem(400, "Give exactly one of: \(keys.joined(separator: ", ")).")
+    }
+    return given[0]
+  }
+
+  /// A missing text is empty.
+  func text(_ key: String, bytes: ClosedRange<Int>) throws(Problem) -> String {
+    try Self.text(object[key] ?? "", key, bytes)
+  }
+
+  func texts(_ key: String, count: ClosedRange<Int>) throws(Problem) -> [String] {
+    try values(key, count).map { value throws(Problem) in try Self.text(value, key, 1...1024) }
+  }
+
+  func id(_ key: String, bytes count: Int = ImageID.byteCount) throws(Problem) -> [UInt8] {
+    try Self.id(text(key, bytes: 1...1024), key, count)
+  }
+
+  func ids(_ key: String, count: ClosedRange<Int>, bytes: Int = ImageID.byteCount) throws(Problem)
+    -> [[UInt8]]
+  {
+    try texts(key, count: count).map { text throws(Problem) in try Self.id(text, key, bytes) }
+  }
+
+  /// A missing number is 0.
+  func number(_ key: String, in range: ClosedRange<UInt64>) throws(Problem) -> UInt64 {
+    guard case .integer(let given) = object[key] ?? 0, let number = UInt64(exactly: given),
+      range.contains(number)
+    else { throw Problem(400, "'\(key)' must be \(range.lowerBound) to \(range.upperBound).") }
+    return number
+  }
+
+  func objects(_ key: String, count: ClosedRange<Int>, keys: [String]) throws(Problem)
+    -> [JSONFields]
+  {
+    try values(key, count).map { value throws(Problem) in try JSONFields(value, keys: keys) }
+  }
+
+  /// An object whose values are texts.
+  func pairs(_ key: String) throws(Problem) -> [(key: String, value: String)] {
+    guard case .object(let pairs) = object[key] else {
+      throw Problem(400, "'\(key)' must be an object.")
+    }
+    return try pairs.members.map { member throws(Problem) in
+      (
+        try Self.text(.string(member.key), key, 1...1024),
+        try Self.text(member.value, key, 0...1 << 20)
+      )
+    }
+  }
+
+  private func values(_ key: String, _ count: ClosedRange<Int>) throws(Problem) -> [JSONValue] {
+    guard case .array(let values) = object[key] ?? .array([]), count.contains(values.count) else {
+      throw Problem(400, "'\(key)' must be a list of \(count.lowerBound) to \(count.upperBound).")
+    }
+    return values
+  }
+
+  /// Messages cannot carry a zero byte.
+  private static func text(_ value: JSONValue, _ key: String, _ bytes: ClosedRange<Int>)
+    throws(Problem) -> String
+  {
+    guard case .string(let text) = value, bytes.contains(text.utf8.count), !text.utf8.contains(0)
+    else {
+      throw Problem(
+        400, "'\(key)' needs a text of \(bytes.lowerBound) to \(bytes.upperBound) bytes.")
+    }
+    return text
+  }
+
+  static func id(_ text: String, _ key: String, _ count: Int) throws(Problem) -> [UInt8] {
+    guard let id = [UInt8](hex: text), id.count == count else {
+      throw Problem(400, "'\(key)' needs \(2 * count) hexadecimal digits.")
+    }
+    return id
+  }
+}

@@ -1,0 +1,169 @@
+import Base
+import ImagePipeline
+import Messages
+import RPC
+
+/// The query of a URL.
+struct Parameters: Sendable {
+  private let values: [String: [String]]
+
+  static let filters = [
+    "text", "modality", "plane", "body_part", "sex", "age", "since", "until", "label", "site",
+    "collection", "patient", "uid", "searchable",
+  ]
+
+  init(_ pairs: [(name: String, value: String)], known: [String]) throws(Problem) {
+    for (name, value) in pairs {
+      guard known.contains(name) else {
+        throw Problem(
+          400, "The parameter '\(name.shortened(toBytes: 64))' is unknown.",
+          advice: "Known are: \(known.joined(separator: ", ")).")
+      }
+      // An unset variable in a script must not select everything.
+      guard !value.isEmpty, !value.utf8.contains(0) else {
+        throw Problem(400, "The parameter '\(name)' is empty, or has a zero byte.")
+      }
+    }
+    values = Dictionary(grouping: pairs, by: \.name).mapValues { $0.map(\.value) }
+  }
+
+  func all(_ name: String) -> [String] { values[name] ?? [] }
+
+  func text(_ name: String) throws(Problem) -> String? {
+    guard all(name).count <= 1 else { throw Problem(400, "'\(name)' may be given only once.") }
+    return all(name).first
+  }
+
+  func number(_ name: String, in range: ClosedRange<UInt64>) throws(Problem) -> UInt64? {
+    guard let text = try text(name) else { return nil }
+    guard let number = UInt64(text), range.contains(number) else {
+      throw Problem(400, "'\(name)' must be \(range.lowerBound) to \(range.upperBound).")
+    }
+    return number
+  }
+
+  func flag(_ name: String) throws(Problem) -> Bool {
+    guard let flag = Bool(try text(name) ?? "false") else {
+      throw Problem(400, "'\(name)' must be true or false.")
+    }
+    return flag
+  }
+
+  /// Each is "key" or "key=value".
+  var labels: [Label] {
+    all("label").map { text in
+      let key = text.prefix { $0 != "=" }
+      return Label(writtenKey: String(key), value: String(text.dropFirst(key.count + 1)))
+    }
+  }
+
+  /// Without withheld patients.
+  func filter() throws(Problem) -> SeriesFilter {
+    SeriesFilter(
+      modalities: all("modality"), planes: all("plane"), bodyParts: all("body_part"),
+      sexes: all("sex"), owners: all("site"), collections: all("collection"),
+      patients: all("patient"), names: all("uid"), labels: labels, ages: try ages(),
+      since: try date("since"), until: try date("until"), text: all("text").joined(separator: " "),
+      consented: true, searchable: try flag("searchable"))
+  }
+
+  private func ages() throws(Problem) -> AgeRange? {
+    guard let parts = try text("age")?.split(separator: "-", omittingEmptySubsequences: false)
+    else {
+      return nil
+    }
+    guard parts.count <= 2, let least = UInt8(parts[0]),
+      let most = parts.last == "" ? .max : UInt8(parts[parts.count - 1])
+    else { throw Problem(400, "'age' must be like 54, 40-59 or 60-.") }
+    return AgeRange(least: UInt32(least), most: UInt32(most))
+  }
+
+  private func date(_ name: String) throws(Problem) -> UInt32 {
+    guard let digits = try text(name)?.filter({ $0 != "-" }) else { return 0 }
+    guard digits.count == 8, let number = UInt32(digits), (1...12).contains(number / 100 % 100),
+      (1...31).contains(number % 100)
+    else { throw Problem(400, "'\(name)' must be a date like 2026-03-01.") }
+    return number
+  }
+}
+
+/// The options of a search, as parameters.
+enum SearchParameters {
+  static let names =
+    Parameters.filters + [
+      "k", "frame", "region", "other_patients", "every_series", "any_kind", "robust", "head",
+    ]
+  /// The value of `head` that asks for none.
+  private static let noHead = "none"
+
+  static func header(_ parameters: Parameters) throws(Problem) -> QueryImagesHeader {
+    let head = try parameters.text("head") ?? ""
+    var header = QueryImagesHeader(
+      count: UInt32(try parameters.number("k", in: 1...200) ?? 10),
+      everySeries: try parameters.flag("every_series"), filter: try parameters.filter(),
+      anyKind: try parameters.flag("any_kind"),
+      frameNumber: UInt32(try parameters.number("frame", in: 1...1_000_000) ?? 0),
+      robust: try parameters.flag("robust"), withoutHead: head == noHead,
+      head: head == noHead ? "" : Label.key(from: head),
+      otherPatients: try parameters.flag("other_patients"))
+    if let parts = try parameters.text("region")?.split(separator: ",") {
+      let numbers = parts.compactMap { UInt16($0).map(UInt32.init) }
+      guard parts.count == 4, numbers.count == 4 else {
+        throw Problem(400, "'region' must be x,y,width,height in pixels.")
+      }
+      header.region = PictureRegion(
+        x: numbers[0], y: numbers[1], width: numbers[2], height: numbers[3])
+    }
+    return header
+  }
+
+  /// The parameters with which the page shows this search.
+  static func pairs(of header: QueryImagesHeader) -> [(String, String)] {
+    let filter = header.filter ?? SeriesFilter()
+    let source =
+      switch header.stored {
+      case .imageID(let id): ("image", id.hex)
+      case .seriesUid(let uid): ("series", uid)
+      case .queryID(let id): ("query", id.hex)
+      case nil: ("query", "")
+      }
+    let lists = [
+      ("modality", filter.modalities), ("plane", filter.planes), ("body_part", filter.bodyParts),
+      ("sex", filter.sexes), ("site", filter.owners), ("collection", filter.collections),
+      ("patient", filter.patients), ("uid", filter.names),
+      ("label", filter.labels.map { $0.value.isEmpty ? $0.key : "\($0.key)=\($0.value)" }),
+    ]
+    let numbers = [("frame", header.frameNumber), ("since", filter.since), ("until", filter.until)]
+    let flags = [
+      ("every_series", header.everySeries), ("any_kind", header.anyKind), ("robust", header.robust),
+    ]
+    var pairs = [
+      source, ("text", filter.text), ("head", header.withoutHead ? noHead : header.head),
+    ]
+    pairs += lists.flatMap { name, values in values.map { (name, $0) } }
+    pairs +=
+      numbers.filter { $1 > 0 }.map { ($0, "\($1)") } + flags.filter(\.1).map { ($0.0, "true") }
+    if let ages = filter.ages { pairs.append(("age", "\(ages.least)-\(min(ages.most, 255))")) }
+    if let box = header.region {
+      pairs.append(("region", "\(box.x),\(box.y),\(box.width),\(box.height)"))
+    }
+    return pairs.filter { !$1.isEmpty }
+  }
+}
+
+/// The pairs as the query of a URL.
+func formText(_ pairs: [(String, String)]) -> String {
+  pairs.map { "\($0)=\($1.percentEncoded)" }.joined(separator: "&")
+}
+
+extension String {
+  /// With only the unreserved characters of RFC 3986.
+  var percentEncoded: String {
+    utf8.map { byte in
+      let character = Character(Unicode.Scalar(byte))
+      let isPlain =
+        byte < 128 && (character.isLetter || character.isNumber || "-._~".contains(character))
+      return isPlain ? String(character) : "%" + [byte].hex.uppercased()
+    }.joined()
+  }
+}

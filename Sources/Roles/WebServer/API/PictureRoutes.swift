@@ -1,0 +1,79 @@
+import Base
+import HTTP
+import ImagePipeline
+import Messages
+import RPC
+
+/// Previews, values and originals. Their bytes pass through in pieces.
+struct PictureRoutes {
+  let visit: Visit
+
+  /// - Parameters:
+  ///   - kept: the id is that of a query.
+  ///   - values: samples instead of a JPEG file.
+  func frame(kept: Bool, values: Bool) async throws -> HTTPResponse {
+    let parameters = try visit.parameters(["frame", "size"])
+    let request = GetFrameRequest(
+      picture: kept ? .queryID(try visit.id(bytes: 8)) : .imageID(try visit.id()),
+      frameNumber: UInt32(try parameters.number("frame", in: 1...1_000_000) ?? 0),
+      side: UInt32(try parameters.number("size", in: 16...4096) ?? (values ? 4096 : 256)),
+      withValues: values)
+    let (call, header) = try await visit.site.stream(
+      ImageUserMethods.getFrame, request, seconds: 600
+    ) {
+      ($0, try await $0.header())
+    }
+    var response = HTTPResponse(
+      type: values ? "application/octet-stream" : "image/jpeg",
+      .stream(sizeBytes: header.sizeBytes) { try await call.relay(count: header.sizeBytes, to: $0) }
+    )
+    response.fields["Frame"] = Self.json(of: header, withValues: values).line
+    return response
+  }
+
+  func original() async throws -> HTTPResponse {
+    _ = try visit.parameters([])
+    let id = try visit.id()
+    guard try await !visit.site.series(of: [id]).isEmpty else { throw RPCError(.noSuchImage, "") }
+    let (call, header) = try await visit.site.original(id)
+    var response = HTTPResponse(
+      type: "application/octet-stream",
+      .stream(sizeBytes: header.fileBytes) { try await call.relay(count: header.fileBytes, to: $0) }
+    )
+    response.fields["Content-Disposition"] =
+      "attachment; filename=\"\(ExportManifest.safe(header.tags?.fileName ?? "", or: id.hex))\""
+    return response
+  }
+
+  private static func json(of header: FrameReply, withValues: Bool) -> JSONObject {
+    let display = header.display ?? FrameDisplay()
+    var json: JSONObject = [
+      "width": JSONValue(header.width), "height": JSONValue(header.height),
+      "channels": JSONValue(header.channels), "bits": JSONValue(header.bits),
+      "display_width": JSONValue(header.displayWidth),
+      "display_height": JSONValue(header.displayHeight),
+      "frame": JSONValue(header.frameNumber), "frames": JSONValue(header.frames),
+      "right": .string(display.right), "down": .string(display.down),
+      "frame_milliseconds": .number(Double(display.frameMicroseconds) / 1000),
+    ]
+    guard withValues else { return json }
+    let numbers = [
+      ("slope", display.slope), ("intercept", display.intercept),
+      ("window_center", display.windowCenter), ("window_width", display.windowWidth),
+    ]
+    for (key, bits) in numbers { json[key] = .number(Double(bitPattern: bits)) }
+    (json["inverted"], json["unit"]) = (.bool(display.inverted), display.hounsfield ? "HU" : "")
+    return json
+  }
+}
+
+extension SiteClient {
+  /// The file follows on the call.
+  func original(_ id: [UInt8]) async throws -> (
+    ClientCall<GetImageRequest, GetImageHeader>, GetImageHeader
+  ) {
+    try await stream(ImageUserMethods.getImage, GetImageRequest(imageID: id), seconds: 3600) {
+      ($0, try await $0.header())
+    }
+  }
+}

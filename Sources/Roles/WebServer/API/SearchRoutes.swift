@@ -1,0 +1,151 @@
+import Base
+import FoundationEssentials
+import HTTP
+import ImagePipeline
+import Messages
+import RPC
+
+/// Searches for similar cases.
+struct SearchRoutes: Sendable {
+  let visit: Visit
+
+  private typealias Call = ClientCall<QueryImagesHeader, QueryReply>
+
+  private static let maximumBodyBytes = 6 << 20
+  private static let (maximumQueries, maximumResults) = (100, 2000)
+  private static let queriesInWork = 4
+  private static let remarks: [PictureRemark: String] = [
+    .nothingAlike: "nothing_alike", .nearlyConstant: "nearly_constant",
+    .mayBeManipulated: "may_be_manipulated", .noEncoder: "no_encoder",
+    .regionIgnored: "region_ignored",
+  ]
+
+  func search() async throws -> HTTPResponse {
+    var header = try SearchParameters.header(visit.parameters(SearchParameters.names))
+    guard visit.request.fields["content-type"]?.hasPrefix("application/json") == true else {
+      header.fileBytes = try visit.fileBytes()
+      let answer = try await visit.site.send(
+        ImageUserMethods.queryImages, header, pieces: visit.request.body.next, answer)
+      return HTTPResponse(json: ["searches": .list([answer])])
+    }
+    let keys = ["file", "image", "query", "series"]
+    let queries = try await visit.body(keys: ["queries"], maximumBytes: Self.maximumBodyBytes)
+      .objects("queries", count: 1...Self.maximumQueries, keys: keys)
+      .map { try Self.request($0, choice: $0.choice(among: keys), header) }
+    guard queries.count * Int(header.count) <= Self.maximumResults else {
+      throw Problem(
+        400, "One request can have \(Self.maximumResults) results.", advice: "Send fewer queries.")
+    }
+    return HTTPResponse(json: ["searches": .list(try await answers(to: queries))])
+  }
+
+  func keep() async throws -> HTTPResponse {
+    _ = try visit.parameters([])
+    let kept = try await visit.site.send(
+      ImageUserMethods.keepQuery, KeepQueryHeader(fileBytes: visit.fileBytes()),
+      pieces: visit.request.body.next
+    ) { try await $0.receiveOnly() }
+    return HTTPResponse(status: 201, json: ["id": .string(kept.queryID.hex)])
+  }
+
+  func feedback() async throws -> HTTPResponse {
+    let answer = try await visit.body(keys: ["answer"]).text("answer", bytes: 1...16)
+    guard ["useful", "not_useful"].contains(answer) else {
+      throw Problem(400, "'answer' must be useful or not_useful.")
+    }
+    visit.web.usage.withLock { $0.answers[answer, default: 0] += 1 }
+    return HTTPResponse(status: 204)
+  }
+
+  private static func request(_ query: JSONFields, choice: String, _ options: QueryImagesHeader)
+    throws
+    -> (header: QueryImagesHeader, file: [UInt8])
+  {
+    var header = options
+    switch choice {
+    case "image": header.stored = .imageID(try query.id(choice))
+    case "query": header.stored = .queryID(try query.id(choice, bytes: 8))
+    case "series": header.stored = .seriesUid(try query.text(choice, bytes: 1...64))
+    default:
+      guard let file = Data(base64Encoded: try query.text(choice, bytes: 1...maximumBodyBytes))
+      else {
+        throw Problem(400, "'file' must be Base64.")
+      }
+      header.fileBytes = UInt64(file.count)
+      return (header, Array(file))
+    }
+    return (header, [])
+  }
+
+  /// In the order of the queries. One that fails alone has a problem instead of results.
+  private func answers(to queries: [(header: QueryImagesHeader, file: [UInt8])]) async throws
+    -> [JSONObject]
+  {
+    try await withThrowingTaskGroup(of: (Int, JSONObject).self) { group in
+      var answers = [JSONObject](repeating: [:], count: queries.count)
+      for (index, query) in queries.enumerated() {
+        if index >= Self.queriesInWork, let (done, answer) = try await group.next() {
+          answers[done] = answer
+        }
+        group.addTask {
+          do {
+            let method = ImageUserMethods.queryImages
+            return (
+              index, try await visit.site.stream(method, query.header, bulk: query.file, answer)
+            )
+          } catch {
+            let problem = Problem(error)
+            if problem.endsRequest || [.unusableFilter, .noSuchHead].contains(problem.reason) {
+              throw problem
+            }
+            return (index, ["results": .list([]), "problem": .object(problem.json)])
+          }
+        }
+      }
+      for try await (done, answer) in group { answers[done] = answer }
+      return answers
+    }
+  }
+
+  private func answer(_ call: Call) async throws -> JSONObject {
+    var (summary, results) = (QuerySummary(), [JSONObject]())
+    while let reply = try await call.receiveMessage(), results.count <= Self.maximumResults {
+      switch reply.content {
+      case .summary(let given): summary = given
+      case .result(let result): results.append(json(of: result))
+      case nil: break
+      }
+    }
+    let (tags, kind) = (summary.query ?? ImageTags(), summary.ownKind ?? SeriesFilter())
+    var remarks = summary.remarks.compactMap { Self.remarks[$0] }
+    if summary.imagesToEmbed > 0 { remarks.append("roughly_compared") }
+    if !summary.problem.isEmpty || summary.unreadablePictures > 0
+      || summary.rankedImages < summary.storedImages
+    {
+      remarks.append("incomplete")
+    }
+    let query: JSONObject = [
+      "image": .string(summary.imageID.hex), "modality": .string(tags.dicom?.modality ?? ""),
+      "plane": .string(tags.dicom?.plane ?? ""), "age": .string(tags.dicom?.age ?? ""),
+      "sex": .string(tags.dicom?.sex ?? ""), "width": JSONValue(tags.width),
+      "height": JSONValue(tags.height),
+    ]
+    return [
+      "results": .list(results), "query": .object(query), "compared_with": .string(kind.kind),
+      "head": .string(summary.head.flatMap { $0.byDescriptors ? nil : $0.key } ?? ""),
+      "remarks": JSONValue(remarks),
+    ]
+  }
+
+  private func json(of result: QueryResult) -> JSONObject {
+    var series = result.series ?? SeriesEntry()
+    series.central = OwnImage(imageID: result.imageID, owner: result.owner, tags: result.tags)
+    var json = CaseSummary(series).json(at: visit.web, withReport: false)
+    json.append(new: "rank", JSONValue(result.rank))
+    json.append(new: "likeness", .string(result.likeness.term))
+    json.append(new: "similarity", JSONValue(result.similarity))
+    json.append(new: "frame", JSONValue(UInt64(result.frame) + 1))
+    json.append(new: "slice", JSONValue(result.slice))
+    return json
+  }
+}

@@ -1,0 +1,73 @@
+import Base
+import HTTP
+import Messages
+import RPC
+
+/// A request of a person who is logged in.
+final class Visit: Sendable {
+  let web: WebContext
+  let login: WebLogin
+  let request: HTTPRequest
+  /// The parts of the path that the route has in braces.
+  let names: [String]
+  let site: SiteClient
+  private let memory = Locked<AdmissionPass?>(nil)
+
+  init(web: WebContext, login: WebLogin, request: HTTPRequest, names: [String]) throws(Problem) {
+    guard let person = login.identity else { throw Problem(401, "The login names nobody.") }
+    (self.web, self.login, self.request, self.names) = (web, login, request, names)
+    site = web.site.client(for: person, purpose: login.purpose)
+  }
+
+  /// The query of the URL. An unknown name is an error, because a mistyped filter would select all.
+  func parameters(_ known: [String]) throws(Problem) -> Parameters {
+    try Parameters(request.query, known: known)
+  }
+
+  /// The id in the path.
+  func id(bytes count: Int = ImageID.byteCount) throws(Problem) -> [UInt8] {
+    guard let id = [UInt8](hex: names[0]), id.count == count else {
+      throw Problem(404, "An id has \(2 * count) hexadecimal digits.")
+    }
+    return id
+  }
+
+  /// The body as a JSON object with no other keys than these.
+  func body(keys: [String], maximumBytes: Int = 1 << 20) async throws -> JSONFields {
+    let sizeBytes = Int(clamping: request.body.sizeBytes ?? UInt64(maximumBytes))
+    guard sizeBytes <= maximumBytes else { throw HTTPError.tooLarge(maximumBytes) }
+    let pass = try await web.bodies.enter(sizeBytes: 4 * sizeBytes, for: site.person)
+    memory.withLock { $0 = pass }
+    let bytes = try await request.body.collect(maximumBytes: maximumBytes)
+    // Each parsed value takes far more memory than its text.
+    guard bytes.withUnsafeBytes({ Self.separators(in: $0) }) <= Self.maximumValues else {
+      throw Problem(413, "The body may have \(Self.maximumValues) values.")
+    }
+    do { return try JSONFields(JSONValue(parsing: bytes), keys: keys) } catch let error as JSONError
+    {
+      throw Problem(400, "The body is not JSON: \(error.description.shortened(toBytes: 200)).")
+    }
+  }
+
+  private static let largestFileBytes = 448 << 20
+  private static let maximumValues = 110_000
+
+  private static func separators(in text: UnsafeRawBufferPointer) -> Int {
+    text.count { $0 == UInt8(ascii: ",") || $0 == UInt8(ascii: "[") || $0 == UInt8(ascii: "{") }
+  }
+
+  func releaseBody() { memory.withLock { $0.take() }?.leave() }
+
+  /// The size of a body that is a file.
+  func fileBytes() throws(Problem) -> UInt64 {
+    guard let sizeBytes = request.body.sizeBytes else {
+      throw Problem(411, "A file needs the field Content-Length.")
+    }
+    // A daemon's refusal reaches the client only after the whole body.
+    guard sizeBytes <= Self.largestFileBytes else {
+      throw Problem(
+        413, "No daemon accepts a file of more than \(Self.largestFileBytes >> 20) MiB.")
+    }
+    return sizeBytes
+  }
+}

@@ -1,0 +1,65 @@
+import CArchive
+import Glibc
+import RPC
+
+/// Writes a ZIP file as a stream, with libarchive. Most images are compressed, so it only stores.
+final class ZipWriter {
+  private let archive = archive_write_new()
+  /// The bytes that no call has returned yet.
+  private var output: [UInt8] = []
+
+  init() throws {
+    try check(archive_write_set_format_zip(archive))
+    try check(archive_write_zip_set_compression_store(archive))
+    try check(archive_write_set_bytes_per_block(archive, 0))
+    try check(
+      archive_write_open(
+        archive, Unmanaged.passUnretained(self).toOpaque(), nil,
+        { _, writer, bytes, count in
+          Unmanaged<ZipWriter>.fromOpaque(writer!).takeUnretainedValue().output +=
+            UnsafeRawBufferPointer(start: bytes, count: count)
+          return count
+        }, nil))
+  }
+
+  deinit {
+    // Otherwise it would write the end of the file.
+    archive_write_fail(archive)
+    archive_write_free(archive)
+  }
+
+  /// Each of these methods returns the next bytes of the ZIP file.
+  /// - Parameter path: ASCII.
+  func begin(_ path: String, sizeBytes: UInt64) throws -> [UInt8] {
+    let entry = archive_entry_new()
+    defer { archive_entry_free(entry) }
+    archive_entry_set_pathname(entry, path)
+    archive_entry_set_size(entry, Int64(clamping: sizeBytes))
+    archive_entry_set_mode(entry, S_IFREG | 0o644)
+    archive_entry_set_mtime(entry, time(nil), 0)
+    try check(archive_write_header(archive, entry))
+    return taken()
+  }
+
+  func append(_ bytes: [UInt8]) throws -> [UInt8] {
+    try check(
+      archive_write_data(archive, bytes, bytes.count) == bytes.count ? ARCHIVE_OK : ARCHIVE_FATAL)
+    return taken()
+  }
+
+  func finish() throws -> [UInt8] {
+    try check(archive_write_close(archive))
+    return taken()
+  }
+
+  private func taken() -> [UInt8] {
+    defer { output = [] }
+    return output
+  }
+
+  private func check(_ code: Int32) throws {
+    guard code != ARCHIVE_OK else { return }
+    let text = archive_error_string(archive).map { String(cString: $0) } ?? "\(code)"
+    throw RPCError(.internalError, "the ZIP file cannot be written: \(text)")
+  }
+}

@@ -1,0 +1,101 @@
+import Base
+import CJose
+import FoundationEssentials
+import Messages
+import RPC
+
+/// The verified claims of an ID token (OpenID Connect Core 1.0, 3.1.3.7).
+struct IDToken {
+  let subject: String
+  private let issuer: String
+  private let claims: JSONObject
+
+  private static let algorithms = ["RS256", "RS384", "RS512", "PS256", "ES256", "ES384"]
+  private static let clockSkewSeconds = 60.0
+
+  /// - Parameters:
+  ///   - keys: the provider's JWKs.
+  ///   - now: milliseconds since 1970.
+  init(
+    _ token: String, keys: [JSONObject], provider: IdentityProvider, nonce: String, at now: UInt64
+  )
+    throws(RPCError)
+  {
+    func require(_ holds: Bool, _ fault: String) throws(RPCError) {
+      guard holds else { throw RPCError(.unauthenticated, "the ID token \(fault)") }
+    }
+    let parts = token.split(separator: ".", omittingEmptySubsequences: false)
+    guard parts.count == 3, !token.utf8.contains(0), let header = Self.object(parts[0]),
+      let claims = Self.object(parts[1])
+    else { throw RPCError(.unauthenticated, "the ID token is no signed JWT") }
+    let algorithm = header.string("alg") ?? ""
+    try require(Self.algorithms.contains(algorithm), "has an algorithm that is not allowed")
+    try require(header["crit"] == nil, "needs an unknown extension")
+    let suited = keys.filter {
+      $0.string("kty") == (algorithm.hasPrefix("ES") ? "EC" : "RSA") && $0.string("use") != "enc"
+        && $0.string("alg") ?? algorithm == algorithm && (header["kid"] ?? $0["kid"]) == $0["kid"]
+    }
+    try require(
+      suited.prefix(8).contains { sfm_jws_verify(token, $0.line) }, "has a wrong signature")
+    try require(claims.string("iss") == provider.issuer, "has another issuer")
+    let audience = Self.texts(claims["aud"])
+    let party = claims.string("azp") ?? (audience.count == 1 ? audience[0] : "")
+    try require(
+      audience.contains(provider.clientID) && party == provider.clientID, "has another audience")
+    let seconds = Double(now) / 1000
+    try require(seconds < Self.number(claims["exp"]) + Self.clockSkewSeconds, "has expired")
+    try require(seconds > Self.number(claims["nbf"]) - Self.clockSkewSeconds, "is not valid yet")
+    try require(claims.string("nonce") == nonce, "belongs to another login")
+    (subject, issuer, self.claims) = (claims.string("sub") ?? "", provider.issuer, claims)
+    try require(!subject.isEmpty, "has no subject")
+  }
+
+  /// The person's name for people.
+  var title: String {
+    (["name", "preferred_username", "email"].compactMap(claims.string).first ?? subject)
+      .shortened(toBytes: 100)
+  }
+
+  /// The person's name in the cluster, such as "anna-meier-3f9c2a1b7d". People may choose their
+  /// user names, so its end comes from the subject, which they cannot choose.
+  var name: String {
+    let given = ["preferred_username", "email"].compactMap(claims.string).first ?? "person"
+    let words = given.prefix { $0 != "@" }.lowercased().prefix(40)
+      .split { !$0.isASCII || !($0.isLetter || $0.isNumber) }.map(String.init)
+    let digest = sha256(Array("\(issuer.utf8.count) \(issuer) \(subject)".utf8))
+    return (words + [Array(digest.prefix(5)).hex]).joined(separator: "-")
+  }
+
+  func roles(by provider: IdentityProvider) -> Set<Role> {
+    let nested = provider.rolesClaim.split(separator: ".").reduce(JSONValue?.some(.object(claims)))
+    {
+      if case .object(let object) = $0 { object[String($1)] } else { nil }
+    }
+    let values = Set(Self.texts(claims[provider.rolesClaim] ?? nested))
+    let roles = [(Role.reader, provider.readers), (.uploader, provider.uploaders)]
+    return Set(roles.filter { !values.isDisjoint(with: $1) }.map(\.0))
+  }
+
+  private static func object(_ part: Substring) -> JSONObject? {
+    let standard = part.replacing("-", with: "+").replacing("_", with: "/")
+    let padded = standard + String(repeating: "=", count: (4 - part.utf8.count % 4) % 4)
+    return Data(base64Encoded: String(padded)).flatMap { JSONObject(parsing: Array($0)) }
+  }
+
+  private static func texts(_ value: JSONValue?) -> [String] {
+    switch value {
+    case .string(let text): [text]
+    case .array(let values):
+      values.compactMap { if case .string(let text) = $0 { text } else { nil } }
+    default: []
+    }
+  }
+
+  private static func number(_ value: JSONValue?) -> Double {
+    switch value {
+    case .integer(let number): Double(number)
+    case .number(let number): number
+    default: 0
+    }
+  }
+}

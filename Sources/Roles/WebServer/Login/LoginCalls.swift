@@ -1,0 +1,88 @@
+import Base
+import Messages
+import RPC
+
+/// The RPC methods of the web server.
+struct LoginCalls {
+  let web: WebContext
+
+  func register(on router: inout Router) {
+    router.streaming(WebServerMethods.makeLink) { try await makeLink($0) }
+    router.unary(WebServerMethods.admitProvider) { try await admit($0, $1) }
+    router.unary(WebServerMethods.endLogins) { try await end($0, $1) }
+    router.unary(WebServerMethods.webStatus) { _, _ in status }
+  }
+
+  private func makeLink(_ call: ServerCall<MakeLinkRequest, LoginLink>) async throws {
+    let (request, caller) = (try await call.receiveMessage(), call.context.identity)
+    let roles = Delegation.rolesStoodIn(by: .web).intersection(caller.roles)
+    let view = request.search.map { "search?" + formText(SearchParameters.pairs(of: $0)) } ?? ""
+    guard let person = Identity(cluster: caller.cluster, roles: roles, node: caller.node),
+      let key = call.callerKey, view.utf8.count <= 2000
+    else { throw RPCError(.invalidArgument, "this search is too long for a link") }
+    let link = WebLogin(
+      kind: .link, person: person.uri, title: person.name, name: view,
+      endsAt: min(key.expiresAtMilliseconds, web.logins.now + Logins.sessionMilliseconds),
+      keyDigest: key.digest, purpose: call.context.purpose ?? "")
+    try await call.send(
+      LoginLink(
+        link: try await LoginRoutes(web: web).url(of: link),
+        validSeconds: UInt32(Logins.linkMilliseconds / 1000)))
+  }
+
+  private func admit(_ provider: IdentityProvider, _ context: CallContext) async throws
+    -> WebStatusReply
+  {
+    guard provider.encoded().count <= 16 << 10, !provider.clientID.isEmpty,
+      !provider.rolesClaim.isEmpty, !(provider.readers + provider.uploaders).isEmpty
+    else {
+      throw RPCError(.invalidArgument, "name the client, a claim, and a value that gives a role")
+    }
+    context.audit(
+      detail: "\(provider.issuer), client \(provider.clientID), \(provider.rolesClaim): readers "
+        + "\(provider.readers), uploaders \(provider.uploaders)")
+    try await web.provider.check(provider)
+    try await web.logins.change { logins, _ in
+      // A new secret changes nobody's roles.
+      var before = logins.provider
+      before?.clientSecret = provider.clientSecret
+      if before != provider { logins.remove(where: \.keyDigest.isEmpty) }
+      logins.provider = provider
+    }
+    return status
+  }
+
+  private func end(_ request: EndLoginsRequest, _ context: CallContext) async throws
+    -> EndLoginsReply
+  {
+    let count = try await web.logins.change { logins, _ in
+      switch request.target {
+      case .person(let name):
+        context.audit(detail: name.shortened(toBytes: 100))
+        return logins.remove { $0.identity?.name == name }
+      case .provider:
+        context.audit(detail: "the provider")
+        logins.provider = nil
+        return logins.remove(where: \.keyDigest.isEmpty)
+      case nil: throw RPCError(.invalidArgument, "name a person or the provider")
+      }
+    }
+    return EndLoginsReply(logins: UInt32(count))
+  }
+
+  private var status: WebStatusReply {
+    var provider = web.logins.provider
+    provider?.clientSecret = []
+    let people = Dictionary(grouping: web.logins.all.filter { $0.kind != .link }, by: \.node).values
+      .map { own in
+        PersonLogins(
+          person: own[0].identity?.name ?? "", title: own[0].title,
+          sessions: UInt32(own.count { $0.kind == .session }),
+          tokens: UInt32(own.count { $0.kind == .token }),
+          usedAtMilliseconds: own.map(\.usedAt).max() ?? 0)
+      }
+    // As many as fit into a message.
+    let latest = people.sorted { $0.usedAtMilliseconds > $1.usedAtMilliseconds }.prefix(4000)
+    return WebStatusReply(url: web.settings.url, provider: provider, people: Array(latest))
+  }
+}

@@ -1,0 +1,168 @@
+import Base
+import HTTP
+import Messages
+import RPC
+
+/// Starts, finds and ends the sessions of browsers.
+///
+/// Half of a session's secret is in a cookie, which scripts cannot read. The page keeps the other
+/// half, and sends it as a bearer token. So another origin cannot cause a request, and a server on
+/// another port, which gets the cookie, cannot use it.
+struct LoginRoutes {
+  let web: WebContext
+
+  private static let halfLength = 32
+
+  /// The login of a request to the API.
+  func login(of request: HTTPRequest, prolongs: Bool) throws(Problem) -> WebLogin {
+    let bearer = Self.bearer(of: request)
+    let login =
+      bearer.hasPrefix(Logins.tokenPrefix)
+      ? web.logins.find(.token, secret: bearer)
+      : bearer.utf8.count == Self.halfLength
+        ? web.logins.find(.session, secret: sessionCookie(of: request) + bearer, prolongs: prolongs)
+        : nil
+    guard let login else {
+      throw Problem(
+        401, "You are not logged in, or the login has ended.",
+        advice: "Log in again. Scripts need a valid token as 'Authorization: Bearer TOKEN'.")
+    }
+    return login
+  }
+
+  func sessionCookie(of request: HTTPRequest) -> String {
+    request.cookie(cookieName("session")) ?? ""
+  }
+
+  /// Stores the link. Only a script sees the fragment, so a preview of the URL does not use it up.
+  func url(of link: WebLogin) async throws -> String {
+    "\(web.settings.url)/#login/" + (try await web.logins.change { try $0.add(link, at: $1) })
+  }
+
+  // MARK: Routes
+
+  func describe(_ request: HTTPRequest) -> HTTPResponse {
+    HTTPResponse(json: [
+      "site": .string(web.identity.site), "provider": .bool(web.logins.provider != nil),
+    ])
+  }
+
+  /// Exchanges a link for a session.
+  func logIn(_ request: HTTPRequest) async throws -> HTTPResponse {
+    let given = Self.bearer(of: request)
+    // In one step, so that a revocation finds either the link or the session.
+    let (link, secret) = try await web.logins.change { logins, now in
+      guard let link = logins.find(.link, secret: given, at: now, prolongs: false) else {
+        throw Problem(
+          401, "This link has been used, or is older than five minutes.", advice: "Make a new one.")
+      }
+      var session = link
+      (session.kind, session.name) = (.session, "")
+      return (link, try logins.add(session, at: now))
+    }
+    // If this fails, nobody learns the secret.
+    try await record("logged in", link, detail: link.keyDigest.isEmpty ? link.title : "by a link")
+    var response = HTTPResponse(json: [
+      "token": .string(String(secret.suffix(Self.halfLength))), "view": .string(link.name),
+    ])
+    response.fields["Set-Cookie"] = cookie(
+      "session", String(secret.prefix(Self.halfLength)), "Strict")
+    return response
+  }
+
+  func logOut(_ visit: Visit) async throws -> HTTPResponse {
+    guard visit.login.kind == .session else {
+      throw Problem(403, "A token has no session.", advice: "Revoke it on the page.")
+    }
+    _ = try await web.logins.change { logins, _ in logins.remove { $0.digest == visit.login.digest }
+    }
+    try? await record("logged out", visit.login)
+    var response = HTTPResponse(status: 204)
+    response.fields["Set-Cookie"] = cookie("session", "", "Strict") + "; Max-Age=0"
+    return response
+  }
+
+  func session(_ visit: Visit) -> HTTPResponse {
+    HTTPResponse(json: [
+      "name": .string(visit.site.person.name), "title": .string(visit.login.title),
+      "site": .string(web.identity.site),
+      "roles": JSONValue(visit.site.person.roles.map(\.rawValue)),
+      "ends_at": .time(visit.login.endsAt),
+    ])
+  }
+
+  func goToProvider(_ request: HTTPRequest) async -> HTTPResponse {
+    guard let provider = web.logins.provider else { return failure("provider") }
+    let attempt = SystemEntropy().bytes(32).hex
+    do {
+      var response = Self.redirect(try await web.provider.loginURL(at: provider, attempt: attempt))
+      response.fields["Set-Cookie"] = cookie("attempt", attempt, "Lax") + "; Max-Age=900"
+      return response
+    } catch { return failure("provider", error) }
+  }
+
+  func comeFromProvider(_ request: HTTPRequest) async -> HTTPResponse {
+    let values = Dictionary(request.query.map { ($0.name, $0.value) }) { $1 }
+    guard let provider = web.logins.provider, let attempt = request.cookie(cookieName("attempt")),
+      web.provider.isState(values["state"] ?? "", of: attempt)
+    else { return failure("attempt") }
+    guard let code = values["code"] else { return failure("refused") }
+    do {
+      let token = try await web.provider.token(for: code, at: provider, attempt: attempt)
+      let site = web.identity.site
+      let node = site == Identity.mainSite ? token.name : "\(site)/\(token.name)"
+      guard
+        let person = Identity(
+          cluster: web.identity.cluster, roles: token.roles(by: provider), node: node)
+      else {
+        try? await web.audit.record(
+          AuditEvent(action: "login refused", detail: "\(node) has no role"))
+        return failure("role")
+      }
+      // An officer may have removed the provider meanwhile.
+      guard web.logins.provider == provider else { return failure("provider") }
+      let link = WebLogin(
+        kind: .link, person: person.uri, title: token.title,
+        endsAt: web.logins.now + Logins.sessionMilliseconds)
+      var response = Self.redirect(try await url(of: link))
+      response.fields["Set-Cookie"] = cookie("attempt", "", "Lax") + "; Max-Age=0"
+      return response
+    } catch { return failure("provider", error) }
+  }
+
+  /// The audit reports its own failures. It throws only if it is required.
+  func record(_ action: String, _ login: WebLogin, detail: String = "") async throws {
+    try await web.audit.record(AuditEvent(action: action, person: login.person, detail: detail))
+  }
+
+  // MARK: Helpers
+
+  /// The page has the words for each cause, so that no link can put a text on it.
+  private func failure(_ cause: String, _ error: (any Error)? = nil) -> HTTPResponse {
+    if let error, web.provider.mayWarn() {
+      web.logger.warning("a login at the provider has failed", metadata: ["reason": "\(error)"])
+    }
+    return Self.redirect("/#failed/\(cause)")
+  }
+
+  private static func redirect(_ url: String) -> HTTPResponse {
+    var response = HTTPResponse(status: 303)
+    response.fields["Location"] = url
+    return response
+  }
+
+  private static func bearer(of request: HTTPRequest) -> String {
+    let words = (request.fields["authorization"] ?? "").split(separator: " ")
+    return words.count == 2 && words[0].lowercased() == "bearer" ? String(words[1]) : ""
+  }
+
+  /// With the port, so that two servers on one machine keep their sessions.
+  private func cookieName(_ use: String) -> String {
+    "\(web.settings.isSecure ? "__Host-" : "")sfmedir-\(use)-\(web.settings.listen.port)"
+  }
+
+  private func cookie(_ use: String, _ value: String, _ sameSite: String) -> String {
+    "\(cookieName(use))=\(value); Path=/; HttpOnly; SameSite=\(sameSite)"
+      + (web.settings.isSecure ? "; Secure" : "")
+  }
+}

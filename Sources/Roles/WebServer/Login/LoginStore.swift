@@ -1,0 +1,64 @@
+import Base
+import Messages
+import RPC
+
+/// Keeps the logins over restarts.
+final class LoginStore: Sendable {
+  /// Signalled after a change that has not waited for the disk.
+  let changes = Wakeup()
+  private let path: String
+  private let clock: any Clock
+  private let logins: Locked<Logins>
+  private let writing = AdmissionGate(name: "logins", places: 1, bytes: 1, queueLimit: 256)
+  private let written: Locked<WebState>
+
+  /// Blocks on the disk.
+  init(path: String, idleMilliseconds: UInt64, clock: any Clock) throws {
+    (self.path, self.clock) = (path, clock)
+    let bytes = try PrivateFile.isThere(path) ? PrivateFile.read(path, maximumBytes: 64 << 20) : []
+    guard let state = try? WebState(decoding: bytes) else {
+      throw RPCError(.dataLoss, "\(path) is damaged; delete it, and admit the provider again")
+    }
+    (logins, written) = (Locked(Logins(state, idleMilliseconds: idleMilliseconds)), Locked(state))
+  }
+
+  var now: UInt64 { clock.wallMilliseconds() }
+  var provider: IdentityProvider? { logins.withLock { $0.provider } }
+  var all: [WebLogin] { logins.withLock { $0.all(at: now) } }
+
+  func find(_ kind: LoginKind, secret: String, prolongs: Bool = true) -> WebLogin? {
+    logins.withLock { $0.find(kind, secret: secret, at: now, prolongs: prolongs) }
+  }
+
+  /// Whether the login has not been ended. Its idle time does not count.
+  func lasts(_ login: WebLogin) -> Bool {
+    var login = login
+    login.usedAt = now
+    return logins.withLock { $0.isValid(login, at: now) }
+  }
+
+  /// Returns when the change is on stable storage.
+  func change<Value>(_ body: (inout Logins, _ now: UInt64) throws -> Value) async throws -> Value {
+    let value = try logins.withLock { try body(&$0, now) }
+    try await save()
+    return value
+  }
+
+  /// Ends the logins of people whose certificates have these keys.
+  func revoke(keys: [[UInt8]]) {
+    let keys = Set(keys)
+    if logins.withLock({ $0.remove { keys.contains($0.keyDigest) } }) > 0 { changes.signal() }
+  }
+
+  func save() async throws {
+    let place = try await writing.enter()
+    defer { place.leave() }
+    let state = logins.withLock { logins in
+      logins.removeEnded(at: now)
+      return logins.state
+    }
+    if written.withLock({ $0 == state }) { return }
+    try await offload { [path] in try PrivateFile.write(state.encoded(), to: path) }
+    written.withLock { $0 = state }
+  }
+}

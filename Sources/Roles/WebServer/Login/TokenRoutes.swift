@@ -1,0 +1,75 @@
+import Base
+import HTTP
+import Messages
+import RPC
+
+/// The tokens that a person makes for scripts.
+struct TokenRoutes {
+  let visit: Visit
+
+  private var logins: LoginStore { visit.web.logins }
+  private var own: [WebLogin] {
+    logins.all.filter { $0.kind == .token && $0.node == visit.login.node }
+  }
+
+  func list() -> HTTPResponse {
+    HTTPResponse(json: ["tokens": .list(own.sorted { $0.createdAt < $1.createdAt }.map(Self.json))])
+  }
+
+  func make() async throws -> HTTPResponse {
+    let (session, person) = (visit.login, visit.site.person)
+    // Emergency access lasts one hour, and must not be prolonged. Clocks may differ.
+    guard session.kind == .session, session.endsAt > session.createdAt + 2 * 3_600_000 else {
+      throw Problem(
+        403, "Only a new session on the page can make a token.", advice: "Log in again.")
+    }
+    let body = try await visit.body(keys: ["name", "roles", "days"])
+    let (name, days) = (
+      try body.text("name", bytes: 1...100),
+      try body.number("days", in: 1...Logins.maximumTokenDays)
+    )
+    let roles = try body.texts("roles", count: 1...2).map(Role.init(rawValue:))
+    guard
+      let holder = Identity(
+        cluster: person.cluster, roles: Set(roles.compactMap { $0 }), node: person.node),
+      roles.allSatisfy({ $0.map(person.roles.contains) == true })
+    else { throw Problem(403, "A token can have only your roles: \(person.roleNames).") }
+    var token = session
+    (token.kind, token.person, token.name) = (.token, holder.uri, name)
+    (token.endsAt, token.purpose) = (logins.now + days * 86_400_000, "token \(name)")
+    try await LoginRoutes(web: visit.web).record(
+      "made a web token", token, detail: "\(name), \(days) days")
+    let secret = try await logins.change { logins, now in
+      // An officer may have ended the session while its request arrived.
+      guard logins.isValid(session, at: session.usedAt) else {
+        throw Problem(401, "The login has ended.")
+      }
+      return try logins.add(token, at: now)
+    }
+    (token.digest, token.createdAt, token.usedAt) = (
+      sha256(Array(secret.utf8)), logins.now, logins.now
+    )
+    var json = Self.json(token)
+    json["token"] = .string(secret)
+    return HTTPResponse(status: 201, json: json)
+  }
+
+  func revoke() async throws -> HTTPResponse {
+    guard let token = own.first(where: { $0.id == visit.names[0] }) else {
+      throw Problem(404, "You have no such token.")
+    }
+    _ = try await logins.change { logins, _ in logins.remove { $0.digest == token.digest } }
+    try? await LoginRoutes(web: visit.web).record(
+      "revoked a web token", visit.login, detail: token.name)
+    return HTTPResponse(status: 204)
+  }
+
+  private static func json(_ token: WebLogin) -> JSONObject {
+    [
+      "id": .string(token.id), "name": .string(token.name),
+      "roles": JSONValue(token.identity?.roles.map(\.rawValue) ?? []),
+      "created_at": .time(token.createdAt), "used_at": .time(token.usedAt),
+      "ends_at": .time(token.endsAt),
+    ]
+  }
+}

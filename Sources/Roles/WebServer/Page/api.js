@@ -1,0 +1,70 @@
+// The HTTP API (openapi.yaml).
+
+export class Problem extends Error {
+  constructor({ status, detail, advice = "", reason = "" }) {
+    super(detail);
+    Object.assign(this, { status, advice, reason });
+    this.isTemporary = status === 0 || status === 429 || status >= 500;
+  }
+}
+
+// `person` is what GET /api/session has answered. `onEnd` runs when the server has ended it.
+export const session = {
+  person: null,
+  onEnd: () => {},
+  has: (role) => session.person?.roles.includes(role),
+};
+
+// Half of the session's secret. The other half is in a cookie.
+export const keepToken = (token) => localStorage.setItem("token", token);
+export const keptToken = () => localStorage.getItem("token") ?? "none";
+
+function unreachable() {
+  return new Problem({
+    status: 0,
+    detail: "The server cannot be reached.",
+    advice: "Check the network, and try again.",
+  });
+}
+
+// Returns `read(response)`. The body is `json` or `file`.
+export async function request(method, path, { json, file, signal, token, read } = {}) {
+  const bearer = token ?? keptToken();
+  const headers = { Authorization: `Bearer ${bearer}` };
+  if (json || file)
+    headers["Content-Type"] = json ? "application/json" : "application/octet-stream";
+  let response;
+  try {
+    const body = json ? JSON.stringify(json) : file;
+    response = await fetch(`/api/${path}`, { method, headers, body, signal });
+    if (response.status === 204) return null;
+    if (response.ok) return await (read ? read(response) : response.json());
+  } catch (error) {
+    throw signal?.aborted ? error : unreachable();
+  }
+  // Another tab may have logged in meanwhile.
+  if (response.status === 401 && !token && bearer === keptToken()) session.onEnd();
+  const fallback = { status: response.status, detail: `The server answers ${response.status}.` };
+  throw new Problem(await response.json().catch(() => fallback));
+}
+
+export const get = (path, signal) => patiently(() => request("GET", path, { signal }), signal, 8);
+
+// Repeats a request that has failed for a passing reason, such as the restart of a server.
+export async function patiently(attempt, signal, seconds = 30) {
+  const deadline = Date.now() + 1000 * seconds;
+  for (let pause = 250; ; pause = Math.min(2 * pause, 4000)) {
+    try {
+      return await attempt();
+    } catch (error) {
+      const mayPass = error.isTemporary && error.status !== 502;
+      if (!mayPass || signal?.aborted || Date.now() > deadline) throw error;
+      await new Promise((resume) => setTimeout(resume, pause));
+    }
+  }
+}
+
+export async function download(parameters) {
+  const { url } = await request("POST", `downloads?${new URLSearchParams(parameters)}`);
+  Object.assign(document.createElement("a"), { href: url, download: "" }).click();
+}

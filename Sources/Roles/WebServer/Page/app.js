@@ -1,0 +1,154 @@
+// Logs in, and shows the view that the URL names.
+import { get, keepToken, keptToken, request, session } from "/api.js";
+import { search, single } from "/compare.js";
+import { $, failed, fill, h, link, loading, notify, place, sentences, state } from "/dom.js";
+import { followDrops } from "/drop.js";
+import { library } from "/library.js";
+import { list, lists } from "/lists.js";
+import { forgetPictures } from "/stack.js";
+import { tokens } from "/tokens.js";
+
+// Each returns { title, element, ready }. `ready` is a promise for the end of its loading.
+const VIEWS = new Map(
+  Object.entries({ "": library, library, search, case: single, lists, list, tokens }),
+);
+const FAILURES = new Map(
+  Object.entries({
+    provider:
+      "The login service does not answer as it should. Try again, or tell your administrator.",
+    attempt: "The login has taken too long, or has begun in another window. Try again.",
+    refused: "The login service has refused the login.",
+    role: "Your account has no role in SFMedIR. Ask your administrator for one.",
+  }),
+);
+
+// Ends the requests of the shown view.
+let shown = new AbortController();
+// Why the reader must log in, or empty.
+let loginProblem = "";
+
+function setPerson(person) {
+  session.person = person;
+  for (const node of document.querySelectorAll(".member")) node.hidden = !person;
+  $("#person").textContent = person?.title ?? "";
+  $("#person").title = person ? `${person.name} at the site ${person.site}` : "";
+}
+
+// A link of someone else, also in another tab, replaces the session.
+function followPerson(person) {
+  if (session.person && session.person.name !== person.name) {
+    notify(`You are now logged in as ${person.title}, not as ${session.person.title}.`, true);
+  }
+  setPerson(person);
+}
+
+async function showLogin() {
+  shown.abort();
+  setPerson(null);
+  forgetPictures();
+  for (const node of document.querySelectorAll("dialog")) node.remove();
+  fill($("main"));
+  document.title = "Log in · SFMedIR";
+  const { provider } = await get("server");
+  // The provider's redirects lose the fragment.
+  const remember = () => sessionStorage.setItem("view", location.hash);
+  fill(
+    $("main"),
+    h(
+      "div.state.login",
+      h("h1", "Log in"),
+      loginProblem && h("p.problem", { role: "alert" }, loginProblem),
+      provider &&
+        h(
+          "a.button.primary",
+          { href: "/auth/start", onclick: remember },
+          "Log in with your account",
+        ),
+      h(
+        "p",
+        provider
+          ? "With a certificate, this command prints a link that logs you in:"
+          : "This command prints a link that logs you in:",
+      ),
+      h("pre", "sfmedir login --browser"),
+    ),
+  );
+  $("main a")?.focus();
+}
+
+async function redeem(secret) {
+  const wanted = sessionStorage.getItem("view") || "#library";
+  sessionStorage.removeItem("view");
+  history.replaceState(null, "", wanted);
+  try {
+    const before =
+      session.person ?? (await request("GET", "session", { token: keptToken() }).catch(() => null));
+    const { token, view } = await request("POST", "session", { token: secret });
+    keepToken(token);
+    setPerson(before);
+    followPerson(await get("session"));
+    if (view) history.replaceState(null, "", `#${view}`);
+  } catch (error) {
+    loginProblem = sentences(error);
+  }
+}
+
+async function route() {
+  shown.abort();
+  const { signal } = (shown = new AbortController());
+  const { view, id, parameters } = place();
+  // A form belongs to the view that has opened it.
+  for (const node of document.querySelectorAll("dialog:has(form)")) node.close();
+  if (view === "login") return redeem(id).then(route);
+  if (view === "failed") loginProblem = FAILURES.get(id) ?? "";
+  if (view === "failed" || view === "q") {
+    const next = view === "q" ? link("search", { query: id }) : sessionStorage.getItem("view");
+    history.replaceState(null, "", next || "#library");
+    return route();
+  }
+  if (!session.person && !(await findSession(signal))) return;
+  loginProblem = "";
+  for (const node of document.querySelectorAll("nav a")) {
+    node.ariaCurrent = node.hash === `#${{ "": "library", list: "lists" }[view] ?? view}`;
+  }
+  const focus = document.activeElement.id;
+  const { title, element, ready } = VIEWS.get(view)?.({ id, parameters, signal }) ?? {
+    title: "Not found",
+    element: state("There is no such view", "Check the link."),
+  };
+  document.title = `${title} · SFMedIR`;
+  fill($("main"), element).scrollTop = 0;
+  await ready;
+  // A reader at the keyboard continues at the control that has changed the view.
+  if (focus && document.activeElement === document.body) document.getElementById(focus)?.focus();
+}
+
+async function findSession(signal) {
+  fill($("main"), loading("Loading"));
+  try {
+    setPerson(await get("session", signal));
+  } catch (error) {
+    if (!signal.aborted) fill($("main"), failed("SFMedIR cannot be opened", error, route));
+  }
+  return session.person && !signal.aborted;
+}
+
+session.onEnd = () => {
+  if (session.person) loginProblem = "Your session has ended.";
+  if (session.person || !shown.signal.aborted) showLogin();
+};
+$("#logout").onclick = async () => {
+  await request("DELETE", "session");
+  history.pushState(null, "", "#library");
+  await showLogin();
+};
+addEventListener("unhandledrejection", (event) => {
+  if (event.reason.name !== "AbortError" && event.reason.status !== 401)
+    notify(sentences(event.reason), true);
+  if ("status" in event.reason || event.reason.name === "AbortError") event.preventDefault();
+});
+addEventListener("hashchange", route);
+// Clears the screen when the session has ended. This request does not prolong it.
+setInterval(() => session.person && get("session").then(followPerson, () => {}), 15_000);
+followDrops();
+route();

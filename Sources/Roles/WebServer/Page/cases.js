@@ -1,0 +1,98 @@
+// The words for a case, and its card.
+import { counted, fill, h, joined } from "/dom.js";
+import { preview } from "/stack.js";
+
+// These have places of their own.
+const SPECIAL_LABELS = [
+  "patient",
+  "study",
+  "diagnosis",
+  "diagnosis_text",
+  "diagnosis_system",
+  "diagnosis_source",
+  "diagnosis_date",
+];
+
+export const diagnosis = ({ labels }) => labels.diagnosis_text || labels.diagnosis || "";
+export const otherLabels = ({ labels }) =>
+  Object.entries(labels).filter(([key]) => !SPECIAL_LABELS.includes(key));
+export const kind = ({ modality, plane, format = "" }) =>
+  [modality, plane].filter(Boolean).join(" ") || format.toUpperCase();
+export const description = (found) =>
+  found.series_description || found.study_description || (found.modality ? "" : found.file_name);
+
+// Ages from 90 on are rare enough to identify a patient.
+export function ageAndSex({ age, sex }) {
+  const [number, unit] = [parseInt(age), { Y: "y", M: "mo", W: "wk", D: "d" }[age.slice(-1)]];
+  const years = unit && (unit === "y" && number >= 90 ? "90+ y" : `${number} ${unit}`);
+  return [years, sex].filter(Boolean).join(" ");
+}
+
+export const sliceOf = (found) => ({ source: `files/${found.id}`, frame: found.frame ?? 0 });
+
+// The thumbnails that have come into view. Few load at a time, so that the viewer does not wait.
+const waiting = [];
+let workers = 0;
+
+async function work() {
+  workers++;
+  for (let node; (node = waiting.shift()); ) if (node.isConnected) await node.load();
+  workers--;
+}
+
+const watcher = new IntersectionObserver(
+  (entries) => {
+    for (const { isIntersecting, target } of entries) {
+      if (!isIntersecting) continue;
+      watcher.unobserve(target);
+      waiting.push(target);
+    }
+    while (workers < 4 && waiting.length) work();
+  },
+  { rootMargin: "200px" },
+);
+
+// It loads when it comes into view.
+export function thumbnail(found) {
+  const node = h("span.thumbnail", { "aria-busy": true });
+  node.load = async () => {
+    try {
+      const { bitmap } = await preview(sliceOf(found), 256);
+      const canvas = h("canvas", { width: bitmap.width, height: bitmap.height });
+      canvas.getContext("2d").drawImage(bitmap, 0, 0);
+      fill(node, canvas);
+    } catch (error) {
+      fill(node, h("span", { title: error.message }, "No preview"));
+    }
+    node.ariaBusy = false;
+  };
+  watcher.observe(node);
+  return node;
+}
+
+// `title` replaces the diagnosis, and hides all that could reveal it.
+export function card(found, href, { title, badge } = {}) {
+  const lines = [
+    title ??
+      (diagnosis(found) ||
+        otherLabels(found)[0]?.join(" ") ||
+        description(found) ||
+        "No diagnosis"),
+    joined(kind(found), ageAndSex(found)),
+    joined(
+      !found.own && found.site,
+      found.date,
+      !title && !found.likeness && diagnosis(found) && description(found),
+    ),
+  ];
+  return h(
+    "a.card",
+    { href, title: lines.filter(Boolean).join("\n") },
+    thumbnail(found),
+    badge && h("i.badge", badge),
+    found.slices > 1 && !badge && h("i.badge", counted(found.slices, "slice")),
+    h("b", lines[0]),
+    found.likeness && h("span.likeness", found.likeness),
+    lines.slice(1).map((line) => h("span", line || "\u00a0")),
+  );
+}

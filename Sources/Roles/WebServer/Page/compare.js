@@ -1,0 +1,387 @@
+// A case in the viewer: alone, as one of a list, or beside the query that has found it.
+import { get, patiently, request } from "/api.js";
+import { ageAndSex, card, description, kind, sliceOf } from "/cases.js";
+import { details } from "/details.js";
+import {
+  button,
+  changed,
+  copyLink,
+  counted,
+  dialog,
+  failed,
+  fill,
+  h,
+  joined,
+  link,
+  loading,
+  state,
+} from "/dom.js";
+import { FILTERS, Filters, only } from "/filters.js";
+import { Stack } from "/stack.js";
+import { KEYS, Viewer } from "/viewer.js";
+
+const OPTIONS = ["k", "frame", "region", "every_series", "any_kind", "robust", "head"];
+const REMARKS = {
+  nearly_constant: "The query is almost blank.",
+  may_be_manipulated: "The query may be manipulated.",
+  nothing_alike: "Nothing in the archive is like the query.",
+  region_ignored: "The box was not compared.",
+  no_encoder: "Less accurate: the server has no encoder.",
+  roughly_compared: "New pictures were compared only roughly.",
+  incomplete: "Some cases could not be compared.",
+};
+
+// The parameters of a search from this slice. `kept` are those that stay.
+function searchFrom({ source, frame }, box, kept) {
+  const [folder, id] = source.split("/");
+  return link(
+    "search",
+    changed(kept, {
+      [folder === "files" ? "image" : "query"]: id,
+      frame: frame || null,
+      region: box && [box.x, box.y, box.width, box.height].join(),
+    }),
+  );
+}
+
+function showKeys() {
+  const node = dialog(
+    "Keys and mouse",
+    h(
+      "dl.keys",
+      KEYS.map(([keys, text]) => [h("dt", keys), h("dd", text)]),
+    ),
+    h("p.muted", "Keys act on the picture that has the focus, or else on the case."),
+    h(
+      "div.row",
+      button("Close", () => node.close()),
+    ),
+  );
+}
+
+// The viewer of a case with its details, and the strip of cases to choose from.
+class Reading {
+  constructor(signal, kept = {}) {
+    this.signal = signal;
+    this.viewer = new Viewer(
+      "Case",
+      (slice, box) => (location.hash = searchFrom(slice, box, kept)),
+    );
+    this.aside = h("aside.details");
+    this.strip = h("div.strip", { role: "group", "aria-label": "Cases" });
+    this.items = [];
+    addEventListener("keydown", (event) => this.press(event), { signal });
+  }
+
+  // An item is { found, href, title, entry, isHidden }.
+  setItems(items, ...more) {
+    this.items = items;
+    items.forEach((item, index) => {
+      const title = item.isHidden ? `Case ${index + 1}` : undefined;
+      item.card = card(item.found, item.href, { badge: `${index + 1}`, title });
+      item.card.onclick = (event) => {
+        if (event.ctrlKey || event.metaKey || event.shiftKey) return;
+        event.preventDefault();
+        this.select(item);
+      };
+    });
+    fill(
+      this.strip,
+      items.map((item) => item.card),
+      more,
+    );
+  }
+
+  async select(item) {
+    if (!item || this.signal.aborted) return;
+    history.replaceState(null, "", item.href);
+    for (const other of this.items) other.card.ariaCurrent = other === item;
+    item.card?.scrollIntoView({ block: "nearest", inline: "nearest" });
+    this.item = item;
+    await this.open(item.found);
+  }
+
+  // Shows a series of the selected case.
+  async open(found) {
+    const { item, viewer } = this;
+    Object.assign(this, { shown: found, study: [] });
+    viewer.start({ ...sliceOf(found), remark: found.likeness && "best match" });
+    this.describe();
+    const isCurrent = () => this.item === item && this.shown === found;
+    try {
+      const series = await this.refresh();
+      if (isCurrent()) viewer.setStack(Stack.ofCase(series), found.modality === "CT");
+    } catch (error) {
+      if (isCurrent())
+        fill(
+          this.aside,
+          failed("The case cannot be read", error, () => this.open(found)),
+        );
+    }
+  }
+
+  async refresh() {
+    const found = this.shown;
+    const series = await get(`cases/${found.id}`, this.signal);
+    Object.assign(found, series.case);
+    if (this.shown !== found) return series;
+    this.study = series.study.filter((other) => other.width > 0);
+    this.describe();
+    return series;
+  }
+
+  describe() {
+    const { item, shown, study } = this;
+    const focus = document.activeElement.id;
+    const name = (series, at) =>
+      joined(
+        item.isHidden ? `Series ${at + 1}` : description(series) || kind(series),
+        counted(series.slices || series.files, "slice"),
+      );
+    const own = (series) => (series.series_uid === item.found.series_uid ? item.found : series);
+    const picker = h(
+      "select",
+      {
+        id: "series",
+        "aria-label": "Series",
+        onchange: () => this.open(own(study[picker.selectedIndex])),
+      },
+      study.map((series, at) =>
+        h("option", { selected: series.series_uid === shown.series_uid }, name(series, at)),
+      ),
+    );
+    fill(
+      this.viewer.caption,
+      h("b", item.title),
+      study.length > 1 ? picker : h("span", !item.isHidden && description(shown)),
+    );
+    const onReveal = () => {
+      item.isHidden = false;
+      this.describe();
+      this.aside.firstChild.focus();
+    };
+    const onChange = async () => {
+      await this.refresh();
+      if (item.card) this.setItems(this.items, [...this.strip.children].slice(this.items.length));
+      if (item.card) this.item.card.ariaCurrent = true;
+    };
+    fill(this.aside, details(shown, { ...item, viewer: this.viewer, onReveal, onChange }));
+    if (focus) document.getElementById(focus)?.focus();
+  }
+
+  press(event) {
+    const isTyping = event.target.closest("input, select, textarea, dialog, .facts, details");
+    const isClick = event.target.closest("a, button") && [" ", "Enter"].includes(event.key);
+    if (event.defaultPrevented || isTyping || isClick || event.altKey) return;
+    const step = !event.shiftKey && { ArrowLeft: -1, ArrowRight: 1 }[event.key];
+    if (event.key === "?") showKeys();
+    else if (step) this.select(this.items[this.items.indexOf(this.item) + step]);
+    else this.viewer.press(event);
+  }
+}
+
+// #case/ID, and #case/ID?list=LIST to step through a list.
+export function single({ id, parameters, signal }) {
+  const reading = new Reading(signal);
+  const body = h("div.body");
+  const [list, isHidden] = [parameters.get("list"), parameters.has("hide")];
+  const back = list ? link(`list/${list}`, only(parameters, ["hide"])) : "#library";
+  const backLink = h("a.back", { href: back }, list ? "← List" : "← Library");
+
+  async function load() {
+    fill(body, loading("Loading the case"));
+    try {
+      const items = list ? await ofList() : [];
+      const item = items.find(({ found }) => found.id === id) ?? {
+        found: (await get(`cases/${encodeURIComponent(id)}`, signal)).case,
+        href: location.hash,
+        title: "Case",
+        isHidden,
+      };
+      fill(
+        body,
+        h("div.stages.single", reading.viewer.element, reading.aside),
+        list && reading.strip,
+      );
+      reading.setItems(items);
+      await reading.select(item);
+    } catch (error) {
+      fill(body, failed("The case cannot be opened", error, load));
+    }
+  }
+
+  async function ofList() {
+    const { name, entries } = await get(`lists/${encodeURIComponent(list)}`, signal);
+    backLink.textContent = `← ${name}`;
+    return entries.map((entry, at) => ({
+      found: { ...entry.case, frame: entry.frame },
+      entry,
+      isHidden,
+      href: link(`case/${entry.case.id}`, parameters),
+      title: `Case ${at + 1} of ${entries.length}`,
+    }));
+  }
+
+  const bar = h(
+    "div.bar",
+    backLink,
+    h("span.gap"),
+    button("Copy link", () => copyLink()),
+    button("Keys", showKeys),
+  );
+  return { title: "Case", element: h("div.compare", bar, body), ready: load() };
+}
+
+// #search?image=ID, ?query=ID or ?series=UID, with filters and options.
+export function search({ parameters, signal }) {
+  const view = new Search(parameters, signal);
+  return { title: "Compare", element: view.element, ready: view.load() };
+}
+
+class Search {
+  constructor(all, signal) {
+    const parameters = changed(all, { case: null });
+    const kept = only(parameters, [...Object.keys(FILTERS), "any_kind", "same_patient"]);
+    Object.assign(this, { parameters, signal, chosen: all.get("case") });
+    this.reading = new Reading(signal, kept);
+    Object.assign(this.reading.viewer.banner, { textContent: "OTHER PATIENT, NOT FOR DIAGNOSIS" });
+    this.query = new Viewer(
+      "Query",
+      (slice, box) => (location.hash = searchFrom(slice, box, kept)),
+    );
+    // Keeps both pictures at the same height.
+    this.query.banner.hidden = false;
+    fill(this.query.caption, h("b", "Query"));
+    [this.right, this.notes] = [h("div.found"), h("p.notes", { role: "status" })];
+    this.element = h(
+      "div.compare",
+      this.bar(),
+      h(
+        "div.body",
+        h("div.stages", this.query.element, this.right),
+        this.reading.strip,
+        this.notes,
+      ),
+    );
+    if (parameters.has("image")) this.showQuery(`files/${parameters.get("image")}`);
+    if (parameters.has("query")) this.showQuery(`queries/${parameters.get("query")}`);
+  }
+
+  go(changes) {
+    location.hash = link("search", changed(this.parameters, changes));
+  }
+
+  bar() {
+    const { parameters, signal } = this;
+    const filters = new Filters(parameters, (next) => (location.hash = link("search", next)));
+    const count = async () =>
+      (
+        await get(
+          `cases?${changed(only(parameters, Object.keys(FILTERS)), {
+            searchable: true,
+            limit: 1,
+          })}`,
+          signal,
+        )
+      ).counts;
+    const option = (name, text) => filters.chip(name, "true", text);
+    const region = parameters.get("region");
+    return h(
+      "div.bar",
+      filters.form,
+      filters.popup(count),
+      filters.chosen(),
+      region && filters.chip("region", region, "Only the box"),
+      option("any_kind", "Any modality"),
+      option("same_patient", "Same patient too"),
+      h("span.gap"),
+      button("Copy link", () => copyLink()),
+      button("Keys", showKeys),
+    );
+  }
+
+  async showQuery(source) {
+    if (!/^\w+\/[0-9a-f]+$/.test(source)) return;
+    const [x, y, width, height] = this.parameters.get("region")?.split(",").map(Number) ?? [];
+    const frame = Number(this.parameters.get("frame"));
+    this.query.start({ source, frame, remark: "query" }, height ? { x, y, width, height } : null);
+    if (!source.startsWith("files/")) return;
+    // The viewer reports the errors of its picture.
+    const series = await get(source.replace("files", "cases"), this.signal).catch(() => null);
+    if (series) this.query.setStack(Stack.ofCase(series), series.case.modality === "CT");
+  }
+
+  async load() {
+    const { parameters, signal } = this;
+    const options = only(parameters, [...Object.keys(FILTERS), ...OPTIONS]);
+    options.set(parameters.has("same_patient") ? "every_series" : "other_patients", true);
+    const json = { queries: [Object.fromEntries(only(parameters, ["image", "query", "series"]))] };
+    fill(this.right, loading("Searching"));
+    try {
+      const { searches } = await patiently(
+        () => request("POST", `search?${options}`, { json, signal }),
+        signal,
+      );
+      const { problem } = searches[0];
+      if (problem)
+        throw Object.assign(new Error(problem.detail), problem, {
+          isTemporary: problem.status > 499,
+        });
+      await this.show(searches[0]);
+    } catch (error) {
+      fill(
+        this.right,
+        failed("The search has failed", error, () => this.load()),
+      );
+    }
+  }
+
+  async show({ query, results, remarks, compared_with: compared, head }) {
+    const { parameters, reading } = this;
+    if (!this.query.slice) this.showQuery(`files/${query.image}`);
+    this.query.isCT = query.modality === "CT";
+    this.query.describe();
+    fill(this.query.caption, h("b", "Query"), h("span", joined(kind(query), ageAndSex(query))));
+    fill(
+      this.notes,
+      h("b", remarks.map((remark) => REMARKS[remark]).join(" ")),
+      " ",
+      results.length > 0 && "Similar in appearance; the disease may differ. ",
+      compared && `Compared only with ${compared}. `,
+      head && `Ranked with the label ${head}.`,
+    );
+    if (!results.length) return this.showNothing(compared);
+    const count = Number(parameters.get("k") ?? 10);
+    const items = results.map((found) => ({
+      found,
+      href: link("search", changed(parameters, { case: found.id })),
+      title: `Case ${found.rank} of ${results.length}`,
+    }));
+    const more = () => this.go({ k: count + 10, case: reading.item.found.id });
+    reading.viewer.banner.hidden = false;
+    if (parameters.has("same_patient"))
+      reading.viewer.banner.textContent = "MAY BE ANOTHER PATIENT, NOT FOR DIAGNOSIS";
+    fill(this.right, reading.viewer.element, reading.aside);
+    reading.setItems(
+      items,
+      results.length >= count && count < 200 && button("More", more, { id: "more" }),
+    );
+    await reading.select(items.find(({ found }) => found.id === this.chosen) ?? items[0]);
+  }
+
+  showNothing(compared) {
+    const filters = only(this.parameters, Object.keys(FILTERS));
+    const cleared = Object.fromEntries([...filters.keys()].map((name) => [name, null]));
+    fill(
+      this.right,
+      state(
+        "No similar case was found",
+        filters.size
+          ? "No case of another patient matches the filters."
+          : `The archive has no ${compared || "picture"} of another patient.`,
+        filters.size > 0 && button("Remove the filters", () => this.go(cleared)),
+        compared && button("Compare with any modality", () => this.go({ any_kind: true })),
+      ),
+    );
+  }
+}

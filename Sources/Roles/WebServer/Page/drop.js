@@ -1,0 +1,262 @@
+// Files from the reader's machine: to search with them, or to store them.
+import { patiently, request, session } from "/api.js";
+import {
+  $,
+  button,
+  counted,
+  dialog,
+  field,
+  fill,
+  h,
+  joined,
+  link,
+  loading,
+  sentences,
+} from "/dom.js";
+
+const UPLOADS_AT_ONCE = 4;
+const MAXIMUM_FILES = 100_000;
+// So many files of a series are tried as the query.
+const QUERY_ATTEMPTS = 5;
+const REDRAW_MILLISECONDS = 300;
+const GROUP_ROWS = 100;
+const OUTCOMES = {
+  stored: "stored",
+  already_stored: "already stored",
+  dropped: "dropped",
+  skipped: "not an image",
+  failed: "failed",
+};
+
+const isHidden = (path) => path.split("/").some((part) => part.startsWith("."));
+
+export function followDrops() {
+  const hasFiles = (event) => session.person && event.dataTransfer.types.includes("Files");
+  let timer;
+  addEventListener("dragenter", (event) => event.preventDefault());
+  addEventListener("dragover", (event) => {
+    event.preventDefault();
+    $("#dropping").hidden = !hasFiles(event) || !!$("dialog");
+    clearTimeout(timer);
+    timer = setTimeout(() => ($("#dropping").hidden = true), 200);
+  });
+  addEventListener("drop", async (event) => {
+    event.preventDefault();
+    if (!hasFiles(event) || $("dialog")) return;
+    const found = [];
+    // The browser empties the list at the first await.
+    const tops = [...event.dataTransfer.items].map(
+      (item) => item.webkitGetAsEntry() ?? item.getAsFile(),
+    );
+    for (const top of tops.filter(Boolean)) await collect(top, found);
+    offer(found);
+  });
+}
+
+async function collect(entry, found) {
+  if (entry instanceof File) return found.push({ path: entry.name, open: async () => entry });
+  const call = (target, method) => new Promise((done, fail) => target[method](done, fail));
+  if (entry.isFile)
+    return found.push({ path: entry.fullPath.slice(1), open: () => call(entry, "file") });
+  const reader = entry.createReader();
+  for (
+    let batch;
+    found.length <= MAXIMUM_FILES && (batch = await call(reader, "readEntries")).length;
+  ) {
+    for (const child of batch) await collect(child, found);
+  }
+}
+
+export function pickFiles(wantsFolder) {
+  const input = h("input", { type: "file", multiple: true, webkitdirectory: wantsFolder });
+  input.onchange = () =>
+    offer(
+      [...input.files].map((file) => ({
+        path: file.webkitRelativePath || file.name,
+        open: async () => file,
+      })),
+    );
+  input.click();
+}
+
+function offer(all) {
+  const order = new Intl.Collator("en", { numeric: true });
+  const files = all
+    .filter(({ path }) => !isHidden(path))
+    .sort((a, b) => order.compare(a.path, b.path));
+  const body = h("div");
+  const node = dialog(files.length === 1 ? files[0].path : counted(files.length, "file"), body);
+  const cancel = button("Cancel", () => node.close());
+  if (!files.length || all.length > MAXIMUM_FILES) {
+    return fill(
+      body,
+      h("p", `Choose 1 to ${counted(MAXIMUM_FILES, "file")}.`),
+      h("div.row", cancel),
+    );
+  }
+  const label = h("input", { maxLength: 200, placeholder: "optional" });
+  const find = button("Find similar cases", () => searchWith(files, node, body), {
+    className: "primary",
+  });
+  const store = button("Store", () => new Upload(files, label.value.trim(), node, body).run(files));
+  fill(
+    body,
+    session.has("reader") &&
+      h(
+        "section.choice",
+        h(
+          "p",
+          h("b", "Search"),
+          h("br"),
+          files.length > 1 && "The middle file is the query. ",
+          "It does not enter the library. It is kept encrypted for 28 days, so that the link works.",
+        ),
+        find,
+      ),
+    session.has("uploader") &&
+      h(
+        "section.choice",
+        h("div", h("p", h("b", "Store in the library")), field("Diagnosis", label)),
+        store,
+      ),
+    h("div.row", cancel),
+  );
+  body.querySelector("button").focus();
+}
+
+async function searchWith(files, node, body) {
+  const stop = new AbortController();
+  node.addEventListener("close", () => stop.abort());
+  fill(body, loading("Sending the query"));
+  const middle = files.length >> 1;
+  const near = (file) => Math.abs(files.indexOf(file) - middle);
+  const tried = files
+    .slice(Math.max(0, middle - QUERY_ATTEMPTS), middle + QUERY_ATTEMPTS)
+    .sort((a, b) => near(a) - near(b))
+    .slice(0, QUERY_ATTEMPTS);
+  let problem;
+  for (const { open } of tried) {
+    try {
+      const options = { file: await open(), signal: stop.signal };
+      const { id } = await patiently(() => request("POST", "queries", options), stop.signal);
+      node.close();
+      location.hash = link("search", { query: id });
+      return;
+    } catch (error) {
+      problem ??= error;
+      if (error.status !== 400) break;
+    }
+  }
+  fill(
+    body,
+    h("p.problem", { role: "alert" }, sentences(problem)),
+    h(
+      "div.row",
+      button("Close", () => node.close()),
+    ),
+  );
+}
+
+class Upload {
+  constructor(files, diagnosis, node, body) {
+    Object.assign(this, { files, diagnosis, node, counts: {}, unshown: [] });
+    this.progress = h("progress", { max: files.length, value: 0, "aria-label": "Progress" });
+    [this.summary, this.actions] = [h("p.summary", { role: "status" }), h("div.row")];
+    this.table = h("div.outcomes", {
+      tabIndex: 0,
+      role: "log",
+      "aria-live": "off",
+      "aria-label": "Files",
+    });
+    fill(body, this.progress, this.summary, this.table, this.actions);
+    node.oncancel = (event) => this.isRunning && event.preventDefault();
+    node.addEventListener("close", () => {
+      this.stop.abort();
+      dispatchEvent(new HashChangeEvent("hashchange"));
+    });
+  }
+
+  async run(files) {
+    const warn = (event) => event.preventDefault();
+    const queue = files.toReversed();
+    for (const file of files) this.finish(file, null);
+    Object.assign(this, { stop: new AbortController(), isRunning: true });
+    addEventListener("beforeunload", warn);
+    fill(
+      this.actions,
+      button("Stop", () => this.stop.abort()),
+    ).firstChild.focus();
+    this.show();
+    const redraw = setInterval(() => this.show(), REDRAW_MILLISECONDS);
+    await Promise.all(
+      Array.from({ length: UPLOADS_AT_ONCE }, async () => {
+        while (queue.length && !this.stop.signal.aborted) await this.send(queue.pop());
+      }),
+    );
+    clearInterval(redraw);
+    removeEventListener("beforeunload", warn);
+    this.isRunning = false;
+    const open = this.files.filter((file) => !file.outcome || file.isTemporary);
+    this.show();
+    fill(
+      this.actions,
+      open.length > 0 && button(`Send ${counted(open.length, "file")} again`, () => this.run(open)),
+      button("Done", () => this.node.close(), { className: "primary" }),
+    ).lastChild.focus();
+  }
+
+  async send(file) {
+    const { signal } = this.stop;
+    const query = new URLSearchParams({ name: file.path.split("/").pop() });
+    if (this.diagnosis) query.set("label", `diagnosis=${this.diagnosis}`);
+    try {
+      const body = await file.open();
+      // A file that cannot be read would look like a broken network.
+      await body.slice(0, 1).arrayBuffer();
+      const { outcome, remarks } = await patiently(
+        () => request("POST", `files?${query}`, { file: body, signal }),
+        signal,
+      );
+      this.finish(file, outcome, remarks.join("; "));
+    } catch (error) {
+      if (signal.aborted) return;
+      file.isTemporary = error.isTemporary || error.status === 401;
+      this.finish(
+        file,
+        error.reason === "NotAnImage" ? "skipped" : "failed",
+        error.reason === "NotAnImage" ? "" : sentences(error),
+      );
+      // The next files would wait and fail in the same way.
+      if (file.isTemporary && error.status !== 502) this.stop.abort();
+    }
+  }
+
+  // An outcome of null forgets the earlier one.
+  finish(file, outcome, text) {
+    file.row?.remove();
+    if (file.outcome) this.counts[file.outcome] -= 1;
+    file.outcome = outcome;
+    if (!outcome) return void (file.isTemporary = false);
+    this.counts[outcome] = (this.counts[outcome] ?? 0) + 1;
+    file.row = h(`p.${outcome}`, h("span", file.path), h("span", joined(OUTCOMES[outcome], text)));
+    this.unshown.push(file);
+  }
+
+  // Rows come in groups, which the browser skips while they are out of sight. Failures come first.
+  show() {
+    const { counts, table } = this;
+    for (const { row, outcome } of this.unshown.splice(0)) {
+      if (outcome === "failed") table.prepend(row);
+      else if (this.group?.children.length < GROUP_ROWS) this.group.append(row);
+      else table.append((this.group = h("div", row)));
+    }
+    const rest = Object.values(counts).reduce((left, count) => left - count, this.files.length);
+    this.progress.value = this.files.length - rest;
+    this.summary.textContent = joined(
+      ...Object.entries(OUTCOMES).map(
+        ([key, text]) => counts[key] && `${counts[key].toLocaleString("en")} ${text}`,
+      ),
+      rest && `${rest.toLocaleString("en")} ${this.isRunning ? "to go" : "not sent"}`,
+    );
+  }
+}

@@ -1,0 +1,144 @@
+// The search box, and chips for filters. The parameters of the URL are the only state.
+import { ask, button, changed, field, fill, h } from "/dom.js";
+
+export const FILTERS = {
+  text: "Words",
+  modality: "Modality",
+  body_part: "Body part",
+  plane: "Plane",
+  sex: "Sex",
+  site: "Site",
+  label: "Label",
+  age: "Age",
+  since: "From",
+  until: "Until",
+  patient: "Patient",
+  uid: "Accession or UID",
+  collection: "Collection",
+};
+// These have no list of values.
+const TYPED = {
+  age: { placeholder: "40-59", pattern: "\\d{1,3}(-\\d{0,3})?" },
+  since: { type: "date" },
+  until: { type: "date" },
+  patient: {},
+  uid: {},
+};
+
+export const only = (parameters, names) =>
+  new URLSearchParams([...parameters].filter(([name]) => names.includes(name)));
+
+function words(name, value) {
+  if (name !== "label") return [FILTERS[name], value];
+  const [key, ...rest] = value.split("=");
+  return [key[0].toUpperCase() + key.slice(1).replaceAll("_", " "), rest.join("=") || "any"];
+}
+
+export class Filters {
+  // `onChange(parameters)` navigates.
+  constructor(parameters, onChange) {
+    Object.assign(this, { parameters, onChange });
+    const box = h("input", {
+      type: "search",
+      id: "words",
+      value: parameters.get("text") ?? "",
+      "aria-label": "Words",
+      placeholder: "Reports and labels",
+      // The cross in the box sends no form.
+      oninput: () => !box.value && parameters.has("text") && this.change({ text: null }),
+    });
+    const onsubmit = (event) => {
+      event.preventDefault();
+      this.change({ text: box.value.trim() });
+    };
+    this.form = h("form.words", { role: "search", onsubmit }, box, h("button", "Find"));
+  }
+
+  change(changes) {
+    this.onChange(changed(this.parameters, changes));
+  }
+
+  chip(name, value, text, count) {
+    const isChosen = this.parameters.has(name, value);
+    const toggle = () => {
+      const copy = new URLSearchParams(this.parameters);
+      if (isChosen) copy.delete(name, value);
+      else copy.append(name, value);
+      this.onChange(copy);
+    };
+    const node = button(
+      [h("span", text), count && h("small", count.toLocaleString("en"))],
+      toggle,
+      { id: `chip-${name}-${value}`, title: text, "aria-pressed": isChosen },
+    );
+    node.classList.add("chip");
+    return node;
+  }
+
+  // A chip for each filter that is set, except the words.
+  chosen() {
+    return [...this.parameters]
+      .filter(([name]) => name in FILTERS && name !== "text")
+      .map(([name, value]) => this.chip(name, value, words(name, value).join(": ")));
+  }
+
+  // A group of chips for each filter, from the `counts` of GET /api/cases.
+  groups(counts) {
+    const groups = new Map();
+    const isCounted = (name, value) => counts.some((c) => c.filter === name && c.value === value);
+    const rest = [...this.parameters]
+      .filter(([name, value]) => name in FILTERS && name !== "text" && !isCounted(name, value))
+      .map(([filter, value]) => ({ filter, value }));
+    const order = Object.keys(FILTERS);
+    const all = [...counts, ...rest].sort(
+      (a, b) => order.indexOf(a.filter) - order.indexOf(b.filter),
+    );
+    for (const { filter, value, cases } of all) {
+      const [title, text] = words(filter, value);
+      groups.set(title, [...(groups.get(title) ?? []), this.chip(filter, value, text, cases)]);
+    }
+    if (groups.get("Site")?.length === 1 && !this.parameters.has("site")) groups.delete("Site");
+    return [
+      [...groups].map(([title, chips]) => h("section", h("h3", title), h("div.chips", chips))),
+      h(
+        "section",
+        button("Age, date, patient…", () => this.askTyped()),
+      ),
+    ];
+  }
+
+  askTyped() {
+    const inputs = Object.entries(TYPED).map(([name, more]) =>
+      h("input", { name, value: this.parameters.get(name) ?? "", ...more }),
+    );
+    ask(
+      "More filters",
+      inputs.map((input) => field(FILTERS[input.name], input)),
+      "Apply",
+      () =>
+        this.change(Object.fromEntries(inputs.map((input) => [input.name, input.value.trim()]))),
+    );
+  }
+
+  // Fills an element that lets the reader open the groups. `count()` fetches the counts.
+  popup(count) {
+    const panel = h("div.panel.filters");
+    const ontoggle = async () => {
+      if (!node.open) return;
+      fill(panel, h("p.muted", "Counting…"));
+      fill(panel, this.groups(await count().catch(() => [])));
+    };
+    const onkeydown = (event) => {
+      if (event.key !== "Escape") return;
+      node.open = false;
+      node.firstChild.focus();
+    };
+    const node = h(
+      "details.popup",
+      { ontoggle, onkeydown },
+      h("summary", { id: "filters" }, "Filters"),
+      panel,
+    );
+    return node;
+  }
+}

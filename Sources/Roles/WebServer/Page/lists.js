@@ -1,0 +1,221 @@
+// Lists of saved cases.
+import { download, get, request } from "/api.js";
+import { ageAndSex, diagnosis, kind, thumbnail } from "/cases.js";
+import {
+  ask,
+  button,
+  copyLink,
+  counted,
+  day,
+  failed,
+  field,
+  fill,
+  h,
+  joined,
+  link,
+  loading,
+  notify,
+  state,
+} from "/dom.js";
+
+const change = (id, json) => request("PATCH", `lists/${id}`, { json });
+const nameInput = (value = "") => h("input", { required: true, maxLength: 60, value });
+
+function noteFields(label, note) {
+  const inputs = {
+    label: h("input", { value: label, maxLength: 60 }),
+    note: h("textarea", { value: note, rows: 4, maxLength: 1000 }),
+  };
+  return {
+    fields: [field("Label", inputs.label), field("Note", inputs.note)],
+    write: (entry) => {
+      inputs.label.value = entry.label;
+      inputs.note.value = [entry.note, inputs.note.value].filter(Boolean).join("\n");
+    },
+    read: () => ({ label: inputs.label.value.trim(), note: inputs.note.value.trim() }),
+  };
+}
+
+export async function askToSave({ source, frame }, label) {
+  const [image, { lists }] = [source.split("/")[1], await get("lists")];
+  const name = nameInput();
+  const nameField = field("Name of the new list", name);
+  const { fields, read, write } = noteFields(label.slice(0, 60), "");
+  const warning = h(
+    "p.muted",
+    { hidden: true },
+    "This list has the case already. Saving changes its entry.",
+  );
+  // A list has each image once, so the reader must see the note that is replaced.
+  async function update() {
+    const id = choice.value;
+    nameField.hidden = name.disabled = id !== "";
+    const entry = id && (await get(`lists/${id}`)).entries.find((entry) => entry.case.id === image);
+    if (id !== choice.value) return;
+    warning.hidden = !entry;
+    if (entry) write(entry);
+  }
+  const choice = h(
+    "select",
+    { onchange: update },
+    lists.map((list) => h("option", { value: list.id }, list.name)),
+    h("option", { value: "" }, "New list"),
+  );
+  await update();
+  let made;
+  const parts = [lists.length > 0 && field("List", choice), nameField, warning, fields];
+  ask("Save to a list", parts, "Save", async () => {
+    // A second attempt must not make a second list.
+    if (!choice.value)
+      made ??= await request("POST", "lists", { json: { name: name.value.trim() } });
+    const put = [{ image, frame, ...read() }];
+    notify(`Saved to ${(await change(choice.value || made.id, { put })).name}.`);
+  });
+}
+
+// A view that fetches `path` and draws it. `draw(answer, reload)` returns its content.
+export function sheet(title, path, signal, draw) {
+  const element = h("div.sheet");
+  async function load() {
+    if (!element.firstChild) fill(element, loading("Loading"));
+    try {
+      fill(element, draw(await get(path, signal), load));
+    } catch (error) {
+      fill(element, failed(`The ${title.toLowerCase()} cannot be shown`, error, load));
+    }
+  }
+  return { title, element, ready: load() };
+}
+
+export function lists({ signal }) {
+  return sheet("Lists", "lists", signal, (answer) => [
+    h("div.heading", h("h1", "Lists")),
+    answer.lists.length
+      ? h(
+          "div.rows",
+          answer.lists.map((list) =>
+            h(
+              "a.line",
+              { href: link(`list/${list.id}`) },
+              h("b", list.name),
+              h("span", counted(list.cases, "case")),
+              h("span", day(list.changed_at)),
+            ),
+          ),
+        )
+      : state(
+          "You have no list yet",
+          "Open a case, and choose “Save to a list”.",
+          h("a.button", { href: "#library" }, "Open the library"),
+        ),
+  ]);
+}
+
+export function list({ id, parameters, signal }) {
+  const isHidden = parameters.has("hide");
+  const toggle = () => (location.hash = link(`list/${id}`, isHidden ? {} : { hide: true }));
+  return sheet("List", `lists/${encodeURIComponent(id)}`, signal, (found, reload) => [
+    h(
+      "div.heading",
+      h("h1", found.name),
+      h(
+        "span.muted",
+        joined(counted(found.entries.length, "case"), !found.own && `by ${found.author}`),
+      ),
+    ),
+    h(
+      "div.bar",
+      button("Hide the diagnosis", toggle, {
+        id: "hide",
+        className: "chip",
+        "aria-pressed": isHidden,
+      }),
+      h("span.gap"),
+      button("Copy link", () => copyLink()),
+      found.entries.length > 0 && button("Export", () => download({ list: id })),
+      found.own && [
+        button("Rename", () => rename(found, reload)),
+        button("Delete", () => remove(found)),
+      ],
+    ),
+    found.entries.length
+      ? h(
+          "div.rows",
+          found.entries.map((entry, at) => row(found, entry, at, isHidden, reload)),
+        )
+      : state(
+          "This list is empty",
+          "Open a case, and choose “Save to a list”. Cases that were " +
+            "erased or withheld disappear from lists.",
+        ),
+  ]);
+}
+
+function row(owner, entry, at, isHidden, reload) {
+  const found = { ...entry.case, frame: entry.frame };
+  const href = link(`case/${found.id}`, { list: owner.id, ...(isHidden && { hide: true }) });
+  const title = (!isHidden && (entry.label || diagnosis(found))) || `Case ${at + 1}`;
+  const edit = () => {
+    const { fields, read } = noteFields(entry.label, entry.note);
+    ask("Edit the note", fields, "Save", async () => {
+      await change(owner.id, { put: [{ image: found.id, frame: entry.frame, ...read() }] });
+      await reload();
+    });
+  };
+  const drop = () =>
+    ask(
+      "Remove the case from the list?",
+      h("p", "Its note is deleted. The case stays in the library."),
+      "Remove",
+      async () => {
+        await change(owner.id, { remove: [found.id] });
+        await reload();
+      },
+    );
+  return h(
+    "div.entry",
+    h(
+      "a",
+      { href },
+      thumbnail(found),
+      h(
+        "div",
+        h("b", title),
+        h(
+          "p.muted",
+          joined(
+            !isHidden && title !== diagnosis(found) && diagnosis(found),
+            kind(found),
+            ageAndSex(found),
+            found.date,
+          ),
+        ),
+        !isHidden && h("p.report", entry.note),
+      ),
+    ),
+    owner.own && !isHidden && [button("Edit", edit), button("Remove", drop)],
+  );
+}
+
+function rename(found, reload) {
+  const name = nameInput(found.name);
+  ask("Rename the list", field("Name", name), "Rename", async () => {
+    await change(found.id, { name: name.value.trim() });
+    await reload();
+  });
+}
+
+function remove(found) {
+  ask(
+    "Delete the list?",
+    h(
+      "p",
+      "Its notes are deleted, and its link stops working. " + "The cases stay in the library.",
+    ),
+    "Delete",
+    async () => {
+      await request("DELETE", `lists/${found.id}`);
+      location.hash = "#lists";
+    },
+  );
+}

@@ -1,0 +1,571 @@
+openapi: 3.1.0
+info:
+  title: SFMedIR
+  version: "1"
+  description: |
+    The HTTP API of a site. The page uses nothing else.
+
+    A **case** is a series. The id of any of its files names it. Withheld patients never appear.
+    Each call is in the audit under the name of the person whose token it has.
+
+    Errors follow RFC 9457. An unknown parameter or member is an error. After 429 and 503 a request
+    can be repeated; only `POST /api/lists` and `POST /api/tokens` may then make a second object.
+security: [{bearer: []}]
+
+x-shared:
+  filters:
+    - &text {name: text, in: query, schema: {type: string, minLength: 1},
+             description: "Words that must all occur in descriptions, labels or reports."}
+    - &modality {name: modality, in: query, schema: &texts {type: array, items: {type: string, minLength: 1}},
+                 description: "All filters must match, each with any one of its values."}
+    - &plane {name: plane, in: query, schema: *texts, description: "axial, coronal, sagittal or oblique."}
+    - &body_part {name: body_part, in: query, schema: *texts}
+    - &sex {name: sex, in: query, schema: *texts, description: "F, M or O."}
+    - &age {name: age, in: query, schema: {type: string, pattern: "^[0-9]{1,3}(-[0-9]{0,3})?$"},
+            description: "Years, such as 54, 40-59 or 60-."}
+    - &since {name: since, in: query, schema: {type: string, format: date}, description: The first study date.}
+    - &until {name: until, in: query, schema: {type: string, format: date}, description: The last study date.}
+    - &label {name: label, in: query, schema: *texts, description: "key=value, or a key with any value."}
+    - &site {name: site, in: query, schema: *texts, description: A site or an owner.}
+    - &collection {name: collection, in: query, schema: *texts}
+    - &patient {name: patient, in: query, schema: *texts, description: A patient's id.}
+    - &uid {name: uid, in: query, schema: *texts, description: "A study or series UID, or an accession number."}
+    - &searchable {name: searchable, in: query, schema: {type: boolean},
+                   description: "Omit series that no search finds, such as reports and localizers."}
+  selection: &selection
+    [*text, *modality, *plane, *body_part, *sex, *age, *since, *until, *label, *site, *collection,
+     *patient, *uid, *searchable,
+     {name: list, in: query, schema: &id {type: string, pattern: "^[0-9a-f]{32}$"},
+      description: The cases of this list. It excludes the filters.}]
+  id: &path_id {name: id, in: path, required: true, schema: *id}
+  short_id: &path_short_id
+    {name: id, in: path, required: true, schema: &short_id {type: string, pattern: "^[0-9a-f]{16}$"}}
+  frame: &frame {name: frame, in: query, schema: {type: integer, minimum: 1, maximum: 1000000},
+                 description: "The frame of the file, from 1. Default: the middle one."}
+  size: &size {name: size, in: query, schema: {type: integer, minimum: 16, maximum: 4096},
+               description: "The longest side in pixels. Default: 256 for previews, 4096 for values."}
+  file: &file {application/octet-stream: {schema: {type: string, format: binary}}}
+  problems: &problems
+    4XX: {$ref: "#/components/responses/Problem"}
+    "502": {$ref: "#/components/responses/Problem"}
+    "503": {$ref: "#/components/responses/Problem"}
+  frame_header: &frame_header
+    Frame:
+      schema: {type: string}
+      description: |
+        A JSON object. `width`, `height`, `channels` and `bits` describe the body. `display_width`
+        and `display_height` are the full size with square pixels. `frame`, `frames` and
+        `frame_milliseconds` describe the file. `right` and `down` are directions in the patient.
+        Values also have `slope`, `intercept`, `unit`, `window_center`, `window_width` and `inverted`.
+  preview: &preview
+    <<: *problems
+    "200": {description: With the window of the file., headers: *frame_header,
+            content: {image/jpeg: {schema: {type: string, format: binary}}}}
+  values: &values
+    <<: *problems
+    "200":
+      description: "Unsigned samples, row by row, little endian. value = sample * slope + intercept."
+      headers: *frame_header
+      content: *file
+  zip: &zip
+    <<: *problems
+    "200":
+      description: |
+        patient/study/series/file, and manifest.csv with a row for each file. A file that cannot be
+        fetched has only a row, with its problem. If a server fails, the connection breaks.
+      content: {application/zip: {schema: {type: string, format: binary}}}
+  done: &done {<<: *problems, "204": {description: Done.}}
+
+paths:
+  /api/cases:
+    get:
+      operationId: listCases
+      summary: List cases, the latest studies first
+      parameters:
+        [*text, *modality, *plane, *body_part, *sex, *age, *since, *until, *label, *site, *collection,
+         *patient, *uid, *searchable,
+         {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 500, default: 50}},
+         {name: after, in: query, schema: {type: string, pattern: "^[1-9][0-9]*$"},
+          description: The `next` of the previous page.}]
+      responses:
+        <<: *problems
+        "200":
+          description: One page. Only the first one has the total and the counts.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [cases, next]
+                properties:
+                  cases: &cases {type: array, items: &case {$ref: "#/components/schemas/Case"}}
+                  next: {type: [string, "null"]}
+                  total: {type: integer}
+                  total_is_partial: {type: boolean, description: "Only the latest 50,000 were counted."}
+                  counts:
+                    type: array
+                    description: The most frequent values of each filter among the matching cases.
+                    items:
+                      type: object
+                      required: [filter, value, cases]
+                      properties: {filter: {type: string}, value: {type: string}, cases: {type: integer}}
+  /api/cases/{id}:
+    get:
+      operationId: getCase
+      summary: Describe a case with its files and the series of its study
+      parameters: [*path_id]
+      responses:
+        <<: *problems
+        "200":
+          description: The files are in the order of their instance numbers.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [case, files, study]
+                properties:
+                  case: *case
+                  study: *cases
+                  files:
+                    type: array
+                    items: {type: object, required: [id, frames], properties: {id: *id, frames: {type: integer}}}
+  /api/search:
+    post:
+      operationId: search
+      summary: Find the cases that are most similar to each query
+      description: |
+        The body is one file, or JSON of at most 6 MiB. The parameters apply to all queries. One
+        request can have 2,000 results. Each result is a series at its most similar slice.
+      parameters:
+        [*text, *modality, *plane, *body_part, *sex, *age, *since, *until, *label, *site, *collection,
+         *patient, *uid, *searchable, *frame,
+         {name: k, in: query, schema: {type: integer, minimum: 1, maximum: 200, default: 10}},
+         {name: region, in: query, schema: {type: string, pattern: "^[0-9]{1,4}(,[0-9]{1,4}){3}$"},
+          description: "x,y,width,height in displayed pixels. The order follows this part."},
+         {name: other_patients, in: query, schema: {type: boolean},
+          description: "Omit the query's patient also for a file, and all who have its picture."},
+         {name: every_series, in: query, schema: {type: boolean}, description: Allow several series of one patient.},
+         {name: any_kind, in: query, schema: {type: boolean}, description: Also compare other modalities and planes.},
+         {name: robust, in: query, schema: {type: boolean},
+          description: "Rank without the encoder, which a manipulated query can mislead."},
+         {name: head, in: query, schema: {type: string, minLength: 1},
+          description: "Rank with what was learned from this label, or `none`."}]
+      requestBody:
+        required: true
+        content:
+          <<: *file
+          application/json:
+            schema:
+              type: object
+              required: [queries]
+              additionalProperties: false
+              properties:
+                queries:
+                  type: array
+                  minItems: 1
+                  maxItems: 100
+                  items:
+                    type: object
+                    minProperties: 1
+                    maxProperties: 1
+                    additionalProperties: false
+                    properties:
+                      file: {type: string, minLength: 1, contentEncoding: base64}
+                      image: *id
+                      query: *short_id
+                      series: {type: string, minLength: 1, maxLength: 64, description: A Series Instance UID.}
+      responses:
+        <<: *problems
+        "200":
+          description: A search for each query, in their order.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [searches]
+                properties: {searches: {type: array, items: {$ref: "#/components/schemas/Search"}}}
+  /api/queries:
+    post:
+      operationId: keepQuery
+      summary: Keep a file as a query, for 28 days or until the next erasure
+      requestBody: {required: true, content: *file}
+      responses:
+        <<: *problems
+        "201":
+          description: Each reader of the site who knows the id can use it.
+          content: {application/json: {schema: {type: object, required: [id], properties: {id: *short_id}}}}
+  /api/queries/{id}/preview:
+    get: {operationId: getQueryPreview, summary: A frame of a kept query as JPEG,
+          parameters: [*path_short_id, *frame, *size], responses: *preview}
+  /api/queries/{id}/values:
+    get: {operationId: getQueryValues, summary: The values of a frame of a kept query,
+          parameters: [*path_short_id, *frame, *size], responses: *values}
+  /api/feedback:
+    post:
+      operationId: giveFeedback
+      summary: Count a result as useful or not, in the server's metrics
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {type: object, required: [answer], additionalProperties: false,
+                     properties: {answer: {enum: [useful, not_useful]}}}
+      responses: *done
+  /api/files:
+    post:
+      operationId: storeFile
+      summary: Store a file
+      description: It needs the role uploader and the field Content-Length. The answer comes when the file is durable.
+      parameters:
+        - {name: name, in: query, required: true, schema: {type: string, minLength: 1}}
+        - {name: label, in: query, schema: *texts, description: key=value}
+        - {name: collection, in: query, schema: {type: string, minLength: 1},
+           description: "Default: the owner's rules decide."}
+      requestBody: {required: true, content: *file}
+      responses:
+        <<: *problems
+        "201": &stored
+          description: 201 if the file is new.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [id, outcome, remarks]
+                properties:
+                  id: {type: string, description: Empty if the file was dropped.}
+                  outcome: {enum: [stored, already_stored, dropped]}
+                  remarks: &strings {type: array, items: {type: string}}
+        "200": *stored
+  /api/files/{id}:
+    get:
+      operationId: getFile
+      summary: The original file; pseudonymised if it is of another site
+      parameters: [*path_id]
+      responses: {<<: *problems, "200": {description: The file., content: *file}}
+  /api/files/{id}/preview:
+    get: {operationId: getPreview, summary: A frame as JPEG, parameters: [*path_id, *frame, *size], responses: *preview}
+  /api/files/{id}/values:
+    get: {operationId: getValues, summary: The values of a frame, parameters: [*path_id, *frame, *size], responses: *values}
+  /api/digests:
+    post:
+      operationId: checkDigests
+      summary: Ask which files are stored, by their SHA-256
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [digests]
+              additionalProperties: false
+              properties:
+                digests: {type: array, minItems: 1, maxItems: 1000, items: &digest {type: string, pattern: "^[0-9a-f]{64}$"}}
+      responses:
+        <<: *problems
+        "200":
+          description: The id of each file, or null.
+          content:
+            application/json:
+              schema: {type: object, required: [ids], properties: {ids: {type: array, items: {type: [string, "null"]}}}}
+  /api/labels:
+    patch:
+      operationId: changeLabels
+      summary: Set and remove labels
+      description: It needs the role uploader. Each change names exactly one target.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [changes]
+              additionalProperties: false
+              properties:
+                changes:
+                  type: array
+                  minItems: 1
+                  maxItems: 200
+                  items:
+                    type: object
+                    required: [labels]
+                    minProperties: 2
+                    maxProperties: 2
+                    additionalProperties: false
+                    properties:
+                      case: *id
+                      image: *id
+                      digest: *digest
+                      uid: {type: string, minLength: 1, maxLength: 64, description: "Of a study, a series or an instance."}
+                      accession: {type: string, minLength: 1, maxLength: 64}
+                      labels: {type: object, additionalProperties: {type: string}, description: An empty value removes its key.}
+      responses:
+        <<: *problems
+        "200":
+          description: A result for each change.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [results]
+                properties:
+                  results:
+                    type: array
+                    items:
+                      type: object
+                      required: [files, changed, outranked]
+                      properties:
+                        files: {type: integer, description: The files of the target.}
+                        changed: {type: integer}
+                        outranked: {type: integer, description: Those that keep a diagnosis with stronger evidence.}
+                        problem: &problem {$ref: "#/components/schemas/Problem"}
+  /api/export:
+    post:
+      operationId: export
+      summary: The originals of cases as a ZIP file, at most 100,000
+      description: The parameters select the cases, or else the body names them.
+      parameters: *selection
+      requestBody:
+        content:
+          application/json:
+            schema: {type: object, required: [cases], additionalProperties: false,
+                     properties: {cases: {type: array, minItems: 1, maxItems: 100000, items: *id}}}
+      responses: *zip
+  /api/downloads:
+    post:
+      operationId: makeDownload
+      summary: Make a link to an export, which a browser can follow once within a minute
+      parameters: *selection
+      responses:
+        <<: *problems
+        "201":
+          description: The path of the link.
+          content: {application/json: {schema: {type: object, required: [url], properties: {url: {type: string}}}}}
+  /api/downloads/{id}:
+    get: {operationId: download, summary: Follow such a link, security: [],
+          parameters: [{name: id, in: path, required: true, schema: *digest}], responses: *zip}
+  /api/lists:
+    get:
+      operationId: getLists
+      summary: Your lists, the latest change first
+      responses:
+        <<: *problems
+        "200":
+          description: Without their entries.
+          content:
+            application/json:
+              schema: {type: object, required: [lists],
+                       properties: {lists: {type: array, items: &list {$ref: "#/components/schemas/List"}}}}
+    post:
+      operationId: makeList
+      summary: Make an empty list
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {type: object, required: [name], additionalProperties: false,
+                     properties: {name: {type: string, minLength: 1, maxLength: 200}}}
+      responses:
+        <<: *problems
+        "201": &a_list {description: The list., content: {application/json: {schema: *list}}}
+  /api/lists/{id}:
+    parameters: [*path_id]
+    get:
+      operationId: getList
+      summary: A list of any reader of the site, with its entries
+      responses: {<<: *problems, "200": *a_list}
+    patch:
+      operationId: changeList
+      summary: Rename your list, or change its entries
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              properties:
+                name: {type: string, maxLength: 200}
+                remove: {type: array, maxItems: 1000, items: *id}
+                put:
+                  type: array
+                  maxItems: 1000
+                  description: Each replaces the entry of its image, or is appended.
+                  items:
+                    type: object
+                    required: [image]
+                    additionalProperties: false
+                    properties:
+                      image: *id
+                      frame: {type: integer, minimum: 0, maximum: 1000000, description: "From 1. 0: the middle one."}
+                      label: {type: string, maxLength: 200}
+                      note: {type: string, maxLength: 4000}
+      responses: {<<: *problems, "200": *a_list}
+    delete: {operationId: deleteList, summary: Delete your list, responses: *done}
+  /api/tokens:
+    get:
+      operationId: getTokens
+      summary: Your tokens
+      responses:
+        <<: *problems
+        "200":
+          description: Without their secrets.
+          content:
+            application/json:
+              schema: {type: object, required: [tokens],
+                       properties: {tokens: {type: array, items: &token {$ref: "#/components/schemas/Token"}}}}
+    post:
+      operationId: makeToken
+      summary: Make a token; only a session of the page can
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [name, roles, days]
+              additionalProperties: false
+              properties:
+                name: {type: string, minLength: 1, maxLength: 100}
+                roles: &roles {type: array, minItems: 1, maxItems: 2, items: {enum: [reader, uploader]}}
+                days: {type: integer, minimum: 1, maximum: 90}
+      responses:
+        <<: *problems
+        "201": {description: The only answer with the secret., content: {application/json: {schema: *token}}}
+  /api/tokens/{id}:
+    delete: {operationId: revokeToken, summary: Revoke your token, parameters: [*path_short_id], responses: *done}
+  /api/server:
+    get:
+      operationId: describeServer
+      summary: The site, and whether it has a login provider
+      security: []
+      responses:
+        <<: *problems
+        "200":
+          description: With a provider, a browser logs in at /auth/start.
+          content:
+            application/json:
+              schema: {type: object, required: [site, provider],
+                       properties: {site: {type: string}, provider: {type: boolean}}}
+  /api/session:
+    get:
+      operationId: getSession
+      summary: Who is logged in; it does not prolong a session
+      responses:
+        <<: *problems
+        "200":
+          description: The person.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [name, title, site, roles, ends_at]
+                properties: {name: {type: string, description: As in the audit.}, title: {type: string},
+                             site: {type: string}, roles: *roles, ends_at: &time {type: string, format: date-time}}
+    post:
+      operationId: logIn
+      summary: Exchange the secret of a link, sent as the bearer token, for a session
+      responses:
+        <<: *problems
+        "200":
+          description: The session needs both the cookie and this token.
+          content:
+            application/json:
+              schema: {type: object, required: [token, view],
+                       properties: {token: {type: string}, view: {type: string}}}
+    delete: {operationId: logOut, summary: End the session, responses: *done}
+
+components:
+  securitySchemes:
+    bearer: {type: http, scheme: bearer, description: A token from the page's view Tokens.}
+  responses:
+    Problem: {description: An error., content: {application/problem+json: {schema: *problem}}}
+  schemas:
+    Problem:
+      type: object
+      required: [title, status, detail, advice, reason]
+      properties:
+        title: {type: string}
+        status: {type: integer}
+        detail: {type: string, description: What has happened.}
+        advice: {type: string, description: "What to do, or empty."}
+        reason: {type: string, description: "A stable name such as NotAnImage, or empty."}
+    Case:
+      type: object
+      description: A series. Texts are empty if they are unknown. Those of other sites are pseudonymised.
+      required: [id, site, own, patient, age, sex, date, modality, plane, body_part, study_description,
+                 series_description, accession, study_uid, series_uid, file_name, format, width, height,
+                 files, slices, bytes, labels]
+      properties:
+        id: {<<: *id, description: "The central file, or the one that was named or found."}
+        site: {type: string}
+        own: {type: boolean, description: It is of this site.}
+        patient: {type: string}
+        age: {type: string, description: "As in DICOM, such as 054Y."}
+        sex: {type: string}
+        date: {type: string, description: YYYY-MM-DD}
+        modality: {type: string}
+        plane: {type: string}
+        body_part: {type: string}
+        study_description: {type: string}
+        series_description: {type: string}
+        accession: {type: string}
+        study_uid: {type: string}
+        series_uid: {type: string}
+        file_name: {type: string}
+        format: {type: string}
+        width: {type: integer}
+        height: {type: integer}
+        files: {type: integer}
+        slices: {type: integer, description: The frames that searches find.}
+        bytes: {type: integer}
+        labels: {type: object, additionalProperties: {type: string}}
+        report: {type: string, description: Not in results and lists.}
+    Search:
+      type: object
+      required: [results]
+      properties:
+        problem: *problem
+        results:
+          type: array
+          items:
+            allOf:
+              - *case
+              - type: object
+                required: [rank, likeness, similarity, frame, slice]
+                properties:
+                  rank: {type: integer}
+                  likeness: {enum: [same picture, very alike, alike, hardly alike]}
+                  similarity: {type: integer, description: "0 to 100. It is no probability."}
+                  frame: {type: integer, description: "Of the file, from 1."}
+                  slice: {type: integer, description: "Of the series, from 1."}
+        query:
+          type: object
+          properties: {image: {type: string, description: Empty unless it is stored.}, modality: {type: string},
+                       plane: {type: string}, age: {type: string}, sex: {type: string},
+                       width: {type: integer}, height: {type: integer}}
+        compared_with: {type: string, description: "The query's own kind, such as axial CT, or empty."}
+        head: {type: string, description: "The label that has helped to rank, or empty."}
+        remarks:
+          type: array
+          items: {enum: [nothing_alike, nearly_constant, may_be_manipulated, no_encoder, region_ignored,
+                         roughly_compared, incomplete]}
+    List:
+      type: object
+      required: [id, name, author, own, cases, changed_at]
+      properties:
+        id: *id
+        name: {type: string}
+        author: {type: string}
+        own: {type: boolean}
+        cases: {type: integer}
+        changed_at: *time
+        entries:
+          type: array
+          items:
+            type: object
+            required: [case, frame, label, note]
+            properties: {case: *case, frame: {type: integer}, label: {type: string}, note: {type: string}}
+    Token:
+      type: object
+      required: [id, name, roles, created_at, used_at, ends_at]
+      properties: {id: *short_id, name: {type: string}, roles: *roles, created_at: *time, used_at: *time,
+                   ends_at: *time, token: {type: string}}

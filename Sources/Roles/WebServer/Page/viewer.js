@@ -1,0 +1,351 @@
+// A viewport with a stack of slices and its tools. It shows a JPEG picture first, and fetches the
+// values when the reader turns to it.
+import { button, failed, fill, h, joined, loading } from "/dom.js";
+import { Stack, preview, values } from "/stack.js";
+import { Viewport } from "/viewport.js";
+
+const PRESETS = {
+  Lung: { center: -600, width: 1500 },
+  "Soft tissue": { center: 40, width: 400 },
+  Bone: { center: 400, width: 1800 },
+  Brain: { center: 40, width: 80 },
+};
+const TOOLS = { window: "Window", scroll: "Scroll", pan: "Pan", box: "Box" };
+const OPPOSITES = { L: "R", R: "L", A: "P", P: "A", H: "F", F: "H" };
+const ARROWS = { ArrowLeft: [-1, 0], ArrowRight: [1, 0], ArrowUp: [0, -1], ArrowDown: [0, 1] };
+const PAN_KEYS = { a: [1, 0], d: [-1, 0], w: [0, 1], s: [0, -1] };
+
+export const KEYS = [
+  ["← →", "previous or next case"],
+  ["↑ ↓, wheel", "slice"],
+  ["Space", "play the series"],
+  ["Shift arrows, drag", "window"],
+  ["1 2 3 4", "lung, soft tissue, bone, brain"],
+  ["+ −, Ctrl wheel", "zoom"],
+  ["W A S D, Shift drag", "pan"],
+  ["I", "invert"],
+  ["R, double click", "reset"],
+  ["Enter", "search from this slice, or for the box"],
+  ["B", "box: arrows move it, Shift arrows resize it, Escape removes it"],
+];
+
+const rounded = (value) =>
+  String(Math.abs(value) >= 100 ? Math.round(value) : +value.toPrecision(3));
+const opposite = (letters) => [...letters].map((letter) => OPPOSITES[letter]).join("");
+
+export class Viewer {
+  // `onSearch(slice, box)` starts a search. The box may be null.
+  constructor(name, onSearch) {
+    Object.assign(this, { onSearch, stack: new Stack([]), index: 0, tool: "window" });
+    this.canvas = h("canvas", {
+      tabIndex: 0,
+      role: "application",
+      "aria-label": `${name} picture`,
+    });
+    this.viewport = new Viewport(this.canvas, () => this.describe());
+    this.caption = h("figcaption");
+    this.banner = h("p.banner", { hidden: true });
+    this.cover = h("div.cover");
+    this.letters = ["top", "right", "bottom", "left"].map((side) => h(`i.letter.${side}`));
+    this.outputs = { window: h("span.window"), value: h("output.value"), slice: h("span.slice") };
+    this.slider = h("input", {
+      type: "range",
+      min: 0,
+      hidden: true,
+      "aria-label": `${name} slice`,
+      oninput: () => this.go(this.slider.valueAsNumber),
+    });
+    this.element = h(
+      "figure.viewer",
+      this.caption,
+      this.banner,
+      h("div.stage", this.canvas, this.letters, this.slider, this.cover),
+      h("p.readout", Object.values(this.outputs)),
+      this.toolbar(name),
+    );
+    this.followPointer();
+    this.canvas.onkeydown = (event) => this.press(event);
+  }
+
+  toolbar(name) {
+    this.tools = Object.entries(TOOLS).map(([tool, text]) =>
+      button(text, () => this.useTool(tool), { name: tool }),
+    );
+    this.presets = h(
+      "select",
+      {
+        "aria-label": `${name} window`,
+        hidden: true,
+        onchange: () => this.preset(this.presets.value),
+      },
+      h("option", { value: "" }, "File's window"),
+      h("option", { hidden: true }, "Own window"),
+      Object.keys(PRESETS).map((preset) => h("option", preset)),
+    );
+    this.player = button("Play", () => this.play(!this.timer), { hidden: true });
+    const zoom = (text, label, factor) =>
+      button(text, () => this.viewport.zoom(factor), { "aria-label": label });
+    return h(
+      "div.toolbar",
+      { onclick: () => this.wake() },
+      h("div.group", this.tools),
+      h("div.group", zoom("−", "Zoom out", 0.8), zoom("+", "Zoom in", 1.25)),
+      this.presets,
+      this.player,
+      button("Reset", () => this.viewport.reset()),
+    );
+  }
+
+  // Shows a slice before its series is known. Null shows nothing.
+  start(slice, box = null) {
+    this.play(false);
+    this.stack.wanted = [];
+    Object.assign(this, { found: slice, isAwake: false, pointer: null });
+    this.viewport.box = box;
+    this.viewport.reset();
+    this.viewport.show(null);
+    this.useTool("window");
+    this.setStack(new Stack(slice ? [slice] : []));
+  }
+
+  // `isCT` offers the presets before the values are here.
+  setStack(stack, isCT = false) {
+    if (!stack.slices.length && this.found) return;
+    Object.assign(this, { stack, isCT, index: this.found ? stack.indexOf(this.found) : 0 });
+    this.foundIndex = this.index;
+    Object.assign(this.slider, { max: stack.slices.length - 1, hidden: stack.slices.length < 2 });
+    this.player.hidden = this.slider.hidden;
+    this.load();
+  }
+
+  get slice() {
+    return this.stack.slices[this.index];
+  }
+
+  wake() {
+    if (this.isAwake || !this.slice) return;
+    this.isAwake = true;
+    this.load();
+  }
+
+  go(index) {
+    const next = Math.min(Math.max(index, 0), this.stack.slices.length - 1);
+    if (next === this.index || !this.slice) return;
+    Object.assign(this, { index: next, isAwake: true });
+    this.viewport.box = null;
+    this.load();
+  }
+
+  // Loads one slice at a time, and skips those that the reader has passed meanwhile.
+  async load() {
+    this.slider.value = this.index;
+    if (!this.slice) return fill(this.cover);
+    if (!this.viewport.picture) fill(this.cover, loading("Loading the picture"));
+    if (this.isLoading) return;
+    const { slice, stack, index, isAwake, found } = this;
+    const isCurrent = () => this.slice === slice && this.isAwake === isAwake;
+    this.isLoading = true;
+    try {
+      const picture = await (isAwake ? values(slice) : preview(found, 1024));
+      // A late picture must never appear under the diagnosis of another case.
+      if (this.found === found && this.stack === stack) this.display(picture, index);
+    } catch (error) {
+      if (isCurrent()) this.fail(error);
+    }
+    this.isLoading = false;
+    if (!isCurrent()) await this.load();
+    else if (isAwake && this.viewport.picture) stack.fetchAround(index);
+  }
+
+  display(picture, index) {
+    this.shownIndex = index;
+    fill(this.cover);
+    this.viewport.show(picture);
+    if (this.stack.slices.length > 1 || picture.frames < 2) return;
+    const { source } = this.found;
+    const count = { length: Math.min(picture.frames, 10_000) };
+    this.setStack(new Stack(Array.from(count, (_, at) => ({ source, frame: at + 1 }))), this.isCT);
+  }
+
+  fail(error) {
+    this.play(false);
+    this.viewport.show(null);
+    fill(
+      this.cover,
+      failed("This picture cannot be shown", error, () => this.load()),
+    );
+  }
+
+  play(isOn) {
+    clearInterval(this.timer);
+    const step = () => {
+      if (!this.element.isConnected) this.play(false);
+      else if (!this.isLoading) this.go((this.index + 1) % this.stack.slices.length);
+    };
+    const pause = Math.max(16, this.viewport.picture?.frame_milliseconds || 100);
+    this.timer = isOn && this.stack.slices.length > 1 ? setInterval(step, pause) : null;
+    this.player.textContent = this.timer ? "Pause" : "Play";
+  }
+
+  preset(name) {
+    this.wake();
+    this.viewport.setWindow(PRESETS[name] ?? null);
+  }
+
+  useTool(tool) {
+    this.tool = tool;
+    for (const node of this.tools) node.ariaPressed = node.name === tool;
+    this.canvas.dataset.tool = tool;
+  }
+
+  search() {
+    if (this.slice) this.onSearch(this.slice, this.viewport.box);
+  }
+
+  // Writes what belongs to the drawn picture.
+  describe() {
+    const { picture, window, chosen, box, scale } = this.viewport;
+    const { right = "", down = "" } = picture ?? {};
+    [opposite(down), right, down, opposite(right)].forEach((text, side) => {
+      this.letters[side].textContent = text;
+    });
+    const count = this.stack.slices.length;
+    const centre = box && { x: box.x + box.width / 2, y: box.y + box.height / 2 };
+    const pixel =
+      picture && (this.pointer ?? centre) && this.viewport.valueAt(this.pointer ?? centre);
+    const texts = {
+      window: joined(
+        picture?.samples && `W ${rounded(window.width)} L ${rounded(window.center)}`,
+        scale !== 1 && `${Math.round(100 * scale)}%`,
+      ),
+      value: pixel
+        ? `${pixel.values.map(rounded).join(" ")} ${picture.unit}`.trim() +
+          ` at ${pixel.column}, ${pixel.row}`
+        : "",
+      slice:
+        picture && count > 1
+          ? joined(
+              `${this.shownIndex + 1} of ${count}`,
+              this.shownIndex === this.foundIndex && this.found.remark,
+            )
+          : "",
+    };
+    for (const [key, text] of Object.entries(texts)) this.outputs[key].textContent = text;
+    if (picture) this.presets.hidden = picture.samples ? picture.unit !== "HU" : !this.isCT;
+    this.presets.value = chosen
+      ? (Object.keys(PRESETS).find((name) => PRESETS[name] === chosen) ?? "Own window")
+      : "";
+  }
+
+  followPointer() {
+    const { canvas, viewport } = this;
+    canvas.oncontextmenu = (event) => event.preventDefault();
+    canvas.ondblclick = () => viewport.reset();
+    // A finger hides the pixel that it touches, so its value stays.
+    canvas.onpointerleave = (event) => event.pointerType === "touch" || this.point(null);
+    canvas.onpointerdown = (event) => {
+      this.wake();
+      if (!viewport.picture || !event.isPrimary) return;
+      canvas.setPointerCapture(event.pointerId);
+      const tool = event.button === 2 ? "zoom" : event.button || event.shiftKey ? "pan" : this.tool;
+      this.drag = { tool, last: event, first: event, index: this.index };
+      this.point(event);
+    };
+    canvas.onpointermove = (event) => {
+      this.wake();
+      if (!viewport.picture || !event.isPrimary) return;
+      if (this.drag) this.move(event);
+      this.point(event);
+    };
+    canvas.onpointerup = canvas.onpointercancel = (event) => {
+      const { tool, first } = this.drag ?? {};
+      this.drag = null;
+      if (tool !== "box" || event.type !== "pointerup") return;
+      const sides = [event.clientX - first.clientX, event.clientY - first.clientY].map(Math.abs);
+      if (Math.min(...sides) > 8) return this.search();
+      viewport.box = null;
+      viewport.draw();
+    };
+    canvas.onwheel = (event) => {
+      if (!event.ctrlKey && this.stack.slices.length < 2) return;
+      event.preventDefault();
+      this.wake();
+      if (event.ctrlKey) viewport.zoom(Math.exp(-event.deltaY / 600));
+      else this.go(this.index + Math.sign(event.deltaY));
+    };
+  }
+
+  point(event) {
+    this.pointer = event && this.viewport.position(event);
+    this.describe();
+  }
+
+  move(event) {
+    const { viewport, drag } = this;
+    const [right, down] = [event.clientX - drag.last.clientX, event.clientY - drag.last.clientY];
+    drag.last = event;
+    ({
+      window: () => viewport.changeWindow(right / 250, down / 400),
+      scroll: () => this.go(drag.index + Math.round((event.clientY - drag.first.clientY) / 8)),
+      pan: () => viewport.pan(right, down),
+      zoom: () => viewport.zoom(Math.exp(-down / 200)),
+      box: () => viewport.setBox(viewport.position(drag.first), viewport.position(event)),
+    })[drag.tool]();
+  }
+
+  // Handles a key, unless it belongs to the page.
+  press(event) {
+    const action = !event.ctrlKey && !event.metaKey && !event.altKey && this.action(event);
+    if (!action) return;
+    event.preventDefault();
+    this.wake();
+    action();
+  }
+
+  action({ key, shiftKey }) {
+    const { viewport } = this;
+    const [x, y] = ARROWS[key] ?? [];
+    if (key in ARROWS && this.tool === "box" && viewport.box)
+      return () => this.nudge(x, y, shiftKey);
+    if (key in ARROWS && shiftKey) return () => viewport.changeWindow(x / 10, y / 20);
+    if (y) return () => this.go(this.index + y);
+    const pan = PAN_KEYS[key.toLowerCase()];
+    if (pan) return () => viewport.pan(30 * pan[0], 30 * pan[1]);
+    const preset = !this.presets.hidden && Object.keys(PRESETS)[key - 1];
+    if (preset) return () => this.preset(preset);
+    return {
+      "+": () => viewport.zoom(1.25),
+      "=": () => viewport.zoom(1.25),
+      "-": () => viewport.zoom(0.8),
+      " ": () => this.play(!this.timer),
+      i: () => viewport.invert(),
+      r: () => viewport.reset(),
+      b: () => this.startBox(),
+      enter: () => this.search(),
+      escape: () => {
+        viewport.box = null;
+        viewport.draw();
+        this.useTool("window");
+      },
+    }[key.toLowerCase()];
+  }
+
+  startBox() {
+    if (!this.viewport.picture) return;
+    const { display_width: width, display_height: height } = this.viewport.picture;
+    this.useTool("box");
+    this.pointer = null;
+    this.viewport.setBox({ x: 0.4 * width, y: 0.4 * height }, { x: 0.6 * width, y: 0.6 * height });
+  }
+
+  nudge(right, down, resizes) {
+    const { box, picture } = this.viewport;
+    if (!picture) return;
+    const step = Math.ceil(Math.max(picture.display_width, picture.display_height) / 50);
+    const [dx, dy] = [right * step, down * step];
+    this.viewport.setBox(resizes ? box : { x: box.x + dx, y: box.y + dy }, {
+      x: box.x + box.width + dx,
+      y: box.y + box.height + dy,
+    });
+  }
+}

@@ -1,0 +1,57 @@
+import Base
+import Logging
+import Monitoring
+import RPC
+
+/// What all requests share.
+final class WebContext: Sendable {
+  let settings: WebSettings
+  let identity: Identity
+  let site: SiteChannels
+  let logins: LoginStore
+  let provider: ProviderClient
+  let audit: any AuditTrail
+  let logger: Logger
+  let usage = Locked(Usage())
+  /// The number of running requests of each person.
+  let running = Locked<[String: Int]>([:])
+  /// Limits the memory for JSON bodies.
+  let bodies = AdmissionGate(name: "request bodies", places: 64, bytes: 32 << 20, queueLimit: 256)
+  let downloads = Locked(DownloadTickets())
+
+  /// Blocks on the disk.
+  init(
+    _ settings: WebSettings, identity: Identity, stateDirectory: String, site: SiteChannels,
+    audit: any AuditTrail, logger: Logger, clock: any Clock = SystemClock(),
+    fetch: @escaping ProviderClient.Fetch = ProviderClient.curl
+  ) throws {
+    (self.settings, self.identity, self.site) = (settings, identity, site)
+    (self.audit, self.logger) = (audit, logger)
+    logins = try LoginStore(
+      path: stateDirectory + "/logins", idleMilliseconds: settings.idleMilliseconds, clock: clock)
+    provider = ProviderClient(
+      callbackURL: settings.url + "/auth/callback", clock: clock, fetch: fetch)
+  }
+}
+
+/// The use of the server since its start. It names neither people nor patients.
+struct Usage {
+  /// By the name of the route, and the status.
+  var requests: [String: [Int: UInt64]] = [:]
+  var answers: [String: UInt64] = [:]
+
+  func collect(into page: inout MetricsPage) {
+    for (route, counts) in requests.sorted(by: { $0.key < $1.key }) {
+      for (status, count) in counts.sorted(by: <) {
+        page.counter(
+          "sfmedir_web_requests_total", "Requests to the HTTP API.", count,
+          [("route", route), ("status", "\(status)")])
+      }
+    }
+    for answer in ["useful", "not_useful"] {
+      page.counter(
+        "sfmedir_web_feedback_total", "What readers have said about results.",
+        answers[answer] ?? 0, [("answer", answer)])
+    }
+  }
+}

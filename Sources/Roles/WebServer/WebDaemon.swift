@@ -1,0 +1,92 @@
+import Base
+import DaemonSupport
+import Enrollment
+import HTTP
+import Logging
+import Messages
+import Monitoring
+import RPC
+
+extension NodeDaemon {
+  /// Reads the configuration file of a web server.
+  package static func webServer(_ path: String) throws -> NodeDaemon {
+    let file = try ConfigurationFile(path: path)
+    let common = try CommonConfiguration(file)
+    let (daemons, settings) = (try SiteDaemonAddresses(file, common), try WebSettings(file))
+    try file.finish()
+    @Sendable func load() throws -> (HTTPServer.TLS?, summary: String) {
+      (try settings.readCertificate(), settings.url)
+    }
+    return NodeDaemon(.web, common, loading: load) { node, router, tls in
+      var limits = common.rpc.limits
+      // People wait while a daemon restarts.
+      limits.maximumReconnectMilliseconds = 500
+      // The requests of one person cannot take all the credit of a connection.
+      limits.streamWindowBytes = limits.maximumFrameBytes + (64 << 10)
+      limits.connectionWindowBytes = (Dispatcher.maximumOfPerson + 8) * limits.streamWindowBytes
+      let dialer = node.dialer(limits: limits)
+      let site = SiteChannels { (daemons.ownerChannel(dialer), daemons.userChannel(dialer)) }
+      let service = try await offload { try WebService(settings, tls: tls, node: node, site: site) }
+      LoginCalls(web: service.web).register(on: &router)
+      return service
+    }
+  }
+}
+
+/// The web server of a site (docs/design/web.md). It has no keys, and keeps no image.
+private struct WebService: NodeService {
+  let web: WebContext
+  private let server: HTTPServer
+  private let workers: Workers
+  private let grace: Duration
+
+  private static let maximumConnections = 512
+
+  /// Blocks.
+  init(_ settings: WebSettings, tls: HTTPServer.TLS?, node: Node, site: SiteChannels) throws {
+    web = try WebContext(
+      settings, identity: node.identity, stateDirectory: node.settings.stateDirectory, site: site,
+      audit: node.audit, logger: node.logger)
+    (workers, grace) = (node.workers, .seconds(node.settings.shutdownGraceSeconds) / 2)
+    do {
+      server = try HTTPServer(
+        address: settings.listen, loop: node.group.nextLoop(), tls: tls,
+        maximumConnections: Self.maximumConnections
+      ) { [web] in await Dispatcher(web: web).answer($0) }
+    } catch { throw RPCError(.unavailable, "http_listen: \(error)") }
+  }
+
+  var interceptors: [any ServerInterceptor] { [SiteGate(web.identity)] }
+  var facts: Logger.Metadata { ["url": "\(web.settings.url)"] }
+
+  func start() {
+    workers.start(Worker("logins", every: .seconds(60), wakeOn: web.logins.changes)) { [web] in
+      try await web.logins.save()
+      return .idle
+    }
+    server.start()
+  }
+
+  func reload() async {
+    do {
+      if let tls = try await offload({ try web.settings.readCertificate() }) {
+        try server.reload(tls)
+      }
+    } catch {
+      web.logger.error("the old certificate stays in use", metadata: ["reason": "\(error)"])
+    }
+  }
+
+  func handOver() async { await server.drain(for: grace) }
+
+  func stop() async {
+    // Only the times of last use can be lost.
+    try? await web.logins.save()
+    web.site.close()
+  }
+
+  func follow(_ bulletin: Bulletin) {
+    web.logins.revoke(keys: bulletin.revocations.map(\.keyDigest))
+  }
+  func collect(into page: inout MetricsPage) { web.usage.withLock { $0 }.collect(into: &page) }
+}

@@ -1,0 +1,156 @@
+import Base
+import Dicom
+import ImageTestSupport
+import Imaging
+import Messages
+import RPC
+import TestScheduling
+import Testing
+
+@testable import ImageUser
+
+extension UserFixture {
+  func frame(_ picture: GetFrameRequest.Picture, values: Bool = false, number: UInt32 = 0)
+    async throws
+    -> (header: FrameReply, bytes: [UInt8])
+  {
+    let call = try await client.open(ImageUserMethods.getFrame, options)
+    try await call.sendLast(
+      GetFrameRequest(picture: picture, frameNumber: number, side: 4096, withValues: values))
+    let header = try #require(try await call.receiveMessage())
+    return (header, try await call.receiveBulk(count: header.sizeBytes, maximum: 1 << 24))
+  }
+
+  func listing(_ request: ListSeriesRequest) async throws -> ListSeriesReply {
+    let call = try await client.open(ImageUserMethods.listSeries, options)
+    try await call.sendLast(request)
+    return try await call.receiveOnly()
+  }
+}
+
+/// What the page needs of the user's daemon.
+@Suite(.calls) struct ViewerTests {
+  @Test func aFrameHasTheTrueValuesBeyondItsWindow() async throws {
+    let fixture = try UserFixture()
+    let file = try scan(
+      1, patient: 1,
+      [
+        .modality: "CT", .classUID: "1.2.840.10008.5.1.4.1.1.2",
+        DicomTag(0x0028, 0x1052, .ds): "-1024",
+        DicomTag(0x0028, 0x1053, .ds): "1.5", DicomTag(0x0028, 0x1050, .ds): "-600",
+        DicomTag(0x0028, 0x1051, .ds): "100", DicomTag(0x0028, 0x0030, .ds): "2\\1",
+        DicomTag(0x0020, 0x0037, .ds): "0\\1\\0\\-0.6\\0\\-0.8",
+      ])
+    let id = try await fixture.store(file).bytes
+    let (header, bytes) = try await fixture.frame(.imageID(id), values: true)
+    let display = try #require(header.display)
+    func words(_ bytes: [UInt8]) -> [Double] {
+      bytes.withUnsafeBytes { $0.bindMemory(to: UInt16.self).map(Double.init) }
+    }
+    let (slope, intercept) = (
+      Double(bitPattern: display.slope), Double(bitPattern: display.intercept)
+    )
+    #expect(
+      words(bytes).map { $0 * slope + intercept }
+        == words(file.suffix(64 * 64 * 2)).map { $0 * 1.5 - 1024 })
+    #expect(display.hounsfield && Double(bitPattern: display.windowCenter) == -600)
+    #expect([display.right, display.down] == ["P", "FR"])
+    #expect(
+      [header.width, header.height, header.displayWidth, header.displayHeight] == [64, 64, 64, 128])
+    #expect(try await ImageDecoder.decode(fixture.frame(.imageID(id)).bytes).image.height == 128)
+    #expect(
+      await refusalOf { _ = try await fixture.frame(.imageID(id), number: 2) }?.reason
+        == .noSuchFrame)
+    await fixture.stop()
+  }
+
+  @Test func withheldPatientsAndTheQuerysOwnAreLeftOut() async throws {
+    let fixture = try UserFixture(network: await .withRealMaster())
+    var ids: [ImageID] = []
+    for (index, patient) in [(1, 1), (2, 2), (3, 3), (0, 4)] {
+      ids.append(try await fixture.store(scan(index, patient: patient)))
+    }
+    try await fixture.withhold(patientOf: ids[1])
+    let consented = SeriesFilter(consented: true)
+    // Patient 4 has the query's own picture.
+    let found = try await fixture.search(scan(0, patient: 1)) {
+      ($0.filter, $0.otherPatients) = (consented, true)
+    }
+    #expect(found.results.map(\.imageID) == [ids[2].bytes])
+    #expect(try await fixture.search(scan(0, patient: 1)).results.count == 4)
+    #expect(try await fixture.listing(ListSeriesRequest(filter: consented)).items.count == 3)
+    #expect(
+      try await fixture.listing(ListSeriesRequest(filter: consented, imageIDs: [ids[1].bytes]))
+        .items.isEmpty)
+    #expect(
+      await refusalOf { _ = try await fixture.frame(.imageID(ids[1].bytes)) }?.reason
+        == .noSuchImage)
+    await fixture.stop()
+  }
+
+  @Test func pagesAndCountsCoverEachSeriesOnce() async throws {
+    let fixture = try UserFixture()
+    for index in 0..<5 {
+      try await fixture.store(
+        scan(index, patient: index, [.sex: index < 2 ? "M" : "F"]), labels: ["grade": "2"])
+    }
+    var (request, sizes) = (ListSeriesRequest(limit: 2), [Int]())
+    repeat {
+      let page = try await fixture.listing(request)
+      sizes.append(page.items.count)
+      request.after = page.next
+    } while request.after != 0
+    #expect(sizes == [2, 2, 1])
+    let counts = try await fixture.listing(
+      ListSeriesRequest(filter: SeriesFilter(sexes: ["F"]), limit: 1, withCounts: true)
+    ).counts
+    let texts = counts?.values.map { "\($0.filter) \($0.value) \($0.series)" }.sorted()
+    #expect(counts?.series == 3)
+    #expect(
+      texts == [
+        "body_part HEAD 3", "label grade=2 3", "modality MR 3", "plane axial 3", "sex F 3",
+        "site main 3",
+      ])
+    await fixture.stop()
+  }
+
+  @Test(arguments: ["HEAD", "KNEE"])
+  func ofAnotherSitesHeadOnlyFiveSlicesAreServed(_ part: String) async throws {
+    let network = try await TestNetwork.withRealMaster()
+    try await network.publish(
+      TestImages.keys(grants: [Grant(collection: "mo-1:research", site: "north")]))
+    let fixture = try UserFixture(
+      keys: TestImages.keys(collections: ["research"]), network: network, node: "north/mu-1")
+    var ids: [ImageID] = []
+    for index in 1...7 {
+      let file = try scan(
+        index, patient: 2, [.bodyPart: part, .seriesDescription: "", .studyDescription: ""])
+      ids.append(try await fixture.store(file, into: "research"))
+    }
+    // Frames, downloads and queries share the limit.
+    for index in [0, 1, 2, 0] { _ = try await fixture.frame(.imageID(ids[index].bytes)) }
+    for index in [3, 4] { _ = try await fixture.get(ids[index].bytes) }
+    let drawn = try await fixture.search(scan(0, patient: 1), count: 7) {
+      ($0.byCode, $0.withPreviews) = (true, true)
+    }
+    #expect(drawn.results.count { $0.preview != nil } == (part == "HEAD" ? 5 : 7))
+    if part == "HEAD" {
+      #expect(await fixture.refusalOfGet(ids[5].bytes)?.reason == .headOfOtherSite)
+      #expect(
+        await refusalOf { _ = try await fixture.frame(.imageID(ids[6].bytes)) }?.reason
+          == .headOfOtherSite)
+    }
+    let closed = try await fixture.store(scan(9, patient: 3))
+    #expect(
+      await refusalOf { _ = try await fixture.frame(.imageID(closed.bytes)) }?.reason
+        == .noSuchImage)
+    await fixture.stop()
+  }
+
+  @Test func aHeadInOneFileCountsWithAllItsFrames() throws {
+    let image = try #require(ImageID([UInt8](repeating: 1, count: 16)))
+    var given = HeadSlices()
+    let taken = [Int.max, 6, 5].map { given.admit(image, frames: $0, series: "1") }
+    #expect(taken == [false, false, true])
+  }
+}

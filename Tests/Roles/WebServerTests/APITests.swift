@@ -1,0 +1,137 @@
+import Base
+import HTTP
+import ImagePipeline
+import Messages
+import RPC
+import TestScheduling
+import Testing
+
+@testable import WebServer
+
+@Suite(.calls) struct APITests {
+  @Test func strangersGetOnlyThePageAndTheLogin() async throws {
+    let site = try WebFixture()
+    var answered: [String] = []
+    for route in Route.all where await ![401, 404].contains(site.ask(route.name).status) {
+      answered.append(route.name)
+    }
+    #expect(answered == ["GET /api/server", "GET /auth/start", "GET /auth/callback"])
+    let page = await site.ask("GET /")
+    #expect(page.status == 200 && page.fields["Cache-Control"] == "no-store")
+    #expect(await site.ask("GET /../logins").status == 404)
+    await site.stop()
+  }
+
+  @Test func otherOriginsAreRefused() async throws {
+    let site = try WebFixture()
+    let session = try await site.logIn(by: site.link())
+    for (key, value, status) in [
+      ("origin", "https://cases.example", 200), ("origin", "https://cases.example:8", 403),
+      ("origin", "null", 403), ("sec-fetch-site", "same-site", 403),
+      ("sec-fetch-site", "same-origin", 200),
+    ] {
+      #expect(
+        await site.ask("GET /api/cases", session.merging([key: value]) { $1 }).status == status)
+    }
+    await site.stop()
+  }
+
+  @Test func theDaemonsApplyTheRolesOfThePerson() async throws {
+    let site = try WebFixture()
+    let body = #"{"digests":["\#(String(repeating: "0", count: 64))"]}"#
+    let refusal = await site.ask(
+      "POST /api/digests", try await site.logIn(by: site.link()), json: body)
+    #expect(
+      refusal.status == 403 && refusal.json.string("detail") == "This needs the role uploader.")
+    let uploader = try await site.logIn(by: site.link("uploader"))
+    #expect(await site.ask("POST /api/digests", uploader, json: body).status == 200)
+    #expect(site.calls.withLock { $0 } == ["anna by web-1"])
+    await site.stop()
+  }
+
+  @Test(arguments: ["", "main/uploader+officer/a", "north/uploader/a", "main/mo/mo-1"])
+  func aStolenWebServerCanNameOnlyReadersAndUploadersOfItsSite(person: String) async throws {
+    let site = try WebFixture()
+    var (options, own) = (CallOptions(timeout: .seconds(300)), CallOptions(timeout: .seconds(300)))
+    if let person = Identity(uri: "sfmedir://test/\(person)") {
+      options.attribute(to: person, purpose: nil)
+    }
+    own.attribute(to: try site.network.identity(.uploader, "a"), purpose: nil)
+    let channel = try site.channel()
+    let errors = [
+      await #expect(throws: RPCError.self) {
+        try await channel.unary(ImageOwnerMethods.checkImages, .init(), options)
+      },
+      await #expect(throws: RPCError.self) {
+        try await channel.unary(ImageOwnerMethods.removeImage, .init(), own)
+      },
+    ]
+    #expect(errors.allSatisfy { $0?.code == .permissionDenied })
+    await site.stop()
+  }
+
+  @Test(arguments: [
+    "modalty=CT", "modality=", "age=x", "since=2026-13-01", "limit=0", "limit=1&limit=2",
+  ])
+  func aMistypedFilterSelectsNothing(query: String) async throws {
+    let site = try WebFixture()
+    let answer = await site.ask("GET /api/cases?\(query)", try await site.logIn(by: site.link()))
+    #expect(answer.status == 400 && answer.fields["Content-Type"] == "application/problem+json")
+    #expect(site.calls.withLock { $0 }.isEmpty)
+    await site.stop()
+  }
+
+  @Test func aDownloadLinkWorksOnceAndOnlyInItsBrowser() async throws {
+    let site = try WebFixture()
+    let session = try await site.logIn(by: site.link())
+    func link() async -> String {
+      "GET \(await site.ask("POST /api/downloads", session).json.string("url") ?? "")"
+    }
+    #expect(await site.ask(link()).status == 404)
+    let (line, cookie) = (await link(), session.filter { $0.key == "cookie" })
+    guard case .stream(_, let produce) = await site.ask(line, cookie).body else {
+      throw CancellationError()
+    }
+    let zip = Locked<[UInt8]>([])
+    try await produce { piece in zip.withLock { $0 += piece } }
+    #expect(zip.withLock { $0.starts(with: "PK".utf8) && $0.contains("path,id,sha256".utf8) })
+    #expect(await site.ask(line, cookie).status == 404)
+    #expect(site.web.running.withLock { $0 }.isEmpty)
+    await site.stop()
+  }
+
+  @Test func theDocumentHasEachRouteOfTheAPI() throws {
+    let text = String(
+      decoding: try #require(PageFiles.response(for: "/api/openapi.yaml")).bytes, as: UTF8.self)
+    var (path, described) = ("", Set<String>())
+    for line in text.split(separator: "\n") {
+      if line.hasPrefix("  /") { path = String(line.dropFirst(2).dropLast()) }
+      for method in ["get", "post", "patch", "delete"] where line.hasPrefix("    \(method):") {
+        described.insert("\(method.uppercased()) \(path)")
+      }
+    }
+    #expect(described == Set(Route.all.map(\.name).filter { $0.contains(" /api/") }))
+  }
+
+  @Test func aLinkKeepsAllOptionsOfItsSearch() throws {
+    let header = QueryImagesHeader(
+      count: 10, region: PictureRegion(x: 1, y: 2, width: 3, height: 4), everySeries: true,
+      filter: SeriesFilter(
+        modalities: ["CT", "MR"], owners: ["north"], labels: [Label(key: "a", value: "b=c")],
+        ages: AgeRange(least: 5, most: 9), since: 20_260_301, text: "a b", consented: true),
+      anyKind: true, frameNumber: 7, withoutHead: true)
+    let pairs = SearchParameters.pairs(of: header).map { (name: $0.0, value: $0.1) }
+    #expect(try SearchParameters.header(Parameters(pairs, known: SearchParameters.names)) == header)
+  }
+
+  @Test func exportsHaveHarmlessNamesAndCells() {
+    let names = ["../../etc", "..", "a/b", "a\\b", "Иван", "Олег", "C:"].map {
+      ExportManifest.safe($0, or: "x")
+    }
+    #expect(Set(names).count == names.count)
+    #expect(
+      names.allSatisfy { !$0.hasPrefix(".") && !$0.contains { "/\\:".contains($0) || !$0.isASCII } }
+    )
+    #expect(ExportManifest.line(["=1+1", "a\"b,", "c"]) == Array("'=1+1,\"a\"\"b,\",c\r\n".utf8))
+  }
+}

@@ -1,0 +1,161 @@
+import Base
+import Crypto
+import Foundation
+import HTTP
+import ImageTestSupport
+import Messages
+import RPC
+import TestSupport
+import Testing
+
+@testable import WebServer
+
+/// A web server without sockets. One daemon answers for owner and user, with empty replies.
+/// `make check WHAT=page` uses real daemons and a real browser.
+final class WebFixture: Sendable {
+  let network: TestNetwork
+  let folder: TemporaryDirectory
+  let clock = ManualClock()
+  let provider = FakeProvider()
+  /// The caller and the stand-in of each call that has reached the daemon.
+  let calls = Locked<[String]>([])
+  private let server: Server
+  private let context = Locked<WebContext?>(nil)
+
+  var web: WebContext { context.withLock { $0! } }
+
+  init() throws {
+    (network, folder) = (try TestNetwork(), try TemporaryDirectory())
+    server = try network.serve(.imageUser, "mu-1") { [calls] router in
+      @Sendable func note(_ call: CallContext) {
+        calls.withLock { $0.append("\(call.identity.node) by \(call.standIn?.node ?? "")") }
+      }
+      router.streaming(ImageUserMethods.listSeries) { call in
+        _ = try await call.receiveMessage()
+        note(call.context)
+        try await call.send(ListSeriesReply())
+      }
+      router.unary(ImageOwnerMethods.checkImages) { _, call in
+        note(call)
+        return CheckImagesReply()
+      }
+      router.unary(ImageOwnerMethods.removeImage) { _, _ in RemoveImageReply() }
+    }.server
+    try restart()
+  }
+
+  func channel() throws -> Channel {
+    try network.channel(to: server.address, of: .imageUser, as: .web, "web-1")
+  }
+
+  func restart() throws {
+    let web = try WebContext(
+      WebSettings(listen: Address(host: "127.0.0.1", port: 1), url: "https://cases.example"),
+      identity: network.identity(.web, "web-1"), stateDirectory: folder.path,
+      site: SiteChannels(count: 1) { (try channel(), try channel()) }, audit: network.audit,
+      logger: network.log.logger, clock: clock, fetch: provider.fetch)
+    context.withLock { $0 = web }
+  }
+
+  func stop() async { await network.stop([server]) }
+
+  /// - Parameter line: such as "GET /api/cases?text=a".
+  func ask(_ line: String, _ fields: [String: String] = [:], json: String = "") async
+    -> HTTPResponse
+  {
+    let parts = line.split { " ?&".contains($0) }.map(String.init)
+    let query = parts.dropFirst(2).map {
+      $0.split(separator: "=", omittingEmptySubsequences: false)
+    }
+    return await Dispatcher(web: web).answer(
+      HTTPRequest(
+        method: parts[0], path: parts[1], query: query.map { (String($0[0]), String($0[1])) },
+        fields: fields.merging(["host": "cases.example"]) { $1 }, body: HTTPBody(Array(json.utf8))))
+  }
+
+  func link(_ roles: String = "reader", hours: UInt64 = 8) async throws -> String {
+    try await LoginRoutes(web: web).url(
+      of: WebLogin(
+        kind: .link, person: "sfmedir://test/main/\(roles)/anna",
+        endsAt: clock.wallMilliseconds() + hours * 3_600_000, keyDigest: [7]))
+  }
+
+  /// Returns the fields with which a browser continues.
+  func logIn(by link: String) async throws -> [String: String] {
+    let answer = await ask("POST /api/session", ["authorization": "Bearer \(link.suffix(64))"])
+    return [
+      "authorization": "Bearer \(try #require(answer.json.string("token")))",
+      "cookie": answer.cookie,
+    ]
+  }
+
+  func token(_ session: [String: String], roles: String = #"["reader"]"#) async -> HTTPResponse {
+    await ask("POST /api/tokens", session, json: #"{"name":"n","days":2,"roles":\#(roles)}"#)
+  }
+}
+
+extension HTTPResponse {
+  var bytes: [UInt8] { if case .bytes(let bytes) = body { bytes } else { [] } }
+  var json: JSONObject { JSONObject(parsing: bytes) ?? [:] }
+  var cookie: String { String(fields["Set-Cookie"]?.prefix { $0 != ";" } ?? "") }
+  var bearer: [String: String] { ["authorization": "Bearer \(json.string("token") ?? "")"] }
+}
+
+/// An OpenID Connect provider whose next ID token a test sets.
+final class FakeProvider: Sendable {
+  static let settings = IdentityProvider(
+    issuer: "https://login.example", clientID: "sfmedir", rolesClaim: "access.groups",
+    readers: ["radiology"], uploaders: ["pacs"])
+
+  let idToken = Locked("")
+  private let secret = P256.Signing.PrivateKey().rawRepresentation
+
+  private var key: P256.Signing.PrivateKey { try! .init(rawRepresentation: secret) }
+
+  var jwk: JSONObject {
+    let point = key.publicKey.rawRepresentation
+    return [
+      "kty": "EC", "crv": "P-256", "kid": "1", "x": .string(Self.encoded(point.prefix(32))),
+      "y": .string(Self.encoded(point.suffix(32))),
+    ]
+  }
+
+  /// A valid token, except for the changes.
+  func token(
+    nonce: String, at now: UInt64, header: JSONObject = ["alg": "ES256", "kid": "1"],
+    changes: JSONObject = [:]
+  )
+    throws -> String
+  {
+    var claims: JSONObject = [
+      "iss": .string(Self.settings.issuer), "aud": "sfmedir", "sub": "17", "nonce": .string(nonce),
+      "exp": JSONValue(now / 1000 + 600), "preferred_username": "Anna.Meier@example",
+      "access": .object(["groups": JSONValue(["staff", "radiology"])]),
+    ]
+    for change in changes.members { claims[change.key] = change.value }
+    let text = [header, claims].map { Self.encoded(Data($0.line.utf8)) }.joined(separator: ".")
+    return text + "." + Self.encoded(try key.signature(for: Data(text.utf8)).rawRepresentation)
+  }
+
+  var fetch: ProviderClient.Fetch {
+    { [self] url, _, _ in
+      let base = Self.settings.issuer
+      let answer: JSONObject =
+        switch url {
+        case "\(base)/token": ["id_token": .string(idToken.withLock { $0 })]
+        case "\(base)/keys": ["keys": .list([jwk])]
+        default:
+          [
+            "issuer": .string(base), "authorization_endpoint": .string("\(base)/in"),
+            "token_endpoint": .string("\(base)/token"), "jwks_uri": .string("\(base)/keys"),
+          ]
+        }
+      return (200, Array(answer.line.utf8))
+    }
+  }
+
+  private static func encoded(_ data: Data) -> String {
+    data.base64EncodedString().replacing("+", with: "-").replacing("/", with: "_").replacing(
+      "=", with: "")
+  }
+}
