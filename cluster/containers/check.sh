@@ -83,6 +83,12 @@ check_compose() {
   podman-compose --profile tools run --rm -T --volume "$PWD/pictures:/pictures:ro" operator \
     bash -euc 'cd; sfmedir query /pictures/* -k 1 --out found; cmp found/* /pictures/*'
   say "the cluster of compose.yaml stores and finds a picture"
+  local link
+  link=$(podman-compose --profile tools run --rm -T operator sfmedir login --browser |
+    grep -o 'https://.*#login/[0-9a-f]*')
+  curl --silent --show-error --fail --insecure --noproxy '*' --max-time 60 --request POST \
+    --header @- "${link%%/#*}/api/session" <<<"Authorization: Bearer ${link##*/}" >/dev/null
+  say "its page accepts a link"
 }
 
 check_pods() {

@@ -66,11 +66,18 @@ services:
     command: [sfmedir-mu, --config, /etc/sfmedir/mu-1.toml]
     volumes: ["./nodes:/etc/sfmedir:ro", "mu-1:/var/lib/sfmedir"]
 
+  web-1.example:
+    <<: *node
+    command: [sfmedir-web, --config, /etc/sfmedir/web-1.toml]
+    volumes: ["./nodes:/etc/sfmedir:ro", "web-1:/var/lib/sfmedir"]
+    ports: ["127.0.0.1:7480:7480"]
+
   # The command line: podman-compose --profile tools run --rm operator sfmedir status
   operator:
     <<: *node
     profiles: [tools]
     restart: "no"
+    environment: {SFMEDIR_CONFIG: /etc/sfmedir/operator-with-web.toml}
     volumes: ["./nodes:/etc/sfmedir:ro", "operator-1:/home/operator"]
 
   first-day:
@@ -95,6 +102,7 @@ services:
       - scs-5:/nodes/scs-5
       - mo-1:/nodes/mo-1
       - mu-1:/nodes/mu-1
+      - web-1:/nodes/web-1
       - operator-1:/nodes/operator-1
 
 volumes:
@@ -110,4 +118,5 @@ volumes:
   scs-5:
   mo-1:
   mu-1:
+  web-1:
   operator-1:

@@ -23,4 +23,9 @@ done
 sfmedir-mcs --config /tmp/mcs-1.toml --initialize
 sfmedir-mcs --config /tmp/mcs-2.toml --initialize
 sfmedir-mcs --config /tmp/witness-1.toml --witness --initialize
+if [ -d web-1 ]; then
+  openssl req -x509 -newkey rsa:3072 -nodes -days 365 -subj /CN=localhost \
+    -addext subjectAltName=DNS:localhost,DNS:web-1.example -keyout web-1/web/web-key.pem \
+    -out web-1/web/web-certificate.pem 2>/dev/null
+fi
 chown -R 10001:10001 /nodes /etc/credstore

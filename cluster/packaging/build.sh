@@ -21,7 +21,7 @@ else
 fi
 cd "$repository"
 commit=$(git rev-parse --short=7 HEAD 2>/dev/null || true)
-daemons=(kce mcs scs mo mu pacs)
+daemons=(kce mcs scs mo mu pacs web)
 
 # The last commit's time makes all builds of a commit equal.
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct 2>/dev/null || date +%s)
@@ -119,6 +119,8 @@ install_files() {
   install_unit sfmedir-mcs witness
   install -m 644 "$repository"/docs/{pacs,intended-use}.md \
     debian/sfmedir-pacs/usr/share/doc/sfmedir-pacs
+  install -m 644 "$repository"/docs/{page,web-server}.md \
+    debian/sfmedir-web/usr/share/doc/sfmedir-web
   install -D -m 644 "$repository/Models/default.safetensors" \
     debian/sfmedir-model/usr/share/sfmedir/models/default.safetensors
   install_encoder debian/sfmedir-model/usr/share/sfmedir/models/encoder.safetensors
