@@ -1,0 +1,12 @@
+"""Stores, finds and exports medical images through the HTTP API of SFMedIR.
+
+    db = sfmedir.connect(url, token)
+    db.upload("data/", labels="labels.csv")
+    hits = db.search(["case.dcm"], k=10)
+"""
+
+from sfmedir._archive import Archive, connect
+from sfmedir._http import Error
+from sfmedir._tables import Cases
+
+__all__ = ["Archive", "Cases", "Error", "connect"]

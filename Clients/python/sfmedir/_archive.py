@@ -1,0 +1,320 @@
+"""The archive of a site."""
+
+import base64
+import hashlib
+import json
+import os
+import tempfile
+import warnings
+import zipfile
+from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import pandas as pd
+from tqdm.auto import tqdm
+
+from sfmedir._http import Connection, Error, checked
+from sfmedir._tables import TARGETS, Cases, case_table, label_rows
+
+Place = str | os.PathLike
+REQUESTS_AT_ONCE = 4
+# The limits of one search: files that travel inside JSON, and results.
+BATCH_BYTES, BATCH_QUERIES, BATCH_RESULTS = 2 << 20, 32, 2000
+
+
+def connect(url: str | None = None, token: str | None = None, *, authority: str | None = None):
+    """Opens the archive behind a page's URL. The page's view "Tokens" makes the token.
+
+    The defaults are SFMEDIR_URL and SFMEDIR_TOKEN. `authority` is a PEM file, if this machine does
+    not trust the server's certificate.
+    """
+    url, token = url or os.environ.get("SFMEDIR_URL"), token or os.environ.get("SFMEDIR_TOKEN")
+    if not url or not token:
+        raise ValueError("give url and token, or set SFMEDIR_URL and SFMEDIR_TOKEN")
+    return Archive(Connection(url, token, authority))
+
+
+class Archive:
+    """Methods raise `sfmedir.Error`. They wait up to a minute for a server that restarts.
+
+    Filters are text, modality, plane, body_part, sex, age, since, until, label, site, collection,
+    patient and uid. A list accepts any of its values, and `label` may be a dict.
+    """
+
+    def __init__(self, connection: Connection):
+        self._http = connection
+        self.person: dict[str, Any] = connection.patiently(
+            lambda: checked(connection.client.get("session")).json(), seconds=0)
+
+    def __repr__(self) -> str:
+        return f"<SFMedIR at {self._http.client.base_url.join('/')} as {self.person['name']}>"
+
+    def __enter__(self) -> "Archive":
+        return self
+
+    def __exit__(self, *_: Any) -> None:
+        self._http.client.close()
+
+    def cases(self, limit: int | None = None, **filters: Any) -> Cases:
+        """A row for each series that matches, the latest studies first."""
+        found: list[dict[str, Any]] = []
+        after = None
+        while limit is None or len(found) < limit:
+            wanted = 500 if limit is None else min(500, limit - len(found))
+            page = self._json("GET", "cases", params=_query(filters, limit=wanted, after=after))
+            found += page["cases"]
+            if not (after := page["next"]):
+                break
+        return case_table(found, self.preview)
+
+    def search(
+            self, queries: Place | Iterable[Place] | pd.DataFrame, k: int = 10, **options: Any,
+    ) -> Cases:
+        """The k most similar cases for each query: files, folders, ids or a table of cases.
+
+        Options are the filters, and region=(x, y, width, height), frame, other_patients,
+        every_series, any_kind, robust and head. A query that fails alone gives a warning, and is
+        in `result.attrs["problems"]`.
+        """
+        if "region" in options:
+            options["region"] = ",".join(str(int(number)) for number in options["region"])
+        params = _query(options, k=k)
+        named = [
+            item for one in _items(queries) for item in ([one] if _is_id(one) else _files(one))]
+        batches = _batches(named, max(1, min(BATCH_QUERIES, BATCH_RESULTS // max(k, 1))))
+        rows, problems = [], {}
+        with _progress(len(named), "search", "queries") as bar:
+            for batch, answers in _map(lambda batch: self._search(batch, params), batches, 2):
+                for query, answer in zip(batch, answers):
+                    rows += [{"query": str(query)} | result for result in answer["results"]]
+                    if "problem" in answer:
+                        problems[str(query)] = answer["problem"]["detail"]
+                bar.update(len(batch))
+        if problems and len(problems) == len(named):
+            raise Error(": ".join(next(iter(problems.items()))), 400)
+        _warn("queries have failed", problems)
+        table = case_table(rows, self.preview)
+        table.attrs["problems"] = problems
+        return table
+
+    def upload(
+            self, files: Place | Iterable[Place], labels: pd.DataFrame | Place | None = None,
+            collection: str | None = None,
+    ) -> pd.DataFrame:
+        """Stores files and folders. After an interruption, call it again: it skips stored files.
+
+        `labels` is as for `label`. Returns path, id, outcome and detail for each file. The outcome
+        is stored, already_stored, dropped, skipped (no image) or failed.
+        """
+        places = [Path(place) for place in _items(files)]
+        paths = [path for place in places for path in _files(place)]
+        folder = places[0] if len(places) == 1 and places[0].is_dir() else Path()
+        column, rows = label_rows(labels, folder) if labels is not None else ("path", [])
+        # Labels that travel with their file save a second commit.
+        pending: dict[Path, dict[str, str]] = {}
+        for path, pairs in rows if column == "path" else []:
+            pending.setdefault(path.resolve(), {}).update(pairs)
+        results = []
+        with _progress(len(paths), "upload", "files") as bar:
+            for start in range(0, len(paths), 500):
+                part = paths[start:start + 500]
+                ids = self._json("POST", "digests", json={"digests": [*map(_digest, part)]})["ids"]
+                for _, result in _map(
+                        lambda pair: self._store(*pair, pending, collection), [*zip(part, ids)]):
+                    results.append(result)
+                    bar.update()
+        table = pd.DataFrame(results, columns=["path", "id", "outcome", "detail"])
+        failed = table[table.outcome == "failed"]
+        _warn("files have failed", dict(zip(failed.path, failed.detail)))
+        self._label(column, [*pending.items()] if column == "path" else rows)
+        return table
+
+    def label(self, labels: pd.DataFrame | Place) -> pd.DataFrame:
+        """Sets labels from a table or a CSV file. Returns the number of files for each row.
+
+        One column names the target: path, id (of a case), uid or accession. The others are labels.
+        """
+        return self._label(*label_rows(labels))
+
+    def export(self, cases: pd.DataFrame | str | Iterable[str], folder: Place) -> pd.DataFrame:
+        """Writes the originals as patient/study/series/file into an empty folder.
+
+        Returns its manifest.csv. Each file is compared with its SHA-256.
+        """
+        folder, ids = Path(folder), list(dict.fromkeys(_items(cases)))
+        if not ids:
+            raise ValueError("there are no cases to export")
+        if folder.exists() and any(folder.iterdir()):
+            raise FileExistsError(f"{folder} is not empty")
+        folder.mkdir(parents=True, exist_ok=True)
+        with tempfile.TemporaryFile(dir=folder) as file:
+            self._http.patiently(lambda: self._download(ids, file))
+            zipfile.ZipFile(file).extractall(folder)
+        manifest = pd.read_csv(folder / "manifest.csv", dtype=str, keep_default_na=False)
+        for path, digest in manifest[manifest.problem == ""][["path", "sha256"]].values:
+            if _digest(folder / path) != digest:
+                raise Error(f"{folder / path} differs from the stored file.", 502)
+        _warn("files are missing", dict(manifest[manifest.problem != ""][["id", "problem"]].values))
+        return manifest
+
+    def preview(self, id: str, frame: int | None = None, size: int = 256) -> bytes:
+        """A frame as a JPEG file. Frames count from 1; the default is the middle one."""
+        params = _query({}, frame=frame, size=size)
+        return self._http.request("GET", f"files/{id}/preview", params=params).content
+
+    def pixels(self, id: str, frame: int | None = None) -> np.ndarray:
+        """The values of a frame, for CT in HU: float32, [rows][columns] or [rows][columns][3]."""
+        response = self._http.request("GET", f"files/{id}/values", params=_query({}, frame=frame))
+        about = json.loads(response.headers["Frame"])
+        if max(about["display_width"], about["display_height"]) > 4096:
+            warnings.warn("this frame may be scaled down; export the file instead", stacklevel=2)
+        shape = [about["height"], about["width"]] + [3] * (about["channels"] == 3)
+        samples = np.frombuffer(response.content, f"<u{about['bits'] // 8}").reshape(shape)
+        return (samples * float(about["slope"]) + about["intercept"]).astype(np.float32)
+
+    def _json(self, method: str, path: str, **more: Any) -> Any:
+        return self._http.request(method, path, **more).json()
+
+    def _search(self, batch: list[Any], params: dict[str, Any]) -> list[dict[str, Any]]:
+        if _size(batch[0]) > BATCH_BYTES:
+            try:
+                return self._json("POST", "search", file=batch[0], params=params)["searches"]
+            except Error as error:
+                if error.status not in (400, 413):
+                    raise
+                return [{"results": [], "problem": {"detail": str(error)}}]
+        queries = [
+            {"file": base64.b64encode(query.read_bytes() or b"\0").decode()}
+            if isinstance(query, Path) else {"image": query} for query in batch]
+        return self._json("POST", "search", json={"queries": queries}, params=params)["searches"]
+
+    def _store(self, path: Path, id: str | None, pending: dict[Path, Any], collection: str | None):
+        if id:
+            return str(path), id, "already_stored", ""
+        pairs = {key: text for key, text in pending.get(path.resolve(), {}).items() if text}
+        # A report would not fit into the URL.
+        is_short = 0 < len(json.dumps(pairs)) < 2000 and "report" not in pairs
+        params = _query({}, name=path.name, collection=collection, label=is_short and pairs or None)
+        try:
+            answer = self._json("POST", "files", file=path, params=params)
+        except Error as error:
+            if error.is_temporary or error.status in (401, 403):
+                raise
+            pending.pop(path.resolve(), None)
+            outcome = "skipped" if error.reason == "NotAnImage" else "failed"
+            return str(path), "", outcome, str(error)
+        if is_short and answer["outcome"] == "stored":
+            pending.pop(path.resolve(), None)
+        return str(path), answer["id"], answer["outcome"], "; ".join(answer["remarks"])
+
+    def _label(self, column: str, rows: list[tuple[Any, dict[str, str]]]) -> pd.DataFrame:
+        def send(part):
+            changes = [
+                {TARGETS[column]: _digest(target) if column == "path" else target, "labels": pairs}
+                for target, pairs in part]
+            return self._json("PATCH", "labels", json={"changes": changes})["results"]
+
+        results = [
+            (str(path), 0, "There is no such file.") for path, _ in rows
+            if column == "path" and not path.is_file()]
+        rows = [row for row in rows if row[1] and (column != "path" or row[0].is_file())]
+        with _progress(len(rows), "label", "rows") as bar:
+            # One at a time, so that a later row wins.
+            for part in (rows[start:start + 20] for start in range(0, len(rows), 20)):
+                for (target, _), answer in zip(part, send(part)):
+                    problem = answer.get("problem", {}).get("detail") or (
+                        "No stored file matches." if not answer["files"] else
+                        "A diagnosis with stronger evidence stays." if answer["outranked"] else "")
+                    results.append((str(target), answer["files"], problem))
+                bar.update(len(part))
+        _warn("rows were not labelled", {target: text for target, _, text in results if text})
+        return pd.DataFrame(results, columns=[column, "files", "problem"])
+
+    def _download(self, ids: list[str], file) -> None:
+        file.seek(0)
+        file.truncate()
+        with self._http.client.stream("POST", "export", json={"cases": ids}) as response, \
+                tqdm(desc="export", unit="B", unit_scale=True, delay=1, disable=None) as bar:
+            for piece in checked(response).iter_bytes():
+                bar.update(file.write(piece))
+
+
+def _query(filters: dict[str, Any], **more: Any) -> dict[str, Any]:
+    query = {name: value for name, value in (filters | more).items() if value is not None}
+    if isinstance(query.get("label"), dict):
+        query["label"] = [f"{key}={value}" for key, value in query["label"].items()]
+    for name, value in query.items():
+        if isinstance(value, Iterable) and not isinstance(value, str):
+            query[name] = [str(item) for item in value]
+            if not query[name]:
+                raise ValueError(f"{name} is empty, and would select all cases")
+    return query
+
+
+def _items(given: Any) -> list[Any]:
+    if isinstance(given, pd.DataFrame):
+        return list(given["id"])
+    return [given] if isinstance(given, (str, os.PathLike)) else list(given)
+
+
+def _is_id(item: Any) -> bool:
+    is_hex = isinstance(item, str) and len(item) == 32 and not item.strip("0123456789abcdef")
+    return is_hex and not os.path.exists(item)
+
+
+def _files(place: Place) -> list[Path]:
+    """The file, or the files in the folder without hidden ones."""
+    top = Path(place)
+    if top.is_file():
+        return [top]
+    if not top.is_dir():
+        raise FileNotFoundError(f"there is no file or folder {top}")
+    return sorted(
+        path for path in top.rglob("*")
+        if path.is_file() and not any(part[0] == "." for part in path.relative_to(top).parts))
+
+
+def _size(query: Any) -> int:
+    return query.stat().st_size if isinstance(query, Path) else 0
+
+
+def _batches(queries: list[Any], count: int) -> list[list[Any]]:
+    batches: list[list[Any]] = []
+    size = 0
+    for query in queries:
+        size += _size(query)
+        if not batches or len(batches[-1]) >= count or size > BATCH_BYTES:
+            batches.append([])
+            size = _size(query)
+        batches[-1].append(query)
+    return batches
+
+
+def _digest(path: Path) -> str:
+    digest = hashlib.sha256()
+    with path.open("rb") as file:
+        while piece := file.read(1 << 20):
+            digest.update(piece)
+    return digest.hexdigest()
+
+
+def _map(work: Callable, items: list[Any], at_once: int = REQUESTS_AT_ONCE) -> Iterator[Any]:
+    """Yields each item with its result, in order. After an error no further item starts."""
+    pool = ThreadPoolExecutor(at_once)
+    try:
+        yield from zip(items, pool.map(work, items))
+    finally:
+        pool.shutdown(cancel_futures=True)
+
+
+def _progress(total: int, name: str, unit: str) -> tqdm:
+    return tqdm(total=total, desc=name, unit=f" {unit}", delay=1, disable=None)
+
+
+def _warn(what: str, problems: dict[str, str]) -> None:
+    if problems:
+        name, problem = next(iter(problems.items()))
+        warnings.warn(f"{len(problems)} {what}. {name}: {problem}", stacklevel=3)
