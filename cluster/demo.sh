@@ -2,16 +2,17 @@
 # Demonstrates SFMedIR with a cluster of real daemons on this machine: stores images while a slave
 # and the leading master crash, finds similar images, compares every original, and erases an image.
 #
-# Usage: cluster/demo.sh             with synthetic pictures
+# Usage: cluster/demo.sh             with a synthetic archive
 #        IMAGES=DIR cluster/demo.sh  with the images in DIR
 # SFMEDIR_BIN is a folder with built programs. Without it the script builds them, as 'make test'
 # does, with BUILD_OPTIONS.
-# The results stay in a folder demo-... in the current folder. All daemons are stopped at the end.
+# On a terminal it ends with a link to the page, and serves that until Ctrl-C. The results stay in a
+# folder demo-... in the current folder. All daemons are stopped at the end.
 set -euo pipefail
 
 root=$(cd "$(dirname "$0")/.." && pwd)
 slaves=5
-phantoms=24
+patients=16
 queries=4
 work=
 up=no
@@ -92,14 +93,14 @@ collect_images() {
     printf 'images of %s\n' "$images"
   else
     images=$work/images
-    "$sfmedir" dev phantom --out "$images" --count "$phantoms" --seed 7
+    "$sfmedir" dev phantom --archive --out "$images" --count "$patients" --seed 7
   fi
 }
 
 start_cluster() {
-  step "Starting a cluster: key control entity, 2 masters, witness, $slaves slaves, owner, user"
+  step "Starting a cluster with 2 masters and $slaves slaves"
   up=yes
-  "$sfmedir" dev up --dir "$work/cluster" --slaves "$slaves"
+  "$sfmedir" dev up --dir "$work/cluster" --slaves "$slaves" | grep -Ev '^(page|next): |^$'
   export SFMEDIR_CONFIG=$work/cluster/cli.toml
 }
 
@@ -160,20 +161,23 @@ store_and_kill() {
   [ "$(number stored <<<"$again")" = 0 ] || fail "images were stored twice: $again"
   [ "$(number already_stored <<<"$again")" = "$stored_count" ] || fail "images are missing: $again"
   printf 'a second upload found all images stored\n'
+  if [ -f "$images/labels.csv" ]; then "$sfmedir" label --import "$images/labels.csv"; fi
 }
 
 query_some() {
   step 'Finding similar images while the slave and the master are down'
-  local query index stride
+  local query index stride start=0
   answered=0
-  mapfile -t files < <(stored_files | text path | sort)
-  # Synthetic pictures have four classes in turn, so an odd stride selects different classes.
+  mapfile -t files < <(stored_files | text path | sort -u)
   stride=$((${#files[@]} / queries))
-  [ "$stride" -gt 1 ] && [ $((stride % 2)) -eq 0 ] && stride=$((stride - 1))
   [ "$stride" -gt 0 ] || stride=1
-  for ((index = 0; index < ${#files[@]} && answered < queries; index += stride)); do
+  # Synthetic patients have four diagnoses in turn, and five slices each.
+  if [ -z "${IMAGES:-}" ]; then stride=5 start=2; fi
+  for ((index = start; index < ${#files[@]} && answered < queries; index += stride)); do
     query=${files[index]}
     answered=$((answered + 1))
+    # A stored query does not find its own patient.
+    query=$(stored_files | grep -F "\"path\":\"$query\"" | head -n 1 | text image_id)
     "$sfmedir" query "$query" -k 5 --out "results/$answered" --montage "montage-$answered.png" \
       >"query-$answered.txt"
     if [ "$answered" -eq 1 ]; then cat query-1.txt; fi
@@ -236,6 +240,21 @@ remove_one() {
   printf 'all nodes have confirmed; the signed receipt is receipt.txt\n'
 }
 
+# On a terminal, serve the page until Ctrl-C. Each link works once, so Enter prints a new one.
+show_page() {
+  local link
+  link=$("$sfmedir" login --browser 2>/dev/null) || fail 'the web server makes no link'
+  curl --silent --fail --noproxy '*' "${link%%#*}" >/dev/null || fail 'the page does not answer'
+  if [ ! -t 0 ] || [ ! -t 1 ]; then
+    printf 'on a terminal the demo goes on with the page, until Ctrl-C\n'
+    return
+  fi
+  step 'Open this link in a browser'
+  printf '%s\n\nEnter prints a new link. Ctrl-C stops the cluster.\n' "$link"
+  trap 'echo; "$sfmedir" dev down --dir "$work/cluster" --wipe; up=no; exit 0' INT
+  while read -r; do "$sfmedir" login --browser 2>/dev/null || true; done
+}
+
 victim=scs-3
 build
 work=$(mktemp -d "$PWD/demo-XXXXXX")
@@ -247,18 +266,13 @@ query_some
 get_all
 bring_back
 remove_one
-step 'Status of the cluster'
-# The exit status is 1 while shadows are repaired.
-"$sfmedir" status || true
-step 'Stopping the cluster'
-"$sfmedir" dev down --dir "$work/cluster" --wipe
-up=no
 
 step 'Done'
-printf '%s images were stored\n' "$stored_count"
+printf '%s images were stored, and all originals are identical to their files\n' "$identical"
 printf 'slave %s was killed %s\n' "$victim" "$victim_moment"
 printf 'leading master %s was killed %s; the other master took over\n' "$master" "$master_moment"
-printf '%s queries were answered\n' "$answered"
-printf 'all %s originals are identical to their files (SHA-256)\n' "$identical"
+printf '%s queries were answered; montage: %s\n' "$answered" "$work/montage-1.png"
 printf 'one image was erased, with a signed receipt\n'
-printf 'montage: %s\n' "$work/montage-1.png"
+show_page
+"$sfmedir" dev down --dir "$work/cluster" --wipe
+up=no
