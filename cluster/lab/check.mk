@@ -10,7 +10,7 @@ deb:
 
 # For .ci/run. It installs all packages first, because an installation restarts a running build.
 programs:
-	@cluster/install-dependencies.sh $(TEST_PACKAGES)
+	@cluster/install-dependencies.sh $(TEST_PACKAGES) $(PAGE_PACKAGES)
 	@cluster/install-dependencies.sh iproute2 nftables || true
 	swift build $(BUILD_OPTIONS)
 
@@ -37,6 +37,13 @@ pacs: ## test the gateway with real DICOM peers; DATA=folder with dicom, STEPS='
 	@cluster/install-dependencies.sh
 	@$(PROGRAMS)
 	@cluster/lab/pacs/check.py '$(DATA)' $(STEPS)
+
+PAGE_PACKAGES = chromium glewlwyd fonts-liberation python3-venv
+page: ## test page, HTTP API and Python in Chromium; STEPS=short ARGUMENTS=--help
+	@cluster/install-dependencies.sh $(PAGE_PACKAGES)
+	@cluster/python-environment.sh .build-page/python cluster/lab/page/requirements.txt
+	@$(PROGRAMS)
+	@.build-page/python/bin/python cluster/lab/page/check.py $(STEPS) $(ARGUMENTS)
 
 reader: ## measure uploads while bombs and crashing files arrive; FILES=more such files
 	@cluster/install-dependencies.sh dcmtk

@@ -146,7 +146,7 @@ def start_sites(stack):
     with socket.create_server(("127.0.0.1", 0)) as probe:
         address = f"127.0.0.1:{probe.getsockname()[1]}"
     text = pathlib.Path("dev/config/mu-1.toml").read_text().replace('"mu-1"', '"north/mu-2"')
-    text = re.sub(r'(?m)^listen = .*', f'listen = "{address}"', text.split("[web]")[0], count=1)
+    text = re.sub(r'(?m)^listen = .*', f'listen = "{address}"', text, count=1)
     pathlib.Path("mu-2.toml").write_text(text.replace("mu-1", "mu-2"))
     home("member", "add", "north/mu-2", "--role", "mu", "--out", "dev/join/mu-2.join")
     daemon = stack.enter_context(subprocess.Popen(

@@ -1,0 +1,205 @@
+"""A cluster with cases, a login provider and a browser."""
+
+import functools
+import os
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+import httpx
+import numpy as np
+import pydicom
+from devcluster import DevCluster
+from playwright.sync_api import expect, sync_playwright
+from provider import CLIENT_SECRET, Provider, free_port, listens, wait_until
+from pydicom.uid import CTImageStorage, ExplicitVRLittleEndian, generate_uid
+
+import sfmedir
+
+SECONDS = 120
+REPORT = "Calcified plaque in the aorta. No nodule."
+
+
+def write_ct(path, patient, number, side=96, **attributes):
+    """A synthetic slice with air, lung, soft tissue, bone and noise."""
+    y, x = np.mgrid[-1:1:side * 1j, -1:1:side * 1j]
+    random = np.random.default_rng([patient, number])
+    units = np.where(x ** 2 + (1.3 * y) ** 2 < 0.8, 40, -1000) + random.integers(-20, 20, x.shape)
+    lung = 0.04 + number % 60 / 2000 + patient % 7 / 500
+    units[(abs(x) - 0.4) ** 2 + (0.6 * y) ** 2 < lung] -= 850
+    units[x ** 2 + (y - 0.4) ** 2 < 0.012] += 900
+    scan = pydicom.Dataset()
+    scan.file_meta = pydicom.dataset.FileMetaDataset()
+    scan.file_meta.TransferSyntaxUID = ExplicitVRLittleEndian
+    scan.update({
+        "SOPClassUID": CTImageStorage, "SOPInstanceUID": generate_uid(), "Modality": "CT",
+        "PatientID": f"CT-{patient}", "PatientName": f"Example^{patient}", "PatientSex": "F",
+        "PatientAge": "061Y", "StudyDate": "20200304", "AccessionNumber": f"C{patient}",
+        "StudyInstanceUID": f"2.25.1{patient}", "SeriesInstanceUID": f"2.25.2{patient}",
+        "BodyPartExamined": "CHEST", "SeriesDescription": "Thorax", "InstanceNumber": number + 1,
+        "ImageOrientationPatient": [1, 0, 0, 0, 1, 0], "ImagePositionPatient": [0, 0, number],
+        "PixelSpacing": [1, 1], "RescaleIntercept": -1024, "RescaleSlope": 1,
+        "WindowCenter": -600, "WindowWidth": 1500, "Rows": side, "Columns": side,
+        "SamplesPerPixel": 1, "PhotometricInterpretation": "MONOCHROME2", "BitsAllocated": 16,
+        "BitsStored": 12, "HighBit": 11, "PixelRepresentation": 0,
+        "PixelData": (units + 1024).astype("<u2").tobytes(),
+    } | attributes)
+    path.parent.mkdir(parents=True, exist_ok=True)
+    scan.save_as(path, enforce_file_format=True)
+    return path
+
+
+class Hospital:
+    """`query` is a slice of the whole CT series under another patient. It is not stored."""
+
+    def __init__(self, programs, folder, options, cleanup):
+        self.programs, self.folder, self.options, self.cleanup = programs, folder, options, cleanup
+        self.script_errors, self._contexts = [], []
+        cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
+        wants_encoder = options.data or options.blood or "readme" in options.steps
+        self.encoder = cache / "sfmedir/encoder.safetensors" if wants_encoder else "none"
+        self.cluster = cleanup.enter_context(
+            DevCluster(programs, folder / "dev", "--slaves", 4, "--encoder", self.encoder))
+        self.url = self.link().split("/#")[0]
+        self.browser = cleanup.enter_context(sync_playwright()).chromium.launch(
+            executable_path=shutil.which("chromium"), args=["--no-proxy-server"])
+        expect.set_options(timeout=1000 * SECONDS)
+
+    @functools.cached_property
+    def query(self):
+        """Stores the cases at its first use."""
+        self.store_phantoms(8)
+        series = self.options.series or self.folder / "ct"
+        if not self.options.series:
+            for patient, count in [(1, 64), (2, 2), (3, 2)]:
+                for number in range(count):
+                    write_ct(self.folder / f"ct{patient}/{number}.dcm", patient, number)
+            (self.folder / "ct1").rename(series)
+        others = [self.options.data] if self.options.data else self.folder.glob("ct[23]")
+        slices = sorted(series.iterdir())
+        scan = pydicom.dcmread(slices[len(slices) // 2])
+        self.series_uid = scan.SeriesInstanceUID
+        self.cluster.command("upload", series, *others, "--wait", check=False)
+        self.cluster.command("label", self.series_uid, f"report={REPORT}")
+        scan.PatientID, scan.StudyInstanceUID = "QUERY", generate_uid()
+        # A copy would reveal the patient, whom the page then leaves out.
+        scan.PixelData = np.roll(scan.pixel_array, scan.Rows // 12, axis=0)[:, ::-1].tobytes()
+        scan.save_as(self.folder / "query.dcm")
+        return self.folder / "query.dcm"
+
+    def store_phantoms(self, count):
+        archive = self.folder / "phantoms"
+        self.cluster.sfmedir("dev", "phantom", "--archive", "--out", archive, "--count", count)
+        self.cluster.command("upload", archive, "--wait")
+        self.cluster.command("label", "--import", archive / "labels.csv")
+
+    @functools.cached_property
+    def provider(self):
+        provider = Provider(self.folder / "provider", self.url, self.cleanup)
+        (self.folder / "secret").write_text(CLIENT_SECRET + "\n")
+        self.cluster.command(
+            "admin", "web", "admit", provider.issuer, "--client", "sfmedir", "--claim", "groups",
+            "--reader", "radiology", "--uploader", "radiology", "--scopes", "",
+            "--secret-file", self.folder / "secret")
+        return provider
+
+    def link(self, config=None):
+        config = config or self.cluster.folder / "cli.toml"
+        return self.cluster.sfmedir("login", "--browser", "--config", config)[0]["link"]
+
+    def page(self, width=1600, logged_in=True, **options):
+        """A new browser profile."""
+        context = self.browser.new_context(
+            viewport={"width": width, "height": 1000 if width > 1000 else 1180}, **options)
+        context.set_default_timeout(1000 * SECONDS)
+        context.on("weberror", lambda error: (
+            "//localhost" in error.page.url or self.script_errors.append(str(error.error))))
+        self._contexts.append(context)
+        page = context.new_page()
+        page.goto(self.link() if logged_in else self.url)
+        expect(page.locator("#logout" if logged_in else ".login")).to_be_visible()
+        return page
+
+    def close_pages(self, screenshot):
+        for number, context in enumerate(self._contexts):
+            if screenshot and context.pages:
+                context.pages[0].screenshot(path=self.options.out / f"{screenshot}-{number}.png")
+            context.close()
+        self.script_errors.clear()
+        self._contexts.clear()
+
+    def session(self, link=None, **options):
+        """An HTTP client that is logged in like a browser."""
+        url, secret = (link or self.link()).split("/#login/")
+        client = httpx.Client(base_url=f"{url}/api/", trust_env=False, timeout=600, **options)
+        answer = client.post("session", headers={"Authorization": f"Bearer {secret}"})
+        client.headers["Authorization"] = f"Bearer {answer.raise_for_status().json()['token']}"
+        return client
+
+    def token(self, roles=("reader", "uploader")):
+        answer = self.session().post("tokens", json={"name": "check", "roles": roles, "days": 1})
+        return answer.raise_for_status().json()["token"]
+
+    @functools.cached_property
+    def db(self):
+        return sfmedir.connect(self.url, self.token())
+
+    def member(self, node, role, like, **settings):
+        """Admits a member, and returns the path of the configuration `like` with its settings."""
+        name = self.folder / node.replace("/", "-")
+        self.cluster.command("member", "add", node, "--role", role, "--out", f"{name}.join")
+        text = (self.cluster.folder / like).read_text()
+        settings |= {"state_directory": name, "join_file": f"{name}.join"}
+        if like != "cli.toml":
+            settings["node"] = node
+        for key, value in settings.items():
+            text, found = re.subn(f"(?m)^{key} = .*", f'{key} = "{value}"', text, count=1)
+            text = text if found else f'{key} = "{value}"\n{text}'
+        name.with_suffix(".toml").write_text(text)
+        return name.with_suffix(".toml")
+
+    def daemon(self, node, role, **settings):
+        """Starts a further daemon. Returns its address and its process."""
+        port = free_port()
+        config = self.member(
+            node, role, f"config/{role}-1.toml", listen=f"127.0.0.1:{port}", **settings)
+        with config.with_suffix(".log").open("w") as log:
+            process = subprocess.Popen(
+                [self.programs / f"sfmedir-{role}", "--config", config], stderr=log)
+        self.cleanup.callback(process.wait)
+        self.cleanup.callback(process.kill)
+        wait_until(node, lambda: listens(port) or process.poll() is not None)
+        assert process.poll() is None, config.with_suffix(".log").read_text()
+        return f"127.0.0.1:{port}", process
+
+
+def drop(page, *paths):
+    """Drops files or folders on the page, as the operating system does."""
+    session = page.context.new_cdp_session(page)
+    data = {"items": [], "files": [str(path) for path in paths], "dragOperationsMask": 1}
+    for kind in ["dragEnter", "dragOver", "drop"]:
+        session.send("Input.dispatchDragEvent", {"type": kind, "x": 400, "y": 400, "data": data})
+    session.detach()
+
+
+def press(page, name):
+    page.get_by_role("button", name=name, exact=True).last.click()
+
+
+def settle(page):
+    """Waits until nothing on the screen is loading."""
+    expect(page.locator(".spinner")).to_have_count(0)
+    wait_until("the thumbnails", lambda: not page.evaluate("""() =>
+      [...document.querySelectorAll('[aria-busy=true]')].some((node) => {
+        const box = node.getBoundingClientRect();
+        return box.top < innerHeight && box.bottom > 0 && box.left < innerWidth && box.right > 0;
+      })"""))
+    page.evaluate("new Promise(requestAnimationFrame)")
+
+
+def search_with(page, path):
+    drop(page, path)
+    press(page, "Find similar cases")
+    expect(page.locator(".strip .card").first).to_be_visible()
+    settle(page)
