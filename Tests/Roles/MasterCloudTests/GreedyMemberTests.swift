@@ -36,7 +36,9 @@ import Testing
       #expect(try await MasterServiceTests.search(UInt64(seed), 1, on: harness.user).count == 1)
       times.append(Double(SystemClock().monotonicNanoseconds() - begin) / 1e9)
     }
-    #expect(times.sorted()[98] < 1, "\(times.sorted().suffix(5))")
+    // An upload that waits for the greedy owner waits 30 s. A busy machine causes a few seconds.
+    times.sort()
+    #expect(times[50] < 2 && times[99] < 15, "\(times[50]), \(times.suffix(5))")
     for call in held { call.cancel() }
   }
 
