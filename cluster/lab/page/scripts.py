@@ -37,12 +37,16 @@ def python_package(hospital):
     assert originals <= {path.read_bytes() for path in (folder / "cohort").glob("*/*/*/*")}
     hospital.cluster.command("export", folder / "same", "--text", "ring enhancement")
     assert filecmp.cmp(folder / "same/manifest.csv", folder / "cohort/manifest.csv", shallow=False)
-    saved = hospital.cluster.command("lists", "notebook", "--add", seen["cohort"].id[0][:12])[-1]
-    exported = hospital.cluster.command("export", folder / "listed", "--list", saved["list_id"])
+    hospital.cluster.command("lists", "notebook", "--add", seen["cohort"].id[0][:12])
+    exported = hospital.cluster.command("export", folder / "listed", "--list", "notebook")
     assert exported[-1]["exported"] == 5
     again = db.upload(folder / "archive")
     assert again.outcome.value_counts().to_dict() == {"already_stored": 20, "skipped": 1}
     assert np.array_equal(db.pixels(again.id[0]), pydicom.dcmread(again.path[0]).pixel_array)
+    assert db.cases(text="unheard").diagnosis.empty
+    for options, finds_itself in [([], True), (["--other-patients"], False)]:
+        found = hospital.cluster.command("query", again.path[0], *options)
+        assert (again.id[0] in [line.get("image_id") for line in found]) == finds_itself
     db.label(pd.DataFrame({"path": [again.path[0]], "grade": [2]}))
     assert list(db.cases(label={"grade": 2}).accession) == ["S5-1001"]
     with warnings.catch_warnings(record=True, action="always") as raised:

@@ -17,7 +17,7 @@ struct ExportCommand: ClusterCommand {
 
       EXAMPLE
         sfmedir export cohort/ --modality CT --text nodule
-        sfmedir export teaching/ --list 5d1c0e6a9b2f4c7d8e3a1b0c9d8e7f6a
+        sfmedir export teaching/ --list teaching
 
       JSON: a line {"type":"image"} for each file with image_id, path, and for a missing one \
       error, advice, code, reason; then one {"type":"summary"} with exported, failed.
@@ -26,8 +26,7 @@ struct ExportCommand: ClusterCommand {
       """)
 
   @Argument(help: "The folder to write.") var folder: String
-  @Option(
-    help: ArgumentHelp("The cases of this list; 'sfmedir lists' shows its id.", valueName: "id"))
+  @Option(help: ArgumentHelp("The cases of the list with this name or id.", valueName: "name"))
   var list: String?
   @Flag(help: "All series that your site can open.") var all = false
 
@@ -38,9 +37,6 @@ struct ExportCommand: ClusterCommand {
     guard [all, list != nil, !filters.isEmpty].count(where: { $0 }) == 1 else {
       throw ValidationError("give either filters, --list or --all")
     }
-    if let list, ImageID(hex: list) == nil {
-      throw ValidationError("--list needs 32 hexadecimal digits")
-    }
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
@@ -49,10 +45,8 @@ struct ExportCommand: ClusterCommand {
       ListSeriesRequest(filter: try filters.filter(), withFiles: true), [CaseListEntry]()
     )
     request.filter?.consented = true
-    if let id = list.flatMap({ ImageID(hex: $0) }) {
-      entries = try await user.stream(
-        ImageUserMethods.getLists, GetListsRequest(listID: id.bytes), during: "getting the list"
-      ) { try await $0.receiveOnly().entries }
+    if let list {
+      entries = try await CaseLists(at: user, for: list).only().entries
       request.imageIDs = entries.map(\.imageID)
     }
     let files = list != nil && entries.isEmpty ? [] : try await files(request, at: user)

@@ -49,23 +49,11 @@ struct ListsCommand: ClusterCommand {
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let user = try await connection.remote(.imageUser, output)
-    let id = list.flatMap { ImageID(hex: $0) }?.bytes
-    let all = try await user.stream(
-      ImageUserMethods.getLists, GetListsRequest(listID: id ?? []), during: "getting the lists"
-    ) { call in
-      var lists: [CaseList] = []
-      while let next = try await call.receiveMessage() { lists.append(next) }
-      return lists
-    }
-    guard let list else { return show(all, output) }
-    let named = all.filter { id != nil || $0.name == list }
-    guard named.count == 1 || (named.isEmpty && !add.isEmpty) else {
-      let count = named.isEmpty ? "no list" : "several lists"
-      throw CommandFailure(
-        .notFound, "you have \(count) named '\(printable(list))'",
-        advice: "'sfmedir lists' shows their ids")
-    }
-    let result = changes ? try await change(named.first, named: list, at: user) : named[0]
+    let lists = try await CaseLists(at: user, for: list ?? "")
+    guard let list else { return show(lists.all, output) }
+    let found = lists.named.isEmpty && !add.isEmpty ? nil : try lists.only()
+    var result = found ?? CaseList()
+    if changes { result = try await change(found, named: list, at: user) }
     guard !delete else {
       output.print("the list is deleted")
       return .success

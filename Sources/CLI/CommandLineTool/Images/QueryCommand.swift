@@ -14,8 +14,8 @@ struct QueryCommand: ClusterCommand {
     discussion: """
       The query is a file, a folder with one DICOM series, an image id or the UID of a stored \
       series. A series is compared by its central slice. Each result is a series at its most \
-      similar slice, by default of a different patient each. A stored query does not find its own \
-      patient.
+      similar slice, by default of a different patient each. An id or a UID does not find its own \
+      patient; a file does, unless you add --other-patients.
 
       A DICOM query is compared only with its own modality and plane, and with pictures that state \
       none. The filters are those of 'sfmedir ls', and apply before the ranking.
@@ -89,6 +89,8 @@ struct QueryCommand: ClusterCommand {
 
   @Flag(help: "List all series, including several of one patient.") var everySeries = false
 
+  @Flag(help: "Leave out the query's own patient, as the page does.") var otherPatients = false
+
   @Flag(help: "Also compare other modalities and planes.") var anyKind = false
 
   @Flag(help: "Print a one-time link to the cases on the web page.") var open = false
@@ -120,9 +122,9 @@ struct QueryCommand: ClusterCommand {
     if robust, region != nil {
       throw ValidationError("--region needs the encoder, which --robust omits")
     }
-    if byCode, everySeries || !filters.isEmpty {
+    if byCode, everySeries || otherPatients || !filters.isEmpty {
       throw ValidationError(
-        "--by-code compares all pictures; it takes no filter and no --every-series")
+        "--by-code compares all pictures; it takes no filter, --every-series or --other-patients")
     }
     if open,
       byCode || everySeries || out != nil || montage != nil || count != Self.defaultCount
@@ -152,7 +154,7 @@ struct QueryCommand: ClusterCommand {
       byCode: byCode, region: try chosenRegion(), everySeries: everySeries,
       filter: filters.isEmpty ? nil : try filters.filter(), anyKind: anyKind,
       frameNumber: UInt32(frame ?? 0), withPreviews: montage != nil, robust: robust,
-      withoutHead: noHead, head: head.map(Label.key) ?? "")
+      withoutHead: noHead, head: head.map(Label.key) ?? "", otherPatients: otherPatients)
     let search = SimilarityQuery(user, header)
     if open {
       try await search.link(to: source).show(on: output)
@@ -167,7 +169,8 @@ struct QueryCommand: ClusterCommand {
     }
     let name = Files.lastComponent(of: source.name)
     if let montage {
-      try Files.write(try QueryMontage.render(name, header, summary, results), to: montage)
+      let title = ImageID(hex: name).map { $0.bytes.shortID } ?? name
+      try Files.write(try QueryMontage.render(title, header, summary, results), to: montage)
     }
     let nanoseconds = SystemClock().monotonicNanoseconds() - start
     return report(results, summary, of: name, seconds: Double(nanoseconds) / 1e9, to: output)
@@ -202,6 +205,9 @@ struct QueryCommand: ClusterCommand {
     } else {
       output.print(QueryAnswer.table(results, searched: filters.text.joined(separator: " ")))
       output.print(QueryRemarks.note(querySummary))
+      if region != nil, !querySummary.remarks.contains(.regionIgnored) {
+        output.print("Ordered by the region. The comparison describes the whole pictures.")
+      }
     }
     if let note = QueryRemarks.ownKind(querySummary) { output.print(note) }
     for warning in QueryRemarks.warnings(querySummary, of: name) { output.remark(warning) }

@@ -71,7 +71,7 @@ struct WebAdmitCommand: ClusterCommand {
     abstract: "Let the people of an OpenID Connect provider log in at this site.",
     discussion: """
       Register a client at the provider first, with the code flow and the redirect URL \
-      PAGE/auth/callback. The ID token must have the claim that gives the roles. Other settings \
+      URL/auth/callback. The ID token must have the claim that gives the roles. Other settings \
       replace the present ones, and end the sessions and tokens of the provider's people.
 
       EXAMPLE
@@ -155,8 +155,13 @@ struct WebRevokeCommand: ClusterCommand {
     let request = EndLoginsRequest(target: person.map { .person($0) } ?? .provider(Empty()))
     let reply = try await connection.remote(.web, output).call(
       WebServerMethods.endLogins, request, during: "ending the logins")
+    if let person, reply.logins == 0 {
+      throw CommandFailure(
+        .notFound, "'\(printable(person))' has no link, session or token",
+        advice: "'sfmedir admin web status' lists the names")
+    }
     output.emit(["type": "summary", "ended": JSONValue(reply.logins)])
     output.print("\(Units.count(reply.logins, "login")) ended")
-    return reply.logins > 0 || provider ? .success : .notFound
+    return .success
   }
 }
