@@ -23,9 +23,11 @@ struct FileRoutes {
       try await $0.receiveOnly()
     }
     let outcome = !reply.dropped.isEmpty ? "dropped" : reply.existed ? "already_stored" : "stored"
-    let remarks = [reply.dropped, reply.staysAtSite, reply.tags?.noCase ?? ""].filter {
-      !$0.isEmpty
-    }
+    let noCase = reply.tags?.noCase ?? ""
+    let remarks = [
+      reply.dropped, reply.staysAtSite,
+      noCase.isEmpty ? "" : "\(noCase), so library and searches leave it out",
+    ].filter { !$0.isEmpty }
     return HTTPResponse(
       status: outcome == "stored" ? 201 : 200,
       json: [

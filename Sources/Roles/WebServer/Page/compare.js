@@ -347,6 +347,9 @@ class Search {
       h("b", remarks.map((remark) => REMARKS[remark]).join(" ")),
       " ",
       results.length > 0 && "Similar in appearance; the disease may differ. ",
+      parameters.has("region") &&
+        !remarks.includes("region_ignored") &&
+        "Ordered by the box; the similarity describes the whole pictures. ",
       compared && `Compared only with ${compared}. `,
       head && `Ranked with the label ${head}.`,
     );
