@@ -38,7 +38,7 @@ pacs: ## test the gateway with real DICOM peers; DATA=folder with dicom, STEPS='
 	@$(PROGRAMS)
 	@cluster/lab/pacs/check.py '$(DATA)' $(STEPS)
 
-PAGE_PACKAGES = chromium glewlwyd fonts-liberation python3-venv
+PAGE_PACKAGES = chromium dcmtk glewlwyd fonts-liberation python3-venv
 page: ## test page, HTTP API and Python in Chromium; STEPS=short ARGUMENTS=--help
 	@cluster/install-dependencies.sh $(PAGE_PACKAGES)
 	@cluster/python-environment.sh .build-page/python cluster/lab/page/requirements.txt

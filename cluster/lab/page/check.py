@@ -21,6 +21,7 @@ import hostile  # noqa: E402
 import reader  # noqa: E402
 import screens  # noqa: E402
 import scripts  # noqa: E402
+import summary  # noqa: E402
 from hospital import Hospital  # noqa: E402
 
 STEPS = {
@@ -28,8 +29,8 @@ STEPS = {
     "screens": screens.all_views, "markup": hostile.markup, "logins": hostile.logins,
     "grants": hostile.grants, "tls": hostile.tls, "python": scripts.python_package,
     "folder": faults.folder, "clients": faults.broken_clients, "restarts": faults.restarts,
-    "memory": faults.memory, "blood": scripts.blood, "schema": scripts.schema,
-    "readme": screens.readme,
+    "summary": summary.link, "memory": faults.memory, "blood": scripts.blood,
+    "schema": scripts.schema, "readme": screens.readme,
 }
 SHORT = ["day", "markup", "logins", "python", "clients"]
 
@@ -43,6 +44,7 @@ def main():
     parser.add_argument("--out", type=Path, default=Path(".build-page"), help="for the screenshots")
     options = parser.parse_args()
     names = SHORT if options.steps == ["short"] else options.steps or [*STEPS][:-1]
+    options.steps = names
     if unknown := set(names) - set(STEPS):
         parser.error(f"there is no step {unknown.pop()}")
     programs = Path(os.environ.get("SFMEDIR_BIN", ".build/release")).resolve()

@@ -59,8 +59,9 @@ class Hospital:
         cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
         wants_encoder = options.data or options.blood or "readme" in options.steps
         self.encoder = cache / "sfmedir/encoder.safetensors" if wants_encoder else "none"
-        self.cluster = cleanup.enter_context(
-            DevCluster(programs, folder / "dev", "--slaves", 4, "--encoder", self.encoder))
+        gateway = ["--pacs"] if "summary" in options.steps else []
+        self.cluster = cleanup.enter_context(DevCluster(
+            programs, folder / "dev", "--slaves", 4, "--encoder", self.encoder, *gateway))
         self.url = self.link().split("/#")[0]
         self.browser = cleanup.enter_context(sync_playwright()).chromium.launch(
             executable_path=shutil.which("chromium"), args=["--no-proxy-server"])
