@@ -12,6 +12,10 @@ import pandas as pd
 from sfmedir._http import Error
 
 FIRST_COLUMNS = ["query", "rank", "likeness", "similarity", "id", "diagnosis"]
+# Those of a table without rows, so that code for results also runs on none.
+EMPTY_COLUMNS = [
+    *FIRST_COLUMNS, "patient", "age", "sex", "date", "modality", "plane", "body_part", "accession",
+    "study_uid", "series_uid", "files", "slices"]
 # The columns that name what a row labels, with the member of the API.
 TARGETS = {"path": "digest", "id": "case", "uid": "uid", "accession": "accession"}
 SHOWN_ROWS, SHOWN_COLUMNS = 20, 10
@@ -70,7 +74,7 @@ def case_table(cases: Iterable[dict[str, Any]], preview) -> Cases:
             f"label_{key}" if key in fields else key: value
             for key, value in case["labels"].items() if key != "patient"}
         rows.append({key: fields[key] for key in FIRST_COLUMNS if key in fields} | labels | fields)
-    table = Cases(rows) if rows else Cases(columns=["id"])
+    table = Cases(rows) if rows else Cases(columns=EMPTY_COLUMNS)
     first = [name for name in FIRST_COLUMNS if name in table.columns]
     table = table[first + [name for name in table.columns if name not in first]]
     table._preview = preview
