@@ -78,11 +78,11 @@ def other_site(hospital, site, **settings):
 def grants(hospital):
     query, command = hospital.query, hospital.cluster.command
     closed = hospital.db.cases(uid=hospital.series_uid).id[0]
+    config, _ = other_site(hospital, "north")
     command("collection", "add", "research")
     command("grant", "add", "research", "north")
     hospital.db.upload(write_ct(hospital.folder / "shared.dcm", 91, 0), collection="research")
     command("label", "C91", "diagnosis=C34.1", "report=It stays here.")
-    config, _ = other_site(hospital, "north")
     client = hospital.session(hospital.link(config))
     made = client.post("lists", json={"name": "a"}).json()["id"]
     for answer in [
