@@ -51,7 +51,7 @@ package struct ExportManifest {
     }
     let name = String(kept.drop { $0 == "." || $0 == "-" })
     if name == text || text.isEmpty { return text.isEmpty ? fallback : text }
-    // Spaces are common, and their loss confuses nobody.
+    // If only spaces were replaced, the name gets no hash prefix.
     if name == text.replacing(" ", with: "_") { return name }
     return Array(sha256(Array(text.utf8)).prefix(4)).hex + "-" + name
   }

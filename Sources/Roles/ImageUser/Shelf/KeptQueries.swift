@@ -88,7 +88,7 @@ actor KeptQueries {
     entry.keptAtMilliseconds.addingClamped(Self.lifeMilliseconds) <= clock.wallMilliseconds()
   }
 
-  /// The caller who keeps most loses the oldest file, so nobody can push out the files of others.
+  /// Evicts the oldest file of the caller with the most bytes, until all files fit the quota.
   private func makeRoom(sparing id: String) throws {
     while entries.values.reduce(0, { $0 + $1.sizeBytes }) > quotaBytes {
       let shares = Dictionary(grouping: entries.values.filter { $0.id != id }, by: \.keeper).values

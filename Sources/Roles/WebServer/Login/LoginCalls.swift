@@ -43,7 +43,7 @@ struct LoginCalls {
         + "\(provider.readers), uploaders \(provider.uploaders)")
     try await web.provider.check(provider)
     try await web.logins.change { logins, _ in
-      // A new secret changes nobody's roles.
+      // If only the client secret changes, the provider's logins stay valid.
       var before = logins.provider
       before?.clientSecret = provider.clientSecret
       if before != provider { logins.remove(where: \.keyDigest.isEmpty) }

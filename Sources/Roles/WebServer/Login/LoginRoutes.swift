@@ -60,7 +60,7 @@ struct LoginRoutes {
       (session.kind, session.name) = (.session, "")
       return (link, try logins.add(session, at: now))
     }
-    // If this fails, nobody learns the secret.
+    // If the audit fails, the client does not get the secret, so the session is unusable.
     try await record("logged in", link, detail: link.keyDigest.isEmpty ? link.title : "by a link")
     var response = HTTPResponse(json: [
       "token": .string(String(secret.suffix(Self.halfLength))), "view": .string(link.name),
