@@ -26,7 +26,7 @@ extension ToolCommand {
   package func compute<Value: Sendable>(
     _ body: @escaping @Sendable () throws -> Value
   ) async throws -> Value {
-    do { return try await ComputeThread.run(body) } catch { throw CommandFailure(model: error) }
+    do { return try await offloadToOwnThread(body) } catch { throw CommandFailure(model: error) }
   }
 }
 

@@ -38,13 +38,15 @@ package final class SocketConnector: Connector, @unchecked Sendable {
       done(.success(addresses.map { .socket($0) }))
       return
     }
-    // The lookup blocks, so it must not run on the loop.
-    Task.detached { [address] in
+    // A silent name server blocks the lookup for long, so neither the loop nor the pool may run it.
+    let failure = startDetachedThread { [address] in
       done(
         Result { () throws(TransportError) in
           try address.resolve(passive: false).map { .socket($0) }
         })
     }
+    guard failure != 0 else { return }
+    done(.failure(TransportError(.unreachable, "cannot look up \(address): no thread")))
   }
 
   package func transport(to endpoint: Endpoint, on loop: EventLoop) throws(TransportError)

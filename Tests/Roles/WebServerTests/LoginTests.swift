@@ -105,6 +105,27 @@ import Testing
         && person["roles"] == JSONValue(["reader"]))
     await site.stop()
   }
+
+  @Test func aSilentProviderHoldsUpNobodyElse() async throws {
+    let (site, provider) = (try WebFixture(), Monitor((callers: 0, hasAnswered: false)))
+    let session = try await site.logIn(by: site.link())
+    try await site.web.logins.change { logins, _ in logins.provider = FakeProvider.settings }
+    site.provider.beforeAnswer.withLock {
+      $0 = {
+        provider.withLock { $0.callers += 1 }
+        let end = SystemClock().monotonicNanoseconds() + 120_000_000_000
+        _ = provider.wait(untilNanoseconds: end) { $0.hasAnswered ? true : nil }
+        provider.withLockSignalling { $0.hasAnswered = true }
+      }
+    }
+    await withTaskGroup { group in
+      for _ in 0..<4 { group.addTask { await site.ask("GET /auth/start").status } }
+      await eventually { provider.withLock { $0.callers == 4 || $0.hasAnswered } }
+      #expect(await site.ask("GET /api/cases", session).status == 200)
+      #expect(!provider.withLockSignalling { exchange(&$0.hasAnswered, with: true) })
+    }
+    await site.stop()
+  }
 }
 
 @Suite(.computes) struct IDTokenTests {

@@ -108,6 +108,7 @@ final class FakeProvider: Sendable {
     readers: ["radiology"], uploaders: ["pacs"])
 
   let idToken = Locked("")
+  let beforeAnswer = Locked<@Sendable () -> Void>({})
   private let secret = P256.Signing.PrivateKey().rawRepresentation
 
   private var key: P256.Signing.PrivateKey { try! .init(rawRepresentation: secret) }
@@ -139,6 +140,7 @@ final class FakeProvider: Sendable {
 
   var fetch: ProviderClient.Fetch {
     { [self] url, _, _ in
+      beforeAnswer.withLock { $0 }()
       let base = Self.settings.issuer
       let answer: JSONObject =
         switch url {

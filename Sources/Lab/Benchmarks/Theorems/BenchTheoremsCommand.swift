@@ -73,9 +73,9 @@ struct BenchTheoremsCommand: ToolCommand {
     switch (number, data) {
     case (1, let data?):
       try await compute { try learning.inversion(data: data, seed: seed, output) }
-    case (2, _): try await ComputeThread.run { try ShadowGames(count: 5000, seed: seed).finding() }
+    case (2, _): try await offloadToOwnThread { try ShadowGames(count: 5000, seed: seed).finding() }
     case (3, _):
-      try await ComputeThread.run { try ThresholdAttacks(count: 5000, seed: seed).finding() }
+      try await offloadToOwnThread { try ThresholdAttacks(count: 5000, seed: seed).finding() }
     case (4, _): try await Availability.measure(seed: seed, cluster, output).finding()
     case (5, let data?):
       try await compute { try learning.distances(data: data, seed: seed, output) }

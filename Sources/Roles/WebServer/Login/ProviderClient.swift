@@ -111,7 +111,7 @@ final class ProviderClient: Sendable {
   {
     let url = try Self.checked(url)
     let answer = try await gate.run(for: nil) {
-      try await offload { [fetch] in try fetch(url, form, authorization) }
+      try await offloadToOwnThread { [fetch] in try fetch(url, form, authorization) }
     }
     let object = JSONObject(parsing: answer.body)
     guard answer.status == 200, let object else {
