@@ -36,8 +36,23 @@ private final class NotifySocket: @unchecked Sendable {
 
   func receive() -> String? {
     var buffer = [UInt8](repeating: 0, count: 4096)
-    let count = recv(descriptor, &buffer, buffer.count, 0)
+    var count: Int
+    // With a time limit, signals interrupt the call despite SA_RESTART.
+    repeat { count = recv(descriptor, &buffer, buffer.count, 0) } while count < 0 && errno == EINTR
     return count < 0 ? nil : String(decoding: buffer[..<count], as: UTF8.self)
+  }
+
+  /// Collects the states up to STOPPING=1, and calls `react` with them after each one. It blocks a
+  /// thread of its own, because the daemon needs those of the shared pool.
+  func listen(_ react: @escaping @Sendable ([String]) -> Void) async throws -> [String] {
+    try await offloadToOwnThread { [self] in
+      var states: [String] = []
+      while states.last != "STOPPING=1", let state = receive() {
+        if states.last != state { states.append(state) }
+        react(states)
+      }
+      return states
+    }
   }
 }
 
@@ -93,7 +108,7 @@ private struct StartFailure: Error {}
     let folder = try TemporaryDirectory()
     let socket = try NotifySocket(folder.path("notify"))
     let sender = manager(["NOTIFY_SOCKET": folder.path("notify")])
-    try await offload { () throws in while sender.notify("WATCHDOG=1") {} }
+    try await offloadToOwnThread { while sender.notify("WATCHDOG=1") {} }
     #expect(socket.receive() == "WATCHDOG=1")
   }
 
@@ -122,23 +137,15 @@ private struct StartFailure: Error {}
     let name = folder.path("notify")
     let socket = try NotifySocket(name)
     let stopped = Locked<UInt64?>(nil)
-    // Reading blocks, so a thread of its own reads and sends the signal when the daemon is ready.
-    let states = Task.detached {
-      var states: [String] = []
-      while let state = socket.receive() {
-        if states.last != state { states.append(state) }
-        if state == "WATCHDOG=1" && states.count < 3 { kill(getpid(), SIGTERM) }
-        if state == "STOPPING=1" { break }
-      }
-      return states
-    }
+    async let states = socket.listen { if $0.count == 2 { kill(getpid(), SIGTERM) } }
     let status = await run(["NOTIFY_SOCKET": name, "WATCHDOG_USEC": "30000"]) { context in
       context.logger.info("starting")
       return QuietDaemon(stopped: stopped)
     }
     #expect(status == .success)
     #expect(stopped.withLock { $0 } == 1000)
-    #expect(await states.value == ["READY=1", "WATCHDOG=1", "STOPPING=1"])
+    let seen = try await states
+    #expect(seen == ["READY=1", "WATCHDOG=1", "STOPPING=1"])
     #expect(log.contains("notice ready"))
     #expect(log.contains("notice stopped"))
   }
@@ -156,22 +163,16 @@ private struct StartFailure: Error {}
       if count == 2 { throw RPCError(.unauthenticated, "no such key") }
     }
     // Each notification triggers the next SIGHUP.
-    let states = Task.detached {
-      var states: [String] = []
-      while let state = socket.receive() {
-        states.append(state)
-        switch states.count {
-        case 1, 3: kill(getpid(), SIGHUP)
-        case 6: kill(getpid(), SIGTERM)
-        default: break
-        }
-        if state == "STOPPING=1" { break }
+    async let states = socket.listen { states in
+      switch states.count {
+      case 1, 3: kill(getpid(), SIGHUP)
+      case 6: kill(getpid(), SIGTERM)
+      default: break
       }
-      return states
     }
     let status = await run(["NOTIFY_SOCKET": name]) { _ in daemon }
     #expect(status == .success)
-    let seen = await states.value
+    let seen = try await states
     try #require(seen.count == 7, "\(seen)")
     #expect(seen[0] == "READY=1")
     for reload in [seen[1], seen[3]] {
