@@ -271,7 +271,9 @@ def _files(place: Place) -> list[Path]:
     if top.is_file():
         return [top]
     if not top.is_dir():
-        raise FileNotFoundError(f"there is no file or folder {top}")
+        is_short_id = len(str(top)) >= 12 and not str(top).strip("0123456789abcdef")
+        advice = "; an id needs all 32 digits, as 'sfmedir ls --json' has them" * is_short_id
+        raise FileNotFoundError(f"there is no file or folder {top}{advice}")
     return sorted(
         path for path in top.rglob("*")
         if path.is_file() and not any(part[0] == "." for part in path.relative_to(top).parts))
