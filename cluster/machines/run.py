@@ -3,7 +3,8 @@
 
 The commands come from the guide itself. Pictures are stored while every node is restarted, and
 while a slave and the leading master are replaced. Then the power of all machines fails. Officers
-share, erase, split the seal key and restore the key control entity, and all pictures are compared.
+share, erase, split the seal key and restore the key control entity. A gateway and a web server
+join, and all pictures are compared.
 At last one fresh machine follows "Install it" of the README.
 Needs root, systemd-container, mmdebstrap, iproute2, and the packages of `make deb`.
 
@@ -17,7 +18,7 @@ JSON: one line {"type":"machines"} with
   STEP_seconds, STEP_calls, STEP_failed_calls, STEP_longest_call_seconds
                                      for restart, replace_slave and replace_master
   power_cut_seconds                  from power-on of all nodes until the first answer
-  people_seconds, officers_seconds, restore_kce_seconds
+  people_seconds, officers_seconds, restore_kce_seconds, gateway_seconds, web_seconds
   pictures, identical, seconds, problem
 
 Exit status: 0 ok, 1 a step failed, 2 this machine cannot boot others (0 with --ci).
@@ -87,6 +88,7 @@ class Test:
         self._timed("officers", "officers shared, erased and audited", self._share_and_erase)
         self._timed("restore_kce", "the KCE was restored with three shares", self._restore_kce)
         self._timed("gateway", "a gateway joined and listens", self._add_gateway)
+        self._timed("web", "a web server joined, and a link listed the cases", self._add_web_server)
         self._compare()
         if not self._is_small:
             self._follow_readme()
@@ -138,14 +140,17 @@ class Test:
         self._admin.run(steps)
 
     def _check_units(self):
-        exposure = self.figures["exposure"] = {}
         for role in ROLES:
-            report = self._machines[f"{role}-1"].run(f"systemd-analyze security sfmedir-{role}")
-            level = re.search(r"Overall exposure level for \S+ ([\d.]+)", report.stdout)
-            exposure[f"sfmedir-{role}"] = float(level[1])
-        if max(exposure.values()) > MAXIMUM_EXPOSURE:
-            raise MachineFailed(f"the exposure of a unit is above {MAXIMUM_EXPOSURE}: {exposure}")
-        say(f"the exposure of each unit is at most {max(exposure.values())}")
+            self._check_unit(self._machines[f"{role}-1"], role)
+        say(f"the exposure of each unit is at most {max(self.figures['exposure'].values())}")
+
+    def _check_unit(self, machine, role):
+        unit = f"sfmedir-{role}"
+        report = machine.run(f"systemd-analyze security {unit}").stdout
+        level = float(re.search(r"Overall exposure level for \S+ ([\d.]+)", report)[1])
+        self.figures.setdefault("exposure", {})[unit] = level
+        if level > MAXIMUM_EXPOSURE:
+            raise MachineFailed(f"the exposure of {unit} is {level}, above {MAXIMUM_EXPOSURE}")
 
     def _add_gateway(self):
         self._officers.decide(
@@ -159,6 +164,26 @@ class Test:
             "systemctl restart sfmedir-pacs\n"
             ": </dev/tcp/127.0.0.1/11112"
         )
+
+    def _add_web_server(self):
+        self._officers.decide("sfmedir admin member add web-1 --role web --out sfmedir-web.join")
+        machine = self._machines["mu-1"]
+        machine.put(self._admin.home / "sfmedir-web.join")
+        machine.run(
+            "install -D -m 600 -t /etc/credstore sfmedir-web.join\n"
+            "cp /usr/share/doc/sfmedir*/examples/web.toml /etc/sfmedir/\n"
+            "systemctl start sfmedir-web\n"
+            "systemctl reload sfmedir-web"
+        )
+        self._check_unit(machine, "web")
+        settings = r'web = "mu-1.example:7406"\nweb_node = "web-1"'
+        self._officers.run("anna", f"sed -i '1i {settings}' ~/.config/sfmedir/cli.toml")
+        link = self._officers.run("anna", "sfmedir login --browser").stdout.strip()
+        curl = "curl -sSf -b cookies -c cookies --oauth2-bearer"
+        api = "http://127.0.0.1:7480/api"
+        token = json.loads(machine.run(f"{curl} {link[-64:]} -d '' {api}/session").stdout)["token"]
+        if not json.loads(machine.run(f"{curl} {token} {api}/cases").stdout)["cases"]:
+            raise MachineFailed("the web server lists no case")
 
     def _restart(self):
         self._admin.run(script(GUIDE, "### Upgrade or restart"))

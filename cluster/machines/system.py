@@ -7,7 +7,7 @@ import shutil
 import subprocess
 
 FOLDER = pathlib.Path(__file__).resolve().parents[2] / ".build-machines"
-BOOTABLE = ["systemd-sysv", "dbus", "openssh-server"]
+BOOTABLE = ["systemd-sysv", "dbus", "openssh-server", "curl"]
 # Each machine accepts the key that all have, and knows all others. The default key exchange is
 # slow.
 PREPARE = """
