@@ -49,7 +49,7 @@ import Testing
     let measured = try await run(["allocations", "--calls", "3000"], folder)
     for (key, most) in thresholds {
       let figure = try #require(measured[key] as? Double)
-      // Timers of the event loop may fall into the measurement.
+      // The ends of a batch may count work of the neighbouring calls.
       #expect(figure <= most + 0.25, "\(key): \(figure), at most \(most)")
       #expect(figure >= 1, "\(key): \(figure): no allocations were counted")
     }
