@@ -18,16 +18,19 @@ import Testing
     for (number, channel) in greedy.enumerated() {
       for part in 0..<4 {
         var header = PutImageHeader(
-          record: TestImage(seed: UInt64(1000 + 4 * number + part), bytes: 10).record)
+          record: TestImage(seed: UInt64(1000 + 4 * number + part), bytes: 100).record)
         header.record?.sealedBytes = 4 << 20
         guard
           let call = try? await channel.open(
-            MasterCloudMethods.putImage, CallOptions(timeout: .seconds(60)))
+            MasterCloudMethods.putImage, CallOptions(timeout: .seconds(200)))
         else { continue }
         try? await call.send(header)
+        // Memory is counted only when bytes arrive.
+        try? await call.send(bulk: [UInt8](repeating: 0, count: 300_000))
         held.append(call)
       }
     }
+    await eventually { harness.master.uploadsInMemory.load.waiting > 0 }
     var times: [Double] = []
     for seed in 1...100 {
       let image = TestImage(seed: UInt64(seed), bytes: 20_000, code: UInt64(seed))
@@ -36,7 +39,7 @@ import Testing
       #expect(try await MasterServiceTests.search(UInt64(seed), 1, on: harness.user).count == 1)
       times.append(Double(SystemClock().monotonicNanoseconds() - begin) / 1e9)
     }
-    // An upload that waits for the greedy owner waits 30 s. A busy machine causes a few seconds.
+    // An upload behind the greedy owner waits for minutes. A busy machine causes a few seconds.
     times.sort()
     #expect(times[50] < 2 && times[99] < 15, "\(times[50]), \(times.suffix(5))")
     for call in held { call.cancel() }
