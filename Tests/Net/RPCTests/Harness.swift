@@ -174,7 +174,11 @@ struct ScriptedConnection {
     transport.receive(helloFrame())
   }
 
-  func end() { time.end() }
+  /// Runs the pending work first, because it and the loop refer to each other.
+  func end() {
+    time.advance(nanoseconds: 0)
+    time.end()
+  }
 }
 
 /// A TLS client that sends arbitrary bytes.
