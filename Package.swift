@@ -184,7 +184,7 @@ package.targets += layer(
 // Training, the secure sum and the rollout of models.
 package.targets += layer(
   "Learning",
-  .target(name: "Campaigns", dependencies: ["Base", "Enrollment", "Messages", "RPC", "Secrets"]),
+  .target(name: "Campaigns", dependencies: ["Base", "Enrollment", "Messages", "RPC"]),
   .target(name: "Federation", dependencies: ["Base", "Messages", "Secrets", "Shadows"],
     swiftSettings: fast),
   .target(name: "HashTraining", dependencies: ["Base", "CKernels", "Campaigns", "DeepHash", "Dicom",

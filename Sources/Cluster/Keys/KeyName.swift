@@ -133,7 +133,6 @@ extension KeyKind {
     case .index: "index"
     case .identity: "identity"
     case .authority: "authority"
-    case .model: "model"
     default: "kind-\(rawValue)"
     }
   }

@@ -26,34 +26,3 @@ public enum ECDSA {
     secret.withBytes { try? P256.Signing.PrivateKey(rawRepresentation: $0) }
   }
 }
-
-/// Signs with Ed25519 and ML-DSA-65. A forger must break both.
-public struct HybridSigner {
-  /// Public keys, or signatures.
-  public typealias Pair = (ed25519: [UInt8], mldsa: [UInt8])
-
-  private let classical: Curve25519.Signing.PrivateKey
-  private let postQuantum: MLDSA65.PrivateKey
-
-  /// Each seed has 32 bytes.
-  public init(seeds: Pair) throws {
-    classical = try Curve25519.Signing.PrivateKey(rawRepresentation: seeds.ed25519)
-    postQuantum = try MLDSA65.PrivateKey(seedRepresentation: seeds.mldsa, publicKey: nil)
-  }
-
-  public var publicKeys: Pair {
-    (Array(classical.publicKey.rawRepresentation), Array(postQuantum.publicKey.rawRepresentation))
-  }
-
-  public func sign(_ text: [UInt8]) throws -> Pair {
-    try (Array(classical.signature(for: text)), Array(postQuantum.signature(for: text)))
-  }
-
-  public static func isValid(_ signatures: Pair, for text: [UInt8], publicKeys: Pair) -> Bool {
-    guard let classical = try? Curve25519.Signing.PublicKey(rawRepresentation: publicKeys.ed25519),
-      let postQuantum = try? MLDSA65.PublicKey(rawRepresentation: publicKeys.mldsa)
-    else { return false }
-    return classical.isValidSignature(signatures.ed25519, for: text)
-      && postQuantum.isValidSignature(signatures.mldsa, for: text)
-  }
-}

@@ -45,7 +45,7 @@ struct ModelFolder: Sendable {
   /// Reads a model. If it is missing or damaged, fetches it from the registry and stores it.
   func obtain(_ entry: RegisteredModel) async throws -> CheckedModel {
     let version = entry.version
-    // The signatures were checked before it was stored. Their authority may have ended since.
+    // The signature was checked before it was stored. Its authority may have ended since.
     let stored = try? await offload {
       let json = try RegularFile.contents(
         of: recordPath(version), maximumBytes: ModelRecord.maximumBytes)
@@ -58,7 +58,7 @@ struct ModelFolder: Sendable {
       ModelRegistryMethods.getModelRecord, ModelVersionRequest(version: version),
       CallOptions(timeout: .seconds(30)))
     guard let json = try await offload({ reply.verified(by: authorities()) }) else {
-      throw RPCError.invalidModel(version, "the signatures of its record are not valid")
+      throw RPCError.invalidModel(version, "the signature of its record is not valid")
     }
     let own = try await offload { ModelRecord.file(at: configuredPath, of: version) }
     let file = if let own { own } else { try await registry.modelFile(version) }

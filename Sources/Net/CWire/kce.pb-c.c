@@ -1571,10 +1571,10 @@ static const ProtobufCFieldDescriptor sfmedir__v1__key_store_state__field_descri
     "model_records",
     14,
     PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_MESSAGE,
+    PROTOBUF_C_TYPE_BYTES,
     offsetof(Sfmedir__V1__KeyStoreState, n_model_records),
     offsetof(Sfmedir__V1__KeyStoreState, model_records),
-    &sfmedir__v1__signed_model_record__descriptor,
+    NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */

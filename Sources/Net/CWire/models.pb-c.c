@@ -7,96 +7,6 @@
 #endif
 
 #include "models.pb-c.h"
-void   sfmedir__v1__signed_model_record__init
-                     (Sfmedir__V1__SignedModelRecord         *message)
-{
-  static const Sfmedir__V1__SignedModelRecord init_value = SFMEDIR__V1__SIGNED_MODEL_RECORD__INIT;
-  *message = init_value;
-}
-size_t sfmedir__v1__signed_model_record__get_packed_size
-                     (const Sfmedir__V1__SignedModelRecord *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__signed_model_record__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__signed_model_record__pack
-                     (const Sfmedir__V1__SignedModelRecord *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__signed_model_record__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__signed_model_record__pack_to_buffer
-                     (const Sfmedir__V1__SignedModelRecord *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__signed_model_record__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__SignedModelRecord *
-       sfmedir__v1__signed_model_record__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__SignedModelRecord *)
-     protobuf_c_message_unpack (&sfmedir__v1__signed_model_record__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__signed_model_record__free_unpacked
-                     (Sfmedir__V1__SignedModelRecord *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__signed_model_record__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
-void   sfmedir__v1__model_keys__init
-                     (Sfmedir__V1__ModelKeys         *message)
-{
-  static const Sfmedir__V1__ModelKeys init_value = SFMEDIR__V1__MODEL_KEYS__INIT;
-  *message = init_value;
-}
-size_t sfmedir__v1__model_keys__get_packed_size
-                     (const Sfmedir__V1__ModelKeys *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__model_keys__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__model_keys__pack
-                     (const Sfmedir__V1__ModelKeys *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__model_keys__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__model_keys__pack_to_buffer
-                     (const Sfmedir__V1__ModelKeys *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__model_keys__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ModelKeys *
-       sfmedir__v1__model_keys__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ModelKeys *)
-     protobuf_c_message_unpack (&sfmedir__v1__model_keys__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__model_keys__free_unpacked
-                     (Sfmedir__V1__ModelKeys *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__model_keys__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__registered_model__init
                      (Sfmedir__V1__RegisteredModel         *message)
 {
@@ -862,134 +772,6 @@ void   sfmedir__v1__accept_model_request__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__accept_model_request__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
-static const ProtobufCFieldDescriptor sfmedir__v1__signed_model_record__field_descriptors[3] =
-{
-  {
-    "record",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__SignedModelRecord, record),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "ed25519_signature",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__SignedModelRecord, ed25519_signature),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "mldsa_signature",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__SignedModelRecord, mldsa_signature),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned sfmedir__v1__signed_model_record__field_indices_by_name[] = {
-  1,   /* field[1] = ed25519_signature */
-  2,   /* field[2] = mldsa_signature */
-  0,   /* field[0] = record */
-};
-static const ProtobufCIntRange sfmedir__v1__signed_model_record__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 3 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__signed_model_record__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.SignedModelRecord",
-  "SignedModelRecord",
-  "Sfmedir__V1__SignedModelRecord",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__SignedModelRecord),
-  3,
-  sfmedir__v1__signed_model_record__field_descriptors,
-  sfmedir__v1__signed_model_record__field_indices_by_name,
-  1,  sfmedir__v1__signed_model_record__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__signed_model_record__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
-static const ProtobufCFieldDescriptor sfmedir__v1__model_keys__field_descriptors[3] =
-{
-  {
-    "ed25519",
-    1,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ModelKeys, ed25519),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "mldsa",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ModelKeys, mldsa),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "authority_signature",
-    3,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ModelKeys, authority_signature),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-};
-static const unsigned sfmedir__v1__model_keys__field_indices_by_name[] = {
-  2,   /* field[2] = authority_signature */
-  0,   /* field[0] = ed25519 */
-  1,   /* field[1] = mldsa */
-};
-static const ProtobufCIntRange sfmedir__v1__model_keys__number_ranges[1 + 1] =
-{
-  { 1, 0 },
-  { 0, 3 }
-};
-const ProtobufCMessageDescriptor sfmedir__v1__model_keys__descriptor =
-{
-  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.ModelKeys",
-  "ModelKeys",
-  "Sfmedir__V1__ModelKeys",
-  "sfmedir.v1",
-  sizeof(Sfmedir__V1__ModelKeys),
-  3,
-  sfmedir__v1__model_keys__field_descriptors,
-  sfmedir__v1__model_keys__field_indices_by_name,
-  1,  sfmedir__v1__model_keys__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__model_keys__init,
-  NULL,NULL,NULL    /* reserved[123] */
-};
 static const ProtobufCFieldDescriptor sfmedir__v1__registered_model__field_descriptors[5] =
 {
   {
@@ -1536,30 +1318,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__model_record_reply__field_des
     "record",
     1,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_MESSAGE,
+    PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
     offsetof(Sfmedir__V1__ModelRecordReply, record),
-    &sfmedir__v1__signed_model_record__descriptor,
+    NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "keys",
+    "signature",
     2,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_MESSAGE,
+    PROTOBUF_C_TYPE_BYTES,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ModelRecordReply, keys),
-    &sfmedir__v1__model_keys__descriptor,
+    offsetof(Sfmedir__V1__ModelRecordReply, signature),
+    NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
 static const unsigned sfmedir__v1__model_record_reply__field_indices_by_name[] = {
-  1,   /* field[1] = keys */
   0,   /* field[0] = record */
+  1,   /* field[1] = signature */
 };
 static const ProtobufCIntRange sfmedir__v1__model_record_reply__number_ranges[1 + 1] =
 {

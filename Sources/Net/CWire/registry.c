@@ -77,8 +77,6 @@ static const sfm_registered_message messages[] = {
   {"trust", &sfmedir__v1__report_reply__descriptor},
   {"trust", &sfmedir__v1__node_progress__descriptor},
   {"trust", &sfmedir__v1__progress_reply__descriptor},
-  {"models", &sfmedir__v1__signed_model_record__descriptor},
-  {"models", &sfmedir__v1__model_keys__descriptor},
   {"models", &sfmedir__v1__registered_model__descriptor},
   {"models", &sfmedir__v1__search_model__descriptor},
   {"models", &sfmedir__v1__model_catalog__descriptor},

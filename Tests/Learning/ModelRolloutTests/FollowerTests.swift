@@ -67,9 +67,7 @@ import Testing
     (record.codeSpace, record.probe) = (space, model.probe)
     record.distances = [1, 0.5, 0.75, 0, 0, 0, 0, 0, 1]
     change(&record)
-    let signer = try ModelSigner(secret: TestImages.key(1))
-    let reply = try ModelRecordReply(
-      record: signer.sign(record.encoded()), keys: signer.publicKeys(signedBy: authority))
+    let reply = try ModelRecordReply(record.encoded(), signedBy: authority)
     served.withLock {
       $0.models[model.version] = (reply, file)
       $0.catalog.models.append(RegisteredModel(version: model.version, codeSpace: space))
@@ -137,7 +135,7 @@ import Testing
     }
   }
 
-  @Test(arguments: ["ed25519", "mldsa", "text", "keys", "record", "file", "probe", "bits"])
+  @Test(arguments: ["signature", "text", "authority", "record", "file", "probe", "bits"])
   func aForgedModelIsRefused(part: String) async throws {
     let forged = try publish("forged") {
       if part == "probe" { $0.probe[60] += 5 }
@@ -145,13 +143,9 @@ import Testing
     }
     var (reply, file) = served.withLock { $0.models[forged]! }
     switch part {
-    case "ed25519": reply.record!.ed25519Signature[5] ^= 1
-    case "mldsa": reply.record!.mldsaSignature[5] ^= 1
-    case "text": reply.record!.record.append(UInt8(ascii: " "))
-    case "keys":
-      let thief = try ModelSigner(secret: TestImages.key(2))
-      reply = try ModelRecordReply(
-        record: thief.sign(reply.record!.record), keys: thief.publicKeys(signedBy: SigningKey()))
+    case "signature": reply.signature[9] ^= 1
+    case "text": reply.record.append(UInt8(ascii: " "))
+    case "authority": reply = ModelRecordReply(reply.record, signedBy: SigningKey())
     case "record": reply = served.withLock { $0.models[first]!.reply }
     case "file": (reply, file) = served.withLock { $0.models[first]! }
     default: break

@@ -103,6 +103,14 @@ import Testing
     #expect(rules.contents.codeSpaces(beside: ["new", "own"]) == ["new", "own", "third", "old"])
   }
 
+  @Test func theAuthorityAloneSignsARecord() throws {
+    let reply = try rules.contents.signedRecord(of: version(1), at: rules.now)
+    let key = try rules.contents.authority(at: rules.now).certificate.publicKey
+    #expect(key.isValid(reply.signature, for: Array("SFMedIR/model-record/1".utf8) + reply.record))
+    let kinds = Set(rules.contents.secrets.keys.map(\.name.kind))
+    #expect(kinds == [.authority, .threshold, .index, .image, .identity])
+  }
+
   @Test func aRecordOutlivesItsAuthority() throws {
     let old = try rules.contents.signedRecord(of: version(1), at: rules.now)
     try rules.change { try $0.addAuthority(usedFrom: $1, at: $1) }
@@ -110,7 +118,7 @@ import Testing
     try rules.change { try $0.maintain(rules.policy, at: $1) }
     let trusted = rules.contents.trustedAuthorities.compactMap { Certificate(der: $0) }
     let new = try rules.contents.signedRecord(of: version(1), at: rules.now)
-    #expect(old.verified(by: trusted) == nil && new.verified(by: trusted) == old.record?.record)
+    #expect(old.verified(by: trusted) == nil && new.verified(by: trusted) == old.record)
   }
 
   @Test func aRestoredKeyStoreHasTheRecordsAndTakesTheFilesAgain() async throws {
@@ -139,7 +147,7 @@ import Testing
     try await alice.call(method, request)
     #expect(try fixture.audited("ActivateModel OK", "alice", version(1)) >= 1)
     let keys = try await fixture.fetch(.imageOwner, "mo-1")
-    #expect(keys.codeSpaces.contains("old") && keys.versions(KeyName(.model)).isEmpty)
+    #expect(keys.codeSpaces.contains("old"))
 
     try await owner.call(ModelRegistryMethods.followModels, ModelReport(imagesToRecode: 7))
     let large = ModelReport(version: version(1) + "0")

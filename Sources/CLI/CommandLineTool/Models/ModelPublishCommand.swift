@@ -118,7 +118,7 @@ struct ModelPublishCommand: ClusterCommand {
     try await calls.call(
       ModelRegistryMethods.getModelRecord, ModelVersionRequest(version: version),
       during: "reading a model's record"
-    ).record?.record ?? []
+    ).record
   }
 
   private func candidate(_ output: Output) throws -> CandidateModel {

@@ -308,10 +308,10 @@ struct  Sfmedir__V1__KeyStoreState
   Sfmedir__V1__PurgeRound *purge;
   Sfmedir__V1__ModelCatalog *catalog;
   /*
-   * In the order of the catalog's models.
+   * In the order of the catalog's models. Each is JSON.
    */
   size_t n_model_records;
-  Sfmedir__V1__SignedModelRecord **model_records;
+  ProtobufCBinaryData *model_records;
 };
 #define SFMEDIR__V1__KEY_STORE_STATE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__key_store_state__descriptor) \

@@ -45,11 +45,7 @@ typedef enum _Sfmedir__V1__KeyKind {
   /*
    * Signs certificates. It never leaves the key control entity.
    */
-  SFMEDIR__V1__KEY_KIND__KEY_KIND_AUTHORITY = 5,
-  /*
-   * Signs the records of models. It never leaves the key control entity.
-   */
-  SFMEDIR__V1__KEY_KIND__KEY_KIND_MODEL = 6
+  SFMEDIR__V1__KEY_KIND__KEY_KIND_AUTHORITY = 5
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__KEY_KIND)
 } Sfmedir__V1__KeyKind;
 /*

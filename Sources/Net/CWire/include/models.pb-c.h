@@ -16,8 +16,6 @@ PROTOBUF_C__BEGIN_DECLS
 
 #include "common.pb-c.h"
 
-typedef struct Sfmedir__V1__SignedModelRecord Sfmedir__V1__SignedModelRecord;
-typedef struct Sfmedir__V1__ModelKeys Sfmedir__V1__ModelKeys;
 typedef struct Sfmedir__V1__RegisteredModel Sfmedir__V1__RegisteredModel;
 typedef struct Sfmedir__V1__SearchModel Sfmedir__V1__SearchModel;
 typedef struct Sfmedir__V1__ModelCatalog Sfmedir__V1__ModelCatalog;
@@ -47,36 +45,6 @@ typedef enum _Sfmedir__V1__SearchModelKind {
 } Sfmedir__V1__SearchModelKind;
 
 /* --- messages --- */
-
-struct  Sfmedir__V1__SignedModelRecord
-{
-  ProtobufCMessage base;
-  /*
-   * JSON, at most 256 KiB.
-   */
-  ProtobufCBinaryData record;
-  ProtobufCBinaryData ed25519_signature;
-  ProtobufCBinaryData mldsa_signature;
-};
-#define SFMEDIR__V1__SIGNED_MODEL_RECORD__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__signed_model_record__descriptor) \
-    , {0,NULL}, {0,NULL}, {0,NULL} }
-
-
-/*
- * The public keys that check records.
- */
-struct  Sfmedir__V1__ModelKeys
-{
-  ProtobufCMessage base;
-  ProtobufCBinaryData ed25519;
-  ProtobufCBinaryData mldsa;
-  ProtobufCBinaryData authority_signature;
-};
-#define SFMEDIR__V1__MODEL_KEYS__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__model_keys__descriptor) \
-    , {0,NULL}, {0,NULL}, {0,NULL} }
-
 
 struct  Sfmedir__V1__RegisteredModel
 {
@@ -218,12 +186,18 @@ struct  Sfmedir__V1__ModelVersionRequest
 struct  Sfmedir__V1__ModelRecordReply
 {
   ProtobufCMessage base;
-  Sfmedir__V1__SignedModelRecord *record;
-  Sfmedir__V1__ModelKeys *keys;
+  /*
+   * JSON, at most 256 KiB.
+   */
+  ProtobufCBinaryData record;
+  /*
+   * Of the cluster's authority.
+   */
+  ProtobufCBinaryData signature;
 };
 #define SFMEDIR__V1__MODEL_RECORD_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__model_record_reply__descriptor) \
-    , NULL, NULL }
+    , {0,NULL}, {0,NULL} }
 
 
 /*
@@ -333,7 +307,7 @@ struct  Sfmedir__V1__ModelOffer
 {
   ProtobufCMessage base;
   /*
-   * JSON. The daemon has checked its signatures.
+   * JSON. The daemon has checked its signature.
    */
   ProtobufCBinaryData record;
   /*
@@ -380,44 +354,6 @@ struct  Sfmedir__V1__AcceptModelRequest
     , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
 
 
-/* Sfmedir__V1__SignedModelRecord methods */
-void   sfmedir__v1__signed_model_record__init
-                     (Sfmedir__V1__SignedModelRecord         *message);
-size_t sfmedir__v1__signed_model_record__get_packed_size
-                     (const Sfmedir__V1__SignedModelRecord   *message);
-size_t sfmedir__v1__signed_model_record__pack
-                     (const Sfmedir__V1__SignedModelRecord   *message,
-                      uint8_t             *out);
-size_t sfmedir__v1__signed_model_record__pack_to_buffer
-                     (const Sfmedir__V1__SignedModelRecord   *message,
-                      ProtobufCBuffer     *buffer);
-Sfmedir__V1__SignedModelRecord *
-       sfmedir__v1__signed_model_record__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data);
-void   sfmedir__v1__signed_model_record__free_unpacked
-                     (Sfmedir__V1__SignedModelRecord *message,
-                      ProtobufCAllocator *allocator);
-/* Sfmedir__V1__ModelKeys methods */
-void   sfmedir__v1__model_keys__init
-                     (Sfmedir__V1__ModelKeys         *message);
-size_t sfmedir__v1__model_keys__get_packed_size
-                     (const Sfmedir__V1__ModelKeys   *message);
-size_t sfmedir__v1__model_keys__pack
-                     (const Sfmedir__V1__ModelKeys   *message,
-                      uint8_t             *out);
-size_t sfmedir__v1__model_keys__pack_to_buffer
-                     (const Sfmedir__V1__ModelKeys   *message,
-                      ProtobufCBuffer     *buffer);
-Sfmedir__V1__ModelKeys *
-       sfmedir__v1__model_keys__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data);
-void   sfmedir__v1__model_keys__free_unpacked
-                     (Sfmedir__V1__ModelKeys *message,
-                      ProtobufCAllocator *allocator);
 /* Sfmedir__V1__RegisteredModel methods */
 void   sfmedir__v1__registered_model__init
                      (Sfmedir__V1__RegisteredModel         *message);
@@ -743,12 +679,6 @@ void   sfmedir__v1__accept_model_request__free_unpacked
                       ProtobufCAllocator *allocator);
 /* --- per-message closures --- */
 
-typedef void (*Sfmedir__V1__SignedModelRecord_Closure)
-                 (const Sfmedir__V1__SignedModelRecord *message,
-                  void *closure_data);
-typedef void (*Sfmedir__V1__ModelKeys_Closure)
-                 (const Sfmedir__V1__ModelKeys *message,
-                  void *closure_data);
 typedef void (*Sfmedir__V1__RegisteredModel_Closure)
                  (const Sfmedir__V1__RegisteredModel *message,
                   void *closure_data);
@@ -939,8 +869,6 @@ void sfmedir__v1__site_models__accept_model(ProtobufCService *service,
 /* --- descriptors --- */
 
 extern const ProtobufCEnumDescriptor    sfmedir__v1__search_model_kind__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__signed_model_record__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__model_keys__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__registered_model__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__search_model__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__model_catalog__descriptor;

@@ -286,7 +286,7 @@ public struct KeyStoreState: WireMessage, Equatable {
   public var erasures: [Erasure] = []
   public var purge: PurgeRound?
   public var catalog: ModelCatalog?
-  public var modelRecords: [SignedModelRecord] = []
+  public var modelRecords: [[UInt8]] = []
 
   public init() {}
   public init(
@@ -294,7 +294,7 @@ public struct KeyStoreState: WireMessage, Equatable {
     keys: [KnownKey] = [], grants: [Grant] = [], members: [MemberRecord] = [],
     revocations: [Revocation] = [], decisions: [Decision] = [], alarms: [Alarm] = [],
     voters: [String] = [], erasures: [Erasure] = [], purge: PurgeRound? = nil,
-    catalog: ModelCatalog? = nil, modelRecords: [SignedModelRecord] = []
+    catalog: ModelCatalog? = nil, modelRecords: [[UInt8]] = []
   ) {
     self.cluster = cluster
     self.changedAtMilliseconds = changedAtMilliseconds

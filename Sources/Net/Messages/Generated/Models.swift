@@ -2,50 +2,6 @@
 // swift-format-ignore-file
 public import CWire
 
-public struct SignedModelRecord: WireMessage, Equatable {
-  public var record: [UInt8] = []
-  public var ed25519Signature: [UInt8] = []
-  public var mldsaSignature: [UInt8] = []
-
-  public init() {}
-  public init(
-    record: [UInt8] = [], ed25519Signature: [UInt8] = [], mldsaSignature: [UInt8] = []
-  ) {
-    self.record = record
-    self.ed25519Signature = ed25519Signature
-    self.mldsaSignature = mldsaSignature
-  }
-
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SignedModelRecord>) { sfmedir__v1__signed_model_record__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__SignedModelRecord, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&record, &c.record)
-    try a.copy(&ed25519Signature, &c.ed25519_signature)
-    try a.copy(&mldsaSignature, &c.mldsa_signature)
-  }
-}
-
-public struct ModelKeys: WireMessage, Equatable {
-  public var ed25519: [UInt8] = []
-  public var mldsa: [UInt8] = []
-  public var authoritySignature: [UInt8] = []
-
-  public init() {}
-  public init(
-    ed25519: [UInt8] = [], mldsa: [UInt8] = [], authoritySignature: [UInt8] = []
-  ) {
-    self.ed25519 = ed25519
-    self.mldsa = mldsa
-    self.authoritySignature = authoritySignature
-  }
-
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ModelKeys>) { sfmedir__v1__model_keys__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__ModelKeys, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&ed25519, &c.ed25519)
-    try a.copy(&mldsa, &c.mldsa)
-    try a.copy(&authoritySignature, &c.authority_signature)
-  }
-}
-
 public struct RegisteredModel: WireMessage, Equatable {
   public var version: String = ""
   public var codeSpace: String = ""
@@ -231,21 +187,21 @@ public struct ModelVersionRequest: WireMessage, Equatable {
 }
 
 public struct ModelRecordReply: WireMessage, Equatable {
-  public var record: SignedModelRecord?
-  public var keys: ModelKeys?
+  public var record: [UInt8] = []
+  public var signature: [UInt8] = []
 
   public init() {}
   public init(
-    record: SignedModelRecord? = nil, keys: ModelKeys? = nil
+    record: [UInt8] = [], signature: [UInt8] = []
   ) {
     self.record = record
-    self.keys = keys
+    self.signature = signature
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ModelRecordReply>) { sfmedir__v1__model_record_reply__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__ModelRecordReply, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&record, &c.record)
-    try a.copy(&keys, &c.keys)
+    try a.copy(&signature, &c.signature)
   }
 }
 

@@ -56,8 +56,6 @@ public let registeredMessageTypes: [any WireMessage.Type] = [
   ReportReply.self,
   NodeProgress.self,
   ProgressReply.self,
-  SignedModelRecord.self,
-  ModelKeys.self,
   RegisteredModel.self,
   SearchModel.self,
   ModelCatalog.self,

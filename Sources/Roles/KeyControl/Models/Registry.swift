@@ -7,7 +7,6 @@ import RPC
 
 /// The rules of the model registry (docs/design/models.md).
 extension KeyStoreContents {
-  static let modelKey = KeyID(KeyName(.model), 1)
   /// One officer must not be able to fill the key store, which revocations need.
   private static let maximumRecordBytes = 10 << 20
   private static let maximumSearchModelBytes: UInt64 = 4 << 30
@@ -27,17 +26,16 @@ extension KeyStoreContents {
     return Array(all.filter { seen.insert($0).inserted }.prefix(KeyDelivery.maximumCodeSpaces))
   }
 
-  /// The authority in use signs the public keys for each reply, so records outlive authorities.
+  /// The authority in use signs each reply, so records outlive authorities.
   func signedRecord(of version: String, at now: UInt64) throws -> ModelRecordReply {
-    try ModelRecordReply(
-      record: stored(version), keys: modelSigner().publicKeys(signedBy: authority(at: now).key))
+    try ModelRecordReply(stored(version), signedBy: authority(at: now).key)
   }
 
   func record(of version: String) throws -> ModelRecord {
-    try ModelRecord(json: stored(version).record)
+    try ModelRecord(json: stored(version))
   }
 
-  /// Signs the record and registers the model. The first model becomes current.
+  /// Registers the model. The first model becomes current.
   @discardableResult
   mutating func publish(_ draft: ModelRecord, by officer: String, at now: UInt64) throws
     -> RegisteredModel
@@ -49,13 +47,12 @@ extension KeyStoreContents {
     record.generation = UInt32(catalog.models.count { $0.codeSpace == draft.codeSpace } + 1)
     record.madeAt = timeText(milliseconds: now)
     guard let json = try? record.encoded(), catalog.models.count < ModelCatalog.maximumModels,
-      state.modelRecords.reduce(json.count, { $0 + $1.record.count }) <= Self.maximumRecordBytes
+      state.modelRecords.reduce(json.count, { $0 + $1.count }) <= Self.maximumRecordBytes
     else { throw RPCError(.registryFull, "the registry has no room for this record") }
     let model = RegisteredModel(
       version: record.model, codeSpace: record.codeSpace, generation: record.generation,
       publishedBy: officer, publishedAtMilliseconds: now)
-    let signed = try modelSigner().sign(json)
-    state.modelRecords.append(signed)
+    state.modelRecords.append(json)
     catalog.models.append(model)
     if catalog.activated.isEmpty { catalog.activated = [model.version] }
     advanceCatalog(at: now)
@@ -170,19 +167,12 @@ extension KeyStoreContents {
     }
   }
 
-  private func stored(_ version: String) throws -> SignedModelRecord {
+  private func stored(_ version: String) throws -> [UInt8] {
     let found = zip(catalog.models, state.modelRecords).first { $0.0.version == version }
     guard let found else {
       throw RPCError(.unknownModel, "no such model is published")
     }
     return found.1
-  }
-
-  private func modelSigner() throws -> ModelSigner {
-    guard let secret = secrets[Self.modelKey] else {
-      throw RPCError(.dataLoss, "the key store has no key for models")
-    }
-    return try ModelSigner(secret: secret)
   }
 
   private mutating func advanceCatalog(at now: UInt64) {

@@ -20,7 +20,6 @@ extension KeyStoreContents {
     state = KeyStoreState(cluster: cluster)
     try addAuthority(usedFrom: 0, at: now)
     for name in [KeyName.threshold, .index] { try addKey(name, at: now) }
-    secrets[Self.modelKey] = SecretBytes(randomCount: KeyRing.keyBytes, entropy: SystemEntropy())
   }
 }
 
