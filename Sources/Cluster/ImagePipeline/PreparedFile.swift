@@ -68,6 +68,7 @@ struct PreparedFile {
     contents.shared.dicom = DicomTags(summary)
     contents.shared.position = summary.position
     contents.shared.burntInText = object.mayShowText
+    contents.shared.mayShowFace = summary.isHead && summary.hasPixels
     contents.identity = ImageIdentity(
       tags: contents.shared,
       contentDigest: pixels ?? sha256(Array(bytes.dropFirst(object.dataSetOffset))),
@@ -111,7 +112,7 @@ struct PreparedFile {
       fileName: "\(id).dcm", format: original.format, frames: original.frames,
       fileBytes: UInt64(bytes.count),
       fileDigest: sha256(bytes), dicom: DicomTags(result.summary), pseudonymised: true,
-      burntInText: original.burntInText)
+      burntInText: original.burntInText, mayShowFace: original.mayShowFace)
     if contents.needsRemainder { contents.remainder = result.remainder }
   }
 

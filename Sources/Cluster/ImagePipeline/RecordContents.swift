@@ -44,6 +44,7 @@ struct RecordContents: Sendable {
     if !shared.pseudonymised { shared.staysAtSite = "it was first stored without pseudonymisation" }
     identity?.tags?.staysAtSite = shared.staysAtSite
     identity?.tags?.burntInText = shared.burntInText
+    identity?.tags?.mayShowFace = shared.mayShowFace
   }
 
   func seal(

@@ -1307,7 +1307,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__dicom_tags__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__dicom_tags__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors[15] =
+static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors[16] =
 {
   {
     "file_name",
@@ -1489,6 +1489,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "may_show_face",
+    20,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ImageTags, may_show_face),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__image_tags__field_indices_by_name[] = {
   11,   /* field[11] = burnt_in_text */
@@ -1501,17 +1513,19 @@ static const unsigned sfmedir__v1__image_tags__field_indices_by_name[] = {
   4,   /* field[4] = frames */
   3,   /* field[3] = height */
   7,   /* field[7] = labels */
+  15,   /* field[15] = may_show_face */
   12,   /* field[12] = no_case */
   9,   /* field[9] = pseudonymised */
   13,   /* field[13] = slice_position */
   10,   /* field[10] = stays_at_site */
   2,   /* field[2] = width */
 };
-static const ProtobufCIntRange sfmedir__v1__image_tags__number_ranges[2 + 1] =
+static const ProtobufCIntRange sfmedir__v1__image_tags__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 11, 9 },
-  { 0, 15 }
+  { 20, 15 },
+  { 0, 16 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__image_tags__descriptor =
 {
@@ -1521,10 +1535,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__image_tags__descriptor =
   "Sfmedir__V1__ImageTags",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ImageTags),
-  15,
+  16,
   sfmedir__v1__image_tags__field_descriptors,
   sfmedir__v1__image_tags__field_indices_by_name,
-  2,  sfmedir__v1__image_tags__number_ranges,
+  3,  sfmedir__v1__image_tags__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__image_tags__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

@@ -10,16 +10,18 @@ public struct CollectionRule: Sendable {
   private let bodyPart: String?
   fileprivate let collection: String
   fileprivate let allowsBurntInText: Bool
+  fileprivate let allowsFaces: Bool
 
   public init(
     label: String? = nil, value: String = "", modality: String? = nil, bodyPart: String? = nil,
-    collection: String, allowsBurntInText: Bool = false
+    collection: String, allowsBurntInText: Bool = false, allowsFaces: Bool = false
   ) {
     self.label = label.map { Label(key: Label.key(from: $0), value: value) }
     self.modality = modality?.uppercased()
     self.bodyPart = bodyPart?.uppercased()
     self.collection = collection
     self.allowsBurntInText = allowsBurntInText
+    self.allowsFaces = allowsFaces
   }
 
   fileprivate func matches(_ image: ImageTags) -> Bool {
@@ -39,10 +41,16 @@ extension [CollectionRule] {
   func objection(to image: ImageTags, in collection: String) -> String? {
     if collection == CollectionName.defaultName { return nil }
     if !image.staysAtSite.isEmpty { return image.staysAtSite }
-    let isAllowed = contains {
-      $0.allowsBurntInText && $0.collection == collection && $0.matches(image)
+    let rules = filter { $0.collection == collection && $0.matches(image) }
+    func advice(_ setting: String) -> String {
+      "to share it, add a rule for '\(collection)' with \(setting) = true to the owner's file"
     }
-    guard image.burntInText, !isAllowed else { return nil }
-    return "its pixels may show text, and no rule with allow_burnt_in_text matches it"
+    if image.burntInText, !rules.contains(where: \.allowsBurntInText) {
+      return "its pixels may show text; \(advice("allow_burnt_in_text"))"
+    }
+    if image.mayShowFace, !rules.contains(where: \.allowsFaces) {
+      return "a face may be rebuilt from its series; \(advice("allow_faces"))"
+    }
+    return nil
   }
 }

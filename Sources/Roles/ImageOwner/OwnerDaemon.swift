@@ -108,6 +108,7 @@ extension CollectionRule {
       modality: try table.optionalString("modality"),
       bodyPart: try table.optionalString("body_part"),
       collection: try table.name("collection"),
-      allowsBurntInText: try table.boolean("allow_burnt_in_text", default: false))
+      allowsBurntInText: try table.boolean("allow_burnt_in_text", default: false),
+      allowsFaces: try table.boolean("allow_faces", default: false))
   }
 }

@@ -75,11 +75,8 @@ struct FrameService {
     }
     if let recent {
       opened.file = recent
-    } else {
-      try await user.countHeadSlices(of: id, opened)
-      if opened.record.tags.frames > 1 {
-        user.recentFiles.withLock { $0.keep(opened.file, as: id) }
-      }
+    } else if opened.record.tags.frames > 1 {
+      user.recentFiles.withLock { $0.keep(opened.file, as: id) }
     }
     return opened
   }

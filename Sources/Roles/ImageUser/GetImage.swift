@@ -27,7 +27,6 @@ extension ImageUser {
     let opened = try await fetch(
       imageID, request.maximumAgeMilliseconds, withFile: true, call.context)
     defer { opened.memory?.leave() }
-    try await countHeadSlices(of: imageID, opened)
     let header = GetImageHeader(
       imageID: imageID.bytes, owner: opened.record.owner, tags: opened.record.tags,
       fileBytes: UInt64(opened.file.count))

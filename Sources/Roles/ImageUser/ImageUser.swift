@@ -33,7 +33,6 @@ public final class ImageUser: Sendable {
   let index: PictureIndex
   let checks: RecordChecks
   private let headKeeper = HeadKeeper()
-  let headSlices = Locked(HeadSlices())
   let recentFiles = Locked(RecentFiles())
   let shelf: Shelf
   /// The server must use them.

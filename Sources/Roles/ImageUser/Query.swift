@@ -70,7 +70,6 @@ extension Query {
     guard !(opened.sealed.withheld && header.filter?.consented == true) else {
       throw RPCError(.noSuchImage, "this case is no longer available")
     }
-    if previewSide > 0 { try await user.countHeadSlices(of: id, opened) }
     let query = try await Query(
       file: opened.file, header, previewSide: previewSide, at: user, for: context.caller)
     self.init(analysed: query.analysed, tags: opened.record.tags, stored: (id, opened.record.owner))

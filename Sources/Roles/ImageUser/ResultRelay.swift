@@ -96,13 +96,6 @@ struct ResultRelay: Sendable {
         if fetched == nil { gone += 1 }
         startNext()
         guard var fetched else { continue }
-        // Counted here, so that the best results get the slices that are left.
-        if needsFiles, let opened = fetched.opened {
-          do { try await user.countHeadSlices(of: ranking.candidates[number].image, opened) } catch
-          {
-            fetched.fail(RPCError(answering: error))
-          }
-        }
         sent += 1
         fetched.result.rank = UInt32(sent)
         // The entry of the search names the first candidates already.

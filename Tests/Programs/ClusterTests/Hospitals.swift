@@ -91,6 +91,14 @@ extension TestCluster {
     try await restart("kce-1")
   }
 
+  /// Phantoms are heads. The first rule keeps them in "default" unless the uploader chooses.
+  func allowFaces(in collection: String) async throws {
+    let (file, rule) = ("dev/config/mo-1.toml", "[[rules]]\nmodality = 'MR'\ncollection = ")
+    let rules = "\(rule)'default'\n\(rule)'\(collection)'\nallow_faces = true\n"
+    try directory.write(file, text: directory.text(file) + rules)
+    try await restart("mo-1")
+  }
+
   /// Repeats a check until it holds. The suite's time limit ends it.
   func eventually(_ check: () async throws -> Bool) async throws {
     while try await !check() { try await Task.sleep(for: .milliseconds(100)) }

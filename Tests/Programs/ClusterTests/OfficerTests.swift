@@ -14,6 +14,7 @@ import Testing
         cluster.admin,
         try cluster.files(in: await cluster.phantoms(6)).filter { $0.hasSuffix(".dcm") }
       )
+      try await cluster.allowFaces(in: "research")
       let id = try await admin.ids("upload", paths[0], "--label", "patient=4711")[0]
       try await admin.lines("collection", "add", "research")
       let shared = try await admin.ids("upload", paths[1], "--collection", "research")

@@ -22,7 +22,8 @@ import Testing
   init() async throws {
     let rules = [
       CollectionRule(
-        modality: "US", bodyPart: "liver", collection: "research", allowsBurntInText: true)
+        modality: "US", bodyPart: "liver", collection: "research", allowsBurntInText: true),
+      CollectionRule(bodyPart: "brain", collection: "research", allowsFaces: true),
     ]
     fixture = try OwnerFixture(network: await .withRealMaster(), rules: rules) {
       $0.gatewayRemovalsPerDay = 1
@@ -34,7 +35,7 @@ import Testing
       .classUID: Self.storage + kind, .instanceUID: "1.2.3.\(number)", .studyUID: "1.2.1",
       .seriesUID: "1.2.2",
       .patientID: "P-4711", .patientName: "MILLER", .accession: "A-0815", .studyDate: "20200304",
-      .modality: "MR",
+      .modality: "MR", .bodyPart: "KNEE",
     ])
   }
 
@@ -296,6 +297,24 @@ import Testing
       ])
     try await undo(id)
     #expect(try await listed().count == 2)
+    await fixture.stop()
+  }
+
+  @Test func aHeadLeavesTheSiteOnlyByARule() async throws {
+    let heads = [
+      slice(1, [.bodyPart: "HEAD"]), slice(2, frames: 9, [.bodyPart: ""]),
+      slice(3, [.bodyPart: "BRAIN", .burnedInAnnotation: "YES"]),
+    ]
+    for (set, setting) in zip(heads, ["allow_faces", "allow_faces", "allow_burnt_in_text"]) {
+      let reply = try await fixture.store(set.file(), into: "research")
+      #expect(reply.staysAtSite.contains("\(setting) = true"))
+      #expect(try await fetch(reply.imageID).record.collection == "default")
+      let move = MoveImageRequest(imageID: reply.imageID, collection: "research")
+      let refusal = await refusalOf { _ = try await fixture.ask(ImageOwnerMethods.moveImage, move) }
+      #expect(refusal?.message.contains(setting) == true)
+    }
+    let allowed = try await store(slice(4, frames: 9, [.bodyPart: "BRAIN"]))
+    #expect(try await fetchElsewhere(allowed.imageID).tags.mayShowFace)
     await fixture.stop()
   }
 

@@ -114,43 +114,20 @@ extension UserFixture {
     await fixture.stop()
   }
 
-  @Test(arguments: ["HEAD", "KNEE"])
-  func ofAnotherSitesHeadOnlyFiveSlicesAreServed(_ part: String) async throws {
+  @Test func anotherSiteGetsAllSlicesThatTheOwnerShares() async throws {
     let network = try await TestNetwork.withRealMaster()
     try await network.publish(
       TestImages.keys(grants: [Grant(collection: "mo-1:research", site: "north")]))
     let fixture = try UserFixture(
       keys: TestImages.keys(collections: ["research"]), network: network, node: "north/mu-1")
-    var ids: [ImageID] = []
     for index in 1...7 {
-      let file = try scan(
-        index, patient: 2, [.bodyPart: part, .seriesDescription: "", .studyDescription: ""])
-      ids.append(try await fixture.store(file, into: "research"))
-    }
-    // Frames, downloads and queries share the limit.
-    for index in [0, 1, 2, 0] { _ = try await fixture.frame(.imageID(ids[index].bytes)) }
-    for index in [3, 4] { _ = try await fixture.get(ids[index].bytes) }
-    let drawn = try await fixture.search(scan(0, patient: 1), count: 7) {
-      ($0.byCode, $0.withPreviews) = (true, true)
-    }
-    #expect(drawn.results.count { $0.preview != nil } == (part == "HEAD" ? 5 : 7))
-    if part == "HEAD" {
-      #expect(await fixture.refusalOfGet(ids[5].bytes)?.reason == .headOfOtherSite)
-      #expect(
-        await refusalOf { _ = try await fixture.frame(.imageID(ids[6].bytes)) }?.reason
-          == .headOfOtherSite)
+      let id = try await fixture.store(scan(index, patient: 2), into: "research")
+      _ = try await fixture.frame(.imageID(id.bytes))
     }
     let closed = try await fixture.store(scan(9, patient: 3))
     #expect(
       await refusalOf { _ = try await fixture.frame(.imageID(closed.bytes)) }?.reason
         == .noSuchImage)
     await fixture.stop()
-  }
-
-  @Test func aHeadInOneFileCountsWithAllItsFrames() throws {
-    let image = try #require(ImageID([UInt8](repeating: 1, count: 16)))
-    var given = HeadSlices()
-    let taken = [Int.max, 6, 5].map { given.admit(image, frames: $0, series: "1") }
-    #expect(taken == [false, false, true])
   }
 }

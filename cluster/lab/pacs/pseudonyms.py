@@ -7,7 +7,6 @@
 It starts a cluster with two sites. It uploads files with markers in all attributes of DICOM PS3.15
 table E.1-1, and all files *.dcm below FOLDER.
 """
-import collections
 import contextlib
 import io
 import json
@@ -161,12 +160,10 @@ def start_sites(stack):
 
 
 def fetch_north(image):
-    """Returns False if the image is refused as one slice too many of a head."""
     command = [BIN / "sfmedir", "get", image, "-o", image, "--json", "--config", "north/cli.toml"]
     done = subprocess.run(command, capture_output=True, timeout=600)
     assert_no_marker(done.stdout + done.stderr)
-    assert done.returncode == 0 or b"HeadOfOtherSite" in done.stdout + done.stderr, done
-    return done.returncode == 0
+    assert done.returncode == 0, done
 
 
 def check(files):
@@ -181,8 +178,7 @@ def check(files):
     listed = north("ls", "--all")
     assert any(line.get("labels") for line in listed), "the other site sees no diagnosis"
     assert_no_marker(json.dumps(listed).encode())
-    restored = shared = compared = refused = 0
-    heads = collections.Counter()
+    restored = shared = compared = 0
     for line in lines[:-1]:
         name, image = pathlib.Path(line["path"]).name, line.get("image_id")
         if not image:
@@ -196,27 +192,21 @@ def check(files):
             assert TEXT not in name and not north("get", image, "-o", image, check=False), name
             print(f"{name}: stays at its site")
             continue
-        if not fetch_north(image):
-            assert TEXT not in name and not os.path.exists(image), name
-            refused += 1
-            continue
+        fetch_north(image)
         received = read(pathlib.Path(image).read_bytes())
-        if received.get("RecognizableVisualFeatures") == "YES":
-            heads[received.get("StudyInstanceUID"), received.get("SeriesInstanceUID")] += 1
-            assert max(heads.values()) <= 5, f"{name} is one slice too many of a head"
+        assert received.get("RecognizableVisualFeatures") != "YES", f"{name} may show a face"
         shared += 1
         compared += compare(files[name], pathlib.Path(image).read_bytes())
     pathlib.Path("query.dcm").write_bytes(files[f"{TEXT}-0.dcm"])
     results = north("query", "query.dcm", "--out", "found", check=False)
-    assert results[-1]["problems"] == sum("HeadOfOtherSite" in str(line) for line in results)
+    assert results[-1]["problems"] == 0
     assert_no_marker(json.dumps(results).encode())
     found = list(pathlib.Path("found").iterdir())
     assert found, "the other site's query has found nothing"
     for path in found:
         assert_no_marker(path.name.encode() + path.read_bytes())
     print(f"{len(TABLE)} attributes marked. Of {len(files)} files, {restored} are identical at "
-          f"their site, {shared} pseudonymised at the other, {compared} with pictures compared, "
-          f"{refused} refused there as further slices of a head.")
+          f"their site, {shared} pseudonymised at the other, {compared} with pictures compared.")
 
 
 def main():

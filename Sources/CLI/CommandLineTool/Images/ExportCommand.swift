@@ -70,7 +70,6 @@ struct ExportCommand: ClusterCommand {
         let failure = CommandFailure(error, during: "downloading \(file.imageID.shortID)")
         if failure.status == .interrupted
           || failure.isUnanswered && failure.reason != .notEnoughShadows
-            && failure.reason != .headOfOtherSite
         {
           throw failure
         }

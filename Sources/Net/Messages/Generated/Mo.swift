@@ -108,6 +108,7 @@ public struct ImageTags: WireMessage, Equatable {
   public var noCase: String = ""
   public var slicePosition: UInt32 = 0
   public var frameSpacingMicrometres: UInt32 = 0
+  public var mayShowFace: Bool = false
 
   public init() {}
   public init(
@@ -115,7 +116,7 @@ public struct ImageTags: WireMessage, Equatable {
     frames: UInt32 = 0, fileBytes: UInt64 = 0, fileDigest: [UInt8] = [], labels: [Label] = [],
     dicom: DicomTags? = nil, pseudonymised: Bool = false, staysAtSite: String = "",
     burntInText: Bool = false, noCase: String = "", slicePosition: UInt32 = 0,
-    frameSpacingMicrometres: UInt32 = 0
+    frameSpacingMicrometres: UInt32 = 0, mayShowFace: Bool = false
   ) {
     self.fileName = fileName
     self.format = format
@@ -132,6 +133,7 @@ public struct ImageTags: WireMessage, Equatable {
     self.noCase = noCase
     self.slicePosition = slicePosition
     self.frameSpacingMicrometres = frameSpacingMicrometres
+    self.mayShowFace = mayShowFace
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ImageTags>) { sfmedir__v1__image_tags__init(c) }
@@ -151,6 +153,7 @@ public struct ImageTags: WireMessage, Equatable {
     try a.copy(&noCase, &c.no_case)
     try a.copy(&slicePosition, &c.slice_position)
     try a.copy(&frameSpacingMicrometres, &c.frame_spacing_micrometres)
+    try a.copy(&mayShowFace, &c.may_show_face)
   }
 }
 

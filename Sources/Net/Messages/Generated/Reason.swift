@@ -49,8 +49,6 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case drained = "Drained"
   /// this side has shut down
   case cut = "Cut"
-  /// the user's daemon gives out [no more slices](../docs/page.md#cases-of-other-sites) of this series
-  case headOfOtherSite = "HeadOfOtherSite"
   /// `sfmedir-reader` is missing or cannot confine itself
   case noReader = "NoReader"
   /// two readers were killed or stalled with this file
@@ -127,7 +125,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case changesForgotten = "ChangesForgotten"
   /// the owner has no such image to remove or restore
   case notRemovable = "NotRemovable"
-  /// the image cannot be pseudonymised, so it cannot be shared
+  /// the image cannot be pseudonymised, or no rule allows its text or face to be shared
   case staysAtSite = "StaysAtSite"
   /// the file is an answer that SFMedIR has sent to the PACS
   case ownAnswer = "OwnAnswer"
@@ -448,7 +446,6 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .tooManyPings: .resourceExhausted
     case .drained: .unavailable
     case .cut: .unavailable
-    case .headOfOtherSite: .failedPrecondition
     case .noReader: .failedPrecondition
     case .readerLost: .internalError
     case .imageTooLarge: .resourceExhausted

@@ -62,15 +62,14 @@ export function values({ source, frame }) {
 
 // The slices of a series in order. It fetches the neighbours of the shown one ahead.
 export class Stack {
-  constructor(slices, fetchesAhead = true) {
+  constructor(slices) {
     this.slices = slices;
-    this.fetchesAhead = fetchesAhead;
     this.wanted = [];
     this.running = 0;
   }
 
-  // From the answer to GET /api/cases/ID. A head of another site has only five slices to give.
-  static ofCase({ files, case: { own } }) {
+  // From the answer to GET /api/cases/ID.
+  static ofCase({ files }) {
     // A file can claim any number of frames.
     const all = files.flatMap(({ id, frames }) =>
       Array.from({ length: Math.min(frames, 10_000) }, (_, at) => ({
@@ -78,7 +77,7 @@ export class Stack {
         frame: at + 1,
       })),
     );
-    return new Stack(all, own);
+    return new Stack(all);
   }
 
   // The place of a frame, or of the middle frame of its file.
@@ -88,7 +87,6 @@ export class Stack {
   }
 
   fetchAround(index) {
-    if (!this.fetchesAhead) return;
     const steps = Array.from({ length: SLICES_AHEAD }, (_, at) => [at + 1, -at - 1]).flat();
     this.wanted = steps.map((step) => this.slices[index + step]).filter(Boolean);
     while (this.running < FETCHES_AHEAD && this.wanted.length) this.work();
