@@ -58,10 +58,11 @@ class Programs:
 class Template:
     """Keys, certificates and configurations. Each scenario starts with a copy."""
 
-    def __init__(self, programs, folder, slaves):
+    def __init__(self, programs, folder, slaves, options=()):
         self.programs = programs
         self.folder = pathlib.Path(folder)
-        programs.run("sfmedir", "dev", "up", "--dir", self.folder, "--no-web", "--slaves", slaves)
+        programs.run("sfmedir", "dev", "up", "--dir", self.folder, "--no-web", "--slaves", slaves,
+                     *options)
         programs.run("sfmedir", "dev", "down", "--dir", self.folder)
         plan = json.loads((self.folder / "cluster.json").read_text())
         self.nodes = [(node["node"], node["role"], node["port"]) for node in plan["nodes"]]

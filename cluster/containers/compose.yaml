@@ -72,6 +72,11 @@ services:
     volumes: ["./nodes:/etc/sfmedir:ro", "web-1:/var/lib/sfmedir"]
     ports: ["127.0.0.1:7480:7480"]
 
+  coordinator-1.example:
+    <<: *node
+    command: [sfmedir-coordinator, --config, /etc/sfmedir/coordinator-1.toml]
+    volumes: ["./nodes:/etc/sfmedir:ro", "coordinator-1:/var/lib/sfmedir"]
+
   # The command line: podman-compose --profile tools run --rm operator sfmedir status
   operator:
     <<: *node
@@ -103,6 +108,7 @@ services:
       - mo-1:/nodes/mo-1
       - mu-1:/nodes/mu-1
       - web-1:/nodes/web-1
+      - coordinator-1:/nodes/coordinator-1
       - operator-1:/nodes/operator-1
 
 volumes:
@@ -119,4 +125,5 @@ volumes:
   mo-1:
   mu-1:
   web-1:
+  coordinator-1:
   operator-1:

@@ -219,10 +219,10 @@ def block_audit_export(cluster):
         file.write_text(file.read_text() + table)
 
 
-@fault("damage the state of a campaign", "SfmedirCampaignHalted kce-1")
+@fault("damage the state of a campaign", "SfmedirCampaignHalted coordinator-1")
 def damage_campaign(cluster):
-    folder = cluster.disks["kce-1"].folder / "campaigns" / "trial"
-    with cluster.stopped("kce-1"):
+    folder = cluster.disks["coordinator-1"].folder / "campaigns" / "trial"
+    with cluster.stopped("coordinator-1"):
         folder.mkdir(parents=True)
         (folder / "state").write_bytes(bytes(4096))
 

@@ -74,7 +74,7 @@ def old_template(programs, folder):
         "LD_PRELOAD": str(compile_library(FOLDER / "past_clock.c", folder)),
         "PAST_CLOCK_DAYS": str(TEMPLATE_AGE_DAYS),
     }
-    template = Template(in_the_past, folder / "template", slaves=5)
+    template = Template(in_the_past, folder / "template", slaves=5, options=["--coordinator"])
     template.programs = programs
     return template
 

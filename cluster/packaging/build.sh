@@ -21,7 +21,7 @@ else
 fi
 cd "$repository"
 commit=$(git rev-parse --short=7 HEAD 2>/dev/null || true)
-daemons=(kce mcs scs mo mu pacs web)
+daemons=(kce mcs scs mo mu pacs web coordinator)
 
 # The last commit's time makes all builds of a commit equal.
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct 2>/dev/null || date +%s)

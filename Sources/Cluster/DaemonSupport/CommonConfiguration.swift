@@ -8,6 +8,8 @@ public struct CommonConfiguration: Sendable, Equatable {
   public var cluster: String
   public var node: String
   public var listen: Address
+  /// The address that the node reports to the KCE; nil: the one at which it listens.
+  public var publicAddress: Address?
   public var stateDirectory: String
   /// The address of the KCE; nil for the KCE itself.
   public var keyControl: Address?

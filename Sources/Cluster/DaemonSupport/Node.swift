@@ -112,13 +112,18 @@ public final class Node: Sendable {
     Dialer(tls: tls, group: group, logger: logger, limits: limits ?? settings.rpc.limits)
   }
 
-  /// Makes a channel for following the key control entity. It is closed with the node.
-  public func keyControlChannel() -> Channel {
+  /// Makes channels that notice soon when their server has gone or is back.
+  public var followingDialer: Dialer {
     var limits = settings.rpc.limits
     // A revocation must arrive soon after the key control entity is back.
     limits.maximumReconnectMilliseconds = 2000
     (limits.keepaliveMilliseconds, limits.keepaliveTimeoutMilliseconds) = (10_000, 10_000)
-    let channel = dialer(limits: limits).channel(
+    return dialer(limits: limits)
+  }
+
+  /// Makes a channel for following the key control entity. It is closed with the node.
+  public func keyControlChannel() -> Channel {
+    let channel = followingDialer.channel(
       to: Self.keyControl(of: settings),
       expecting: PeerExpectation(cluster: settings.cluster, role: .keyControl))
     onClose { channel.close() }

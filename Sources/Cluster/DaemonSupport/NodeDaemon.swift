@@ -195,7 +195,7 @@ public final class RunningNode: RunningDaemon {
     let address = Address(host: settings.listen.host, port: server.port)
     node.logger.notice(
       "serving", metadata: service.facts.merging(["address": "\(address)"]) { $1 })
-    watch?.start(at: address)
+    watch?.start(at: settings.publicAddress ?? address)
     return RunningNode(node, service, server, health, metrics)
   }
 

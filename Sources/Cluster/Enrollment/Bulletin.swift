@@ -14,6 +14,8 @@ extension Bulletin {
   public func followed(by later: Bulletin, at now: UInt64) -> Bulletin {
     var merged = later
     merged.revocations += revocations(missingIn: later, at: now)
+    // A KCE that has just started does not know the address.
+    if later.coordinator.isEmpty { merged.coordinator = coordinator }
     return merged
   }
 

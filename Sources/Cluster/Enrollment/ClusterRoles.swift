@@ -72,6 +72,8 @@ extension Role {
     case .web:
       RoleProfile(
         title: "web server", program: "sfmedir-web", stage: 5, settings: [.siteDaemons, .http])
+    case .coordinator:
+      RoleProfile(title: "coordinator of campaigns", program: "sfmedir-coordinator", stage: 1)
     case .reader: RoleProfile(title: "searches and opens images", program: "sfmedir")
     case .uploader: RoleProfile(title: "stores, lists and removes images", program: "sfmedir")
     case .operator: RoleProfile(title: "maintains slaves and masters", program: "sfmedir")

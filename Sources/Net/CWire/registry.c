@@ -67,6 +67,7 @@ static const sfm_registered_message messages[] = {
   {"trust", &sfmedir__v1__purge_round__descriptor},
   {"trust", &sfmedir__v1__purge_result__descriptor},
   {"trust", &sfmedir__v1__bulletin__descriptor},
+  {"trust", &sfmedir__v1__owner_key__descriptor},
   {"trust", &sfmedir__v1__erasure_order__descriptor},
   {"trust", &sfmedir__v1__erasure_outcome__descriptor},
   {"trust", &sfmedir__v1__receipt__descriptor},

@@ -682,6 +682,51 @@ void   sfmedir__v1__bulletin__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__bulletin__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   sfmedir__v1__owner_key__init
+                     (Sfmedir__V1__OwnerKey         *message)
+{
+  static const Sfmedir__V1__OwnerKey init_value = SFMEDIR__V1__OWNER_KEY__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__owner_key__get_packed_size
+                     (const Sfmedir__V1__OwnerKey *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__owner_key__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__owner_key__pack
+                     (const Sfmedir__V1__OwnerKey *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__owner_key__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__owner_key__pack_to_buffer
+                     (const Sfmedir__V1__OwnerKey *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__owner_key__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__OwnerKey *
+       sfmedir__v1__owner_key__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__OwnerKey *)
+     protobuf_c_message_unpack (&sfmedir__v1__owner_key__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__owner_key__free_unpacked
+                     (Sfmedir__V1__OwnerKey *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__owner_key__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   sfmedir__v1__erasure_order__init
                      (Sfmedir__V1__ErasureOrder         *message)
 {
@@ -2067,7 +2112,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__purge_result__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__purge_result__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__bulletin__field_descriptors[7] =
+static const ProtobufCFieldDescriptor sfmedir__v1__bulletin__field_descriptors[9] =
 {
   {
     "sequence",
@@ -2153,20 +2198,47 @@ static const ProtobufCFieldDescriptor sfmedir__v1__bulletin__field_descriptors[7
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "coordinator",
+    20,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__Bulletin, coordinator),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "owners",
+    21,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__Bulletin, n_owners),
+    offsetof(Sfmedir__V1__Bulletin, owners),
+    &sfmedir__v1__owner_key__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__bulletin__field_indices_by_name[] = {
   4,   /* field[4] = alarms */
   2,   /* field[2] = authorities */
+  7,   /* field[7] = coordinator */
   1,   /* field[1] = keys_sequence */
+  8,   /* field[8] = owners */
   6,   /* field[6] = purge */
   3,   /* field[3] = revocations */
   0,   /* field[0] = sequence */
   5,   /* field[5] = voters */
 };
-static const ProtobufCIntRange sfmedir__v1__bulletin__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__bulletin__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 20, 7 },
+  { 0, 9 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__bulletin__descriptor =
 {
@@ -2176,11 +2248,62 @@ const ProtobufCMessageDescriptor sfmedir__v1__bulletin__descriptor =
   "Sfmedir__V1__Bulletin",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__Bulletin),
-  7,
+  9,
   sfmedir__v1__bulletin__field_descriptors,
   sfmedir__v1__bulletin__field_indices_by_name,
-  1,  sfmedir__v1__bulletin__number_ranges,
+  2,  sfmedir__v1__bulletin__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__bulletin__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__owner_key__field_descriptors[2] =
+{
+  {
+    "name",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__OwnerKey, name),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "node_key",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__OwnerKey, node_key),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__owner_key__field_indices_by_name[] = {
+  0,   /* field[0] = name */
+  1,   /* field[1] = node_key */
+};
+static const ProtobufCIntRange sfmedir__v1__owner_key__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__owner_key__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.OwnerKey",
+  "OwnerKey",
+  "Sfmedir__V1__OwnerKey",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__OwnerKey),
+  2,
+  sfmedir__v1__owner_key__field_descriptors,
+  sfmedir__v1__owner_key__field_indices_by_name,
+  1,  sfmedir__v1__owner_key__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__owner_key__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__erasure_order__field_descriptors[4] =

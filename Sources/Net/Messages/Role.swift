@@ -11,6 +11,8 @@ public enum Role: String, Sendable, CaseIterable, CustomStringConvertible {
   case gateway
   /// The web server of a site. It has no keys, and calls in the name of people.
   case web
+  /// Runs the campaigns in which owners train together. It has no keys.
+  case coordinator
   /// A person who searches and opens images.
   case reader
   /// A person who stores, lists and removes the images of their site.

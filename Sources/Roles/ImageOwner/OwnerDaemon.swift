@@ -2,6 +2,7 @@ import Base
 import DaemonSupport
 import ImagePipeline
 import Logging
+import Messages
 import ModelRollout
 import Monitoring
 import PictureReading
@@ -43,13 +44,18 @@ extension NodeDaemon {
         inputs: inputs,
         audit: node.audit, logger: node.logger)
       owner.register(on: &router)
+      let coordinator = CoordinatorRoute {
+        node.followingDialer.channel(
+          to: $0, expecting: PeerExpectation(cluster: settings.cluster, role: .coordinator))
+      }
       let training = try SiteTraining(
         trainingSettings, owner: owner, identity: node.certificates.identity,
-        coordinator: node.keyControlChannel(), workers: node.workers)
+        coordinator: coordinator, workers: node.workers)
       training.register(on: &router)
       follower.register(on: &router) { try await training.evaluate(modelPath: $0) }
       return OwnerServices(
-        owner: owner, training: training, follower: follower, readers: readers,
+        owner: owner, training: training, coordinator: coordinator, follower: follower,
+        readers: readers,
         workers: node.workers)
     }
   }
@@ -58,6 +64,7 @@ extension NodeDaemon {
 private struct OwnerServices: NodeService {
   let owner: ImageOwner
   let training: SiteTraining
+  let coordinator: CoordinatorRoute
   let follower: ModelFollower
   let readers: ReaderPool
   let workers: Workers
@@ -70,6 +77,8 @@ private struct OwnerServices: NodeService {
     follower.start(on: workers)
     await training.start()
   }
+
+  func follow(_ bulletin: Bulletin) { coordinator.change(to: Address(bulletin.coordinator)) }
 
   func stop() async { await training.stop() }
 

@@ -33,20 +33,11 @@ public enum KeyControlDaemon {
         configuration, store: store, certificates: certificates, audit: node.audit, clock: clock,
         logger: node.logger)
       service.register(on: &router)
-      let coordinator = Coordinator(
-        path: "\(common.stateDirectory)/campaigns", disk: SystemDisk(), clock: clock,
-        logger: node.logger, register: { store.contents.state.members })
-      FederationService(coordinator, clock: clock).register(on: &router)
       node.workers.start(Worker("authorities", every: .seconds(600), severity: .error)) {
         try await service.maintain()
         return .idle
       }
-      node.workers.start(Worker("campaigns", every: .milliseconds(250))) {
-        await coordinator.tick()
-        return .idle
-      }
-      return LockedStore(
-        configuration: configuration, store: store, lock: lock, coordinator: coordinator)
+      return LockedStore(configuration: configuration, store: store, lock: lock)
     }
   }
 
@@ -65,7 +56,6 @@ private struct LockedStore: NodeService {
   let configuration: KeyControlConfiguration
   let store: KeyStore
   let lock: any DiskLock
-  let coordinator: Coordinator
 
   var facts: Logger.Metadata {
     let contents = store.contents
@@ -76,13 +66,9 @@ private struct LockedStore: NodeService {
     ]
   }
 
-  /// Ends the calls of members that follow a campaign, which would delay the drain.
-  func handOver() async { await coordinator.stop() }
-
   func stop() async { lock.release() }
 
   func collect(into page: inout MetricsPage) async {
-    coordinator.collect(into: &page)
     page.time(
       "sfmedir_key_store_changed_timestamp_seconds",
       "When a key, a grant or a revocation was last added.",

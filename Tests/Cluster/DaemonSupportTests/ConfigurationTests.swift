@@ -212,8 +212,9 @@ import Testing
     #expect(common.joinFile?.parentFolder == common.stateDirectory)
   }
 
-  /// Examples have defaults as comments. That of the witness refers to the example of the masters.
-  @Test(arguments: Role.daemons.filter { $0 != .witness }) func theExamplesShowTheDefaults(
+  /// Examples have defaults as comments. Those of witness and coordinator refer to others.
+  @Test(arguments: Role.daemons.filter { $0 != .witness && $0 != .coordinator })
+  func theExamplesShowTheDefaults(
     _ role: Role
   ) throws {
     let example = try String(contentsOfFile: Self.example(role), encoding: .utf8)

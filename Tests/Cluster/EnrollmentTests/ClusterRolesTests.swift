@@ -88,7 +88,9 @@ import Testing
       let row = rows.first { row in
         row[1].contains { method.hasSuffix("/\($0)") || method.hasSuffix(".\($0)") }
       }
-      let roles = Set(try #require(row, "\(method)")[0].compactMap { Role(rawValue: $0) })
+      var roles = Set(try #require(row, "\(method)")[0].compactMap { Role(rawValue: $0) })
+      // The coordinator may call only what all members may.
+      if roles.isSuperset(of: [.slave, .witness, .reader]) { roles.insert(.coordinator) }
       #expect(try mayCall(method) == roles, "\(method)")
       let isRefused = table.refusal(of: method, to: person) != nil
       #expect(isRefused == roles.isDisjoint(with: [.reader, .auditor]), "\(method)")
@@ -96,6 +98,15 @@ import Testing
     let open = table.methods.filter { table.refusal(of: $0, to: nil) == nil }
     #expect(open == [KeyControlMethods.join.name, KeyControlMethods.renew.name])
     print("permissions: \(table.methods.count * Role.allCases.count) pairs of role and method")
+  }
+
+  @Test func aStolenCoordinatorGetsNoKeyAndNoImage() throws {
+    let allowed = try PermissionTable.cluster.methods.filter {
+      try mayCall($0).contains(.coordinator)
+    }
+    let names = allowed.compactMap { $0.split(separator: "/").last }.sorted()
+    #expect(names == ["Check", "Join", "Renew", "Report", "Watch"])
+    #expect(Role.coordinator.profile.keys.isEmpty)
   }
 
   /// No daemon serves the service Echo.

@@ -1,6 +1,7 @@
 import Base
 import Foundation
 import Imaging
+import Messages
 import Testing
 
 private let owners = ["mo-1", "mo-2", "mo-3", "mo-4"]
@@ -16,7 +17,8 @@ private let terms = """
 /// network.
 extension EndToEndTests {
   @Test func aCampaignSurvivesCrashesAndALeaveAndItsModelIsPublished() async throws {
-    try await TestCluster.run(slaves: 3, options: ["--owners", "4", "--masters", "1"]) { cluster in
+    let options = ["--owners", "4", "--masters", "1", "--coordinator"]
+    try await TestCluster.run(slaves: 3, options: options) { cluster in
       let officer = cluster.admin
       try await officer.lines("campaign", "start", cluster.directory.write("t.json", text: terms))
       try await officer.lines("campaign", "pause", "t")
@@ -27,14 +29,14 @@ extension EndToEndTests {
       try cluster.signal("mo-4", SIGSTOP)
       try await officer.lines("campaign", "resume", "t")
       try await officer.lines("campaign", "pause", "t")
-      for (node, step) in [("kce-1", "joining"), ("mo-1", "joined")] {
+      for (node, step) in [("coordinator-1", "joining"), ("mo-1", "joined")] {
         try await cluster.wait(for: "step saved campaign=t round=1 step=\(step)", at: node)
         try await cluster.kill(node)
         try await cluster.restart(node)
         try await cluster.wait(for: "resumes campaign=t round=1 step=\(step)", at: node)
       }
       try cluster.signal("mo-4", SIGCONT)
-      try await cluster.wait(for: "round=1 step=done", at: "kce-1")
+      try await cluster.wait(for: "round=1 step=done", at: "coordinator-1")
 
       let checkpoints = cluster.state("mo-4") + "/federation/trainer"
       #expect(try PrivateFile.isThere(checkpoints))
@@ -55,6 +57,16 @@ extension EndToEndTests {
         "--attack-queries", "0", "--current", TestCluster.modelPath)
       #expect(published.last?["version"]?.text == export["version"]?.text)
       #expect(published.contains { $0["pictures"]?.text == "members" })
+      let audit = try await officer.lines("audit")
+      #expect(audit.contains { $0["action"]?.text == "joined campaign" })
+
+      let thief = try Thief(of: cluster.state("coordinator-1"), in: cluster)
+      #expect(
+        await thief.tries(KeyControlMethods.fetchKeys, .init(), at: "kce-1") == .permissionDenied)
+      #expect(
+        await thief.tries(MasterCloudMethods.listImages, .init(), at: "mcs-1") == .permissionDenied)
+      let owner = try Thief(of: cluster.state("mo-1"), in: cluster)
+      #expect(await owner.tries(FederationMethods.listCampaigns, .init(), at: "kce-1") != .ok)
     }
   }
 }

@@ -34,7 +34,8 @@ extension EndToEndTests {
   @Test func fourOwnersGetThePooledHead() async throws {
     let (folder, model) = (try TemporaryDirectory("encoder"), try TestEncoder.model())
     let options = [
-      "--owners", "4", "--masters", "1", "--encoder", try folder.write("e", model.file),
+      "--owners", "4", "--masters", "1", "--coordinator", "--encoder",
+      try folder.write("e", model.file),
     ]
     try await TestCluster.run(slaves: 3, options: options) { cluster in
       let owners = (1...4).map { "mo-\($0)" }

@@ -181,7 +181,7 @@ final class MemberFixture {
       let owners = keys.map { CampaignOwner(name: $0, nodeKey: $1) }.sorted { $0.name < $1.name }
       $0.description = .init(summary: $0.view.summary, terms: terms.bytes, owners: owners)
     }
-    servers = [try owner.network.serve(.keyControl, "kce-1", coordinator.register).server]
+    servers = [try owner.network.serve(.coordinator, "coordinator-1", coordinator.register).server]
     try await restart()
   }
 
@@ -190,11 +190,14 @@ final class MemberFixture {
     await training?.stop()
     let file = try ConfigurationFile(
       path: "c", text: "[training]\npictures = '/p'\nseed = '7'\nhours = '\(hours)'")
+    let channel = try owner.network.channel(
+      to: servers[0].address, of: .coordinator, as: .imageOwner, "mo-1")
+    let route = CoordinatorRoute { _ in channel }
+    route.change(to: servers[0].address)
     let site = try TrainingSite(
       settings: TrainingSettings(file, stateDirectory: folder.path), owner: owner.owner,
       uploads: uploads,
-      coordinator: owner.network.channel(
-        to: servers[0].address, of: .keyControl, as: .imageOwner, "mo-1"),
+      coordinator: route,
       nodeSecret: secrets["mo-1"]!, nodeKey: keys["mo-1"]!, clock: clock,
       workers: Workers(logger: owner.owner.logger)
     ) { [trainer] in trainer }

@@ -172,7 +172,7 @@ def main(run, folder):
     with tempfile.TemporaryDirectory() as work, contextlib.ExitStack() as daemons:
         os.chdir(work)
         os.environ["SFMEDIR_CONFIG"] = f"{work}/sfmedir-dev/cli.toml"
-        sfmedir("dev", "up")
+        sfmedir("dev", "up", "--coordinator")
         daemons.callback(sfmedir, "dev", "down")
         run(*([row for row in rows if row["split"] == part] for part in ("train", "test")), daemons)
 

@@ -66,6 +66,9 @@ extension ClusterConnection {
       failures.append(
         CommandFailure(.unavailable, "the key control entity does not list the daemons"))
     }
+    for node in nodes ?? [] where node.role == Role.coordinator.rawValue {
+      add(.coordinator, node.node, Address(node.address))
+    }
     for role in [Role.imageOwner, .imageUser, .gateway, .web] {
       let own =
         nodes?.filter { $0.role == role.rawValue && Identity.site(of: $0.node) == person.site }

@@ -82,6 +82,8 @@ struct DevUpCommand: ToolCommand {
   @Flag(help: "Add a DICOM gateway at \(DevPlan.dicomAddress); see docs/pacs.md.")
   var pacs = false
 
+  @Flag(help: "Add a coordinator of campaigns; see docs/federation.md.") var coordinator = false
+
   @Flag(help: "Do not add a web server.") var noWeb = false
 
   @Option(
@@ -170,6 +172,7 @@ struct DevUpCommand: ToolCommand {
       slaves: slaves, owners: owners, users: users, masters: masters, sharing: try sharing(),
       repair: repairSettings, model: model)
     settings.addedRoles = (pacs ? [.gateway] : []) + (noWeb ? [] : [.web])
+    if coordinator { settings.addedRoles.append(.coordinator) }
     settings.encoder =
       try EncoderSource.chosenPath(option: encoder) ?? folder.loadPlan()?.encoderPath
       ?? EncoderSource.standardPath

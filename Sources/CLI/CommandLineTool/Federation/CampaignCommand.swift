@@ -69,15 +69,16 @@ struct CampaignStartCommand: ClusterCommand {
     let head = try HeadCampaign(terms)
     let model = head == nil ? try CampaignModel(terms) : nil
     let cluster = try await connection.connect(output)
+    let coordinator = try await cluster.coordinator()
     let parent = try await terms.parent(in: cluster)
     let bytes = ParameterBytes.encode(
       try model?.firstParameters(parent: parent)
         ?? Array(repeating: 0, count: head?.parameterCount ?? 0))
     let size = UInt64(bytes.count)
     do {
-      let call = try await cluster.keyControl().open(
+      let call = try await coordinator.open(
         FederationMethods.startCampaign,
-        CallOptions(timeout: connection.timeouts.transfer(sizeBytes: size)))
+        timeout: connection.timeouts.transfer(sizeBytes: size))
       try await call.send(StartCampaignHeader(terms: terms.bytes, sizeBytes: size))
       try await call.send(bulk: bytes)
       try await call.finishSending()
@@ -104,7 +105,7 @@ struct CampaignControl: ParsableArguments, Sendable {
   func call(
     _ method: Method<CampaignName, CampaignSummary>, _ action: String, _ output: Output
   ) async throws -> ExitStatus {
-    try await connection.trustCalls(output)
+    try await connection.connect(output).coordinator()
       .call(method, CampaignName(name: name), during: "\(action) \(printable(name))").show(output)
     return .success
   }

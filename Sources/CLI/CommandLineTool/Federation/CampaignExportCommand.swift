@@ -33,8 +33,8 @@ struct CampaignExportCommand: ClusterCommand {
   @Flag(help: "Replace an existing model file.") var force = false
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let calls = try await connection.trustCalls(output)
-    let campaign = try await calls.call(
+    let coordinator = try await connection.connect(output).coordinator()
+    let campaign = try await coordinator.call(
       FederationMethods.describeCampaign, CampaignName(name: name),
       during: "exporting \(printable(name))")
     let terms = try Terms(campaign.terms, of: name)
@@ -48,13 +48,13 @@ struct CampaignExportCommand: ClusterCommand {
         advice: "choose one with --stage: \(names.joined(separator: ", "))")
     }
     if let head = try HeadCampaign(terms) {
-      let moments = try await parameters(of: place, count: head.parameterCount, calls.cluster)
+      let moments = try await parameters(of: place, count: head.parameterCount, coordinator)
       return try write(
         head: head.file(moments: ParameterBytes.decode(moments) ?? [], campaign), output)
     }
     let model = try CampaignModel(terms)
-    let bytes = try await parameters(of: place, count: model.parameterCount, calls.cluster)
-    let parent = try await terms.parent(in: calls.cluster)
+    let bytes = try await parameters(of: place, count: model.parameterCount, coordinator)
+    let parent = try await terms.parent(in: coordinator.cluster)
     let file = try model.file(
       parameters: ParameterBytes.decode(bytes) ?? [], stage: place, parent: parent)
     let origin = ModelOrigin(campaign, terms, stage: place, file: file, parent: parent)
@@ -88,12 +88,12 @@ struct CampaignExportCommand: ClusterCommand {
   }
 
   private func parameters(
-    of stage: Int, count: Int, _ cluster: ClusterConnection
+    of stage: Int, count: Int, _ coordinator: Remote
   ) async throws -> [UInt8] {
-    try await cluster.remote(.keyControl).stream(
+    try await coordinator.stream(
       FederationMethods.exportCampaign, ExportCampaignRequest(name: name, stage: UInt32(stage)),
       during: "exporting \(printable(name))",
-      timeout: cluster.timeouts.transfer(sizeBytes: UInt64(4 * count))
+      timeout: coordinator.timeouts.transfer(sizeBytes: UInt64(4 * count))
     ) { call in
       let header = try await call.receiveHeader()
       let bytes = try await call.receiveBulk(count: header.sizeBytes, maximum: 4 * count)

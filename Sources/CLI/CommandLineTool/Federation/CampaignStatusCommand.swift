@@ -30,9 +30,9 @@ struct CampaignStatusCommand: ClusterCommand {
   @Argument(help: "The campaign (default: list all).") var name: String?
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let calls = try await connection.trustCalls(output)
-    guard let name else { return try await list(calls, output) }
-    let campaign = try await calls.call(
+    let coordinator = try await connection.connect(output).coordinator()
+    guard let name else { return try await list(coordinator, output) }
+    let campaign = try await coordinator.call(
       FederationMethods.describeCampaign, CampaignName(name: name),
       during: "reading \(printable(name))")
     let terms = try Terms(campaign.terms, of: name)
@@ -67,8 +67,8 @@ struct CampaignStatusCommand: ClusterCommand {
     return .success
   }
 
-  private func list(_ calls: TrustCalls, _ output: Output) async throws -> ExitStatus {
-    let reply = try await calls.call(
+  private func list(_ coordinator: Remote, _ output: Output) async throws -> ExitStatus {
+    let reply = try await coordinator.call(
       FederationMethods.listCampaigns, Empty(), during: "listing the campaigns")
     var table = Table([.init("campaign"), .init("state"), .init("round", .right), .init("remark")])
     for summary in reply.campaigns {

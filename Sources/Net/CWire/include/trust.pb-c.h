@@ -32,6 +32,7 @@ typedef struct Sfmedir__V1__Alarm Sfmedir__V1__Alarm;
 typedef struct Sfmedir__V1__PurgeRound Sfmedir__V1__PurgeRound;
 typedef struct Sfmedir__V1__PurgeResult Sfmedir__V1__PurgeResult;
 typedef struct Sfmedir__V1__Bulletin Sfmedir__V1__Bulletin;
+typedef struct Sfmedir__V1__OwnerKey Sfmedir__V1__OwnerKey;
 typedef struct Sfmedir__V1__ErasureOrder Sfmedir__V1__ErasureOrder;
 typedef struct Sfmedir__V1__ErasureOutcome Sfmedir__V1__ErasureOutcome;
 typedef struct Sfmedir__V1__Receipt Sfmedir__V1__Receipt;
@@ -334,10 +335,33 @@ struct  Sfmedir__V1__Bulletin
   size_t n_voters;
   char **voters;
   Sfmedir__V1__PurgeRound *purge;
+  /*
+   * The host:port of the coordinator of campaigns. Empty until it has reported.
+   */
+  char *coordinator;
+  /*
+   * The owners with a valid key. Only the coordinator gets them.
+   */
+  size_t n_owners;
+  Sfmedir__V1__OwnerKey **owners;
 };
 #define SFMEDIR__V1__BULLETIN__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__bulletin__descriptor) \
-    , 0, 0, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL }
+    , 0, 0, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, (char *)protobuf_c_empty_string, 0,NULL }
+
+
+struct  Sfmedir__V1__OwnerKey
+{
+  ProtobufCMessage base;
+  char *name;
+  /*
+   * The public key of its certificate, 65 bytes.
+   */
+  ProtobufCBinaryData node_key;
+};
+#define SFMEDIR__V1__OWNER_KEY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__owner_key__descriptor) \
+    , (char *)protobuf_c_empty_string, {0,NULL} }
 
 
 /*
@@ -856,6 +880,25 @@ Sfmedir__V1__Bulletin *
 void   sfmedir__v1__bulletin__free_unpacked
                      (Sfmedir__V1__Bulletin *message,
                       ProtobufCAllocator *allocator);
+/* Sfmedir__V1__OwnerKey methods */
+void   sfmedir__v1__owner_key__init
+                     (Sfmedir__V1__OwnerKey         *message);
+size_t sfmedir__v1__owner_key__get_packed_size
+                     (const Sfmedir__V1__OwnerKey   *message);
+size_t sfmedir__v1__owner_key__pack
+                     (const Sfmedir__V1__OwnerKey   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__owner_key__pack_to_buffer
+                     (const Sfmedir__V1__OwnerKey   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__OwnerKey *
+       sfmedir__v1__owner_key__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__owner_key__free_unpacked
+                     (Sfmedir__V1__OwnerKey *message,
+                      ProtobufCAllocator *allocator);
 /* Sfmedir__V1__ErasureOrder methods */
 void   sfmedir__v1__erasure_order__init
                      (Sfmedir__V1__ErasureOrder         *message);
@@ -1093,6 +1136,9 @@ typedef void (*Sfmedir__V1__PurgeResult_Closure)
 typedef void (*Sfmedir__V1__Bulletin_Closure)
                  (const Sfmedir__V1__Bulletin *message,
                   void *closure_data);
+typedef void (*Sfmedir__V1__OwnerKey_Closure)
+                 (const Sfmedir__V1__OwnerKey *message,
+                  void *closure_data);
 typedef void (*Sfmedir__V1__ErasureOrder_Closure)
                  (const Sfmedir__V1__ErasureOrder *message,
                   void *closure_data);
@@ -1255,6 +1301,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__alarm__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__purge_round__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__purge_result__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__bulletin__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__owner_key__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__erasure_order__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__erasure_outcome__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__receipt__descriptor;

@@ -333,6 +333,8 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case spaceInUse = "SpaceInUse"
   /// the code space is retired
   case spaceRetired = "SpaceRetired"
+  /// no coordinator has reported to the key control entity
+  case noCoordinator = "NoCoordinator"
   /// there is no such campaign
   case noSuchCampaign = "NoSuchCampaign"
   /// a campaign has this name
@@ -341,11 +343,11 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case campaignEnded = "CampaignEnded"
   /// the campaign has all its members
   case campaignFull = "CampaignFull"
-  /// the key control entity keeps too many campaigns
+  /// the coordinator keeps too many campaigns
   case tooManyCampaigns = "TooManyCampaigns"
-  /// the key control entity cannot save the campaign
+  /// the coordinator cannot save the campaign
   case campaignNotSaved = "CampaignNotSaved"
-  /// the key control entity cannot read the campaign
+  /// the coordinator cannot read the campaign
   case campaignUnreadable = "CampaignUnreadable"
   /// the members have judged no model of this stage
   case noResult = "NoResult"
@@ -588,6 +590,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .spaceIsCurrent: .failedPrecondition
     case .spaceInUse: .failedPrecondition
     case .spaceRetired: .failedPrecondition
+    case .noCoordinator: .unavailable
     case .noSuchCampaign: .notFound
     case .campaignExists: .alreadyExists
     case .campaignEnded: .failedPrecondition
@@ -708,6 +711,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .spaceIsCurrent: "activate a model of another code space first"
     case .spaceInUse: "'sfmedir admin model status' shows the progress"
     case .spaceRetired: ""
+    case .noCoordinator: "start sfmedir-coordinator (docs/federation.md)"
     case .noSuchCampaign: "'sfmedir admin campaign status' lists the campaigns"
     case .campaignExists: "change 'name' in the terms"
     case .campaignEnded: "a new campaign can begin with its model"

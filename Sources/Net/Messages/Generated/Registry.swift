@@ -46,6 +46,7 @@ public let registeredMessageTypes: [any WireMessage.Type] = [
   PurgeRound.self,
   PurgeResult.self,
   Bulletin.self,
+  OwnerKey.self,
   ErasureOrder.self,
   ErasureOutcome.self,
   Receipt.self,

@@ -331,12 +331,14 @@ public struct Bulletin: WireMessage, Equatable {
   public var alarms: [Alarm] = []
   public var voters: [String] = []
   public var purge: PurgeRound?
+  public var coordinator: String = ""
+  public var owners: [OwnerKey] = []
 
   public init() {}
   public init(
     sequence: UInt64 = 0, keysSequence: UInt64 = 0, authorities: [[UInt8]] = [],
     revocations: [Revocation] = [], alarms: [Alarm] = [], voters: [String] = [],
-    purge: PurgeRound? = nil
+    purge: PurgeRound? = nil, coordinator: String = "", owners: [OwnerKey] = []
   ) {
     self.sequence = sequence
     self.keysSequence = keysSequence
@@ -345,6 +347,8 @@ public struct Bulletin: WireMessage, Equatable {
     self.alarms = alarms
     self.voters = voters
     self.purge = purge
+    self.coordinator = coordinator
+    self.owners = owners
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__Bulletin>) { sfmedir__v1__bulletin__init(c) }
@@ -356,6 +360,27 @@ public struct Bulletin: WireMessage, Equatable {
     try a.copy(&alarms, &c.alarms, &c.n_alarms)
     try a.copy(&voters, &c.voters, &c.n_voters)
     try a.copy(&purge, &c.purge)
+    try a.copy(&coordinator, &c.coordinator)
+    try a.copy(&owners, &c.owners, &c.n_owners)
+  }
+}
+
+public struct OwnerKey: WireMessage, Equatable {
+  public var name: String = ""
+  public var nodeKey: [UInt8] = []
+
+  public init() {}
+  public init(
+    name: String = "", nodeKey: [UInt8] = []
+  ) {
+    self.name = name
+    self.nodeKey = nodeKey
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__OwnerKey>) { sfmedir__v1__owner_key__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__OwnerKey, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&name, &c.name)
+    try a.copy(&nodeKey, &c.node_key)
   }
 }
 

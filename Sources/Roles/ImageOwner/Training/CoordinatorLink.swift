@@ -4,10 +4,11 @@ import RPC
 
 /// The calls of a member to the coordinator. Counts their bytes.
 final class CoordinatorLink: Sendable {
-  private let channel: Channel
+  private let route: CoordinatorRoute
+  private var channel: Channel { get throws { try route.channel() } }
   private let counts = Locked<(sent: UInt64, received: UInt64)>((0, 0))
 
-  init(_ channel: Channel) { self.channel = channel }
+  init(_ route: CoordinatorRoute) { self.route = route }
 
   /// All bytes of messages and bulk so far.
   var traffic: (sent: UInt64, received: UInt64) { counts.withLock { $0 } }
@@ -51,5 +52,29 @@ final class CoordinatorLink: Sendable {
 
   private func count(sent: Int, received: Int) {
     counts.withLock { $0 = ($0.sent + UInt64(sent), $0.received + UInt64(received)) }
+  }
+}
+
+/// The channel to the coordinator that the bulletins name.
+final class CoordinatorRoute: Sendable {
+  private let dial: @Sendable (Address) -> Channel
+  private let current = Locked<Channel?>(nil)
+
+  init(dial: @escaping @Sendable (Address) -> Channel) { self.dial = dial }
+
+  /// - Parameter address: nil closes the channel.
+  func change(to address: Address?) {
+    current.withLock { channel in
+      guard channel?.address != address else { return }
+      channel?.close()
+      channel = address.map(dial)
+    }
+  }
+
+  func channel() throws -> Channel {
+    guard let channel = current.withLock({ $0 }) else {
+      throw RPCError(.noCoordinator, "this cluster has no coordinator of campaigns")
+    }
+    return channel
   }
 }

@@ -21,8 +21,9 @@ public actor SiteTraining {
   /// Why the stored campaign could not be loaded.
   private var damage: (any Error)?
 
-  public init(
-    _ settings: TrainingSettings, owner: ImageOwner, identity: NodeIdentity, coordinator: Channel,
+  init(
+    _ settings: TrainingSettings, owner: ImageOwner, identity: NodeIdentity,
+    coordinator: CoordinatorRoute,
     workers: Workers
   ) throws {
     guard let key = SigningKey(pem: identity.credentials.privateKeyPEM) else {
@@ -52,7 +53,7 @@ public actor SiteTraining {
 
   public func stop() async {
     await current?.stop()
-    site.coordinator.close()
+    site.coordinator.change(to: nil)
   }
 
   func records() throws -> [StoredMembership] {
@@ -154,7 +155,7 @@ struct TrainingSite: Sendable {
   let settings: TrainingSettings
   let owner: ImageOwner
   let uploads: UploadActivity
-  let coordinator: Channel
+  let coordinator: CoordinatorRoute
   let nodeSecret: SecretBytes
   let nodeKey: [UInt8]
   let clock: any Base.Clock

@@ -79,6 +79,14 @@ struct NodeReports: Sendable {
 
   private func isFresh(_ time: UInt64) -> Bool { time + Self.freshNanoseconds > nowNanoseconds }
 
+  /// Of the coordinator that joined first; empty until it has reported.
+  func coordinatorAddress(_ contents: KeyStoreContents) -> String {
+    let first = contents.state.members.first {
+      $0.isActive && $0.roles == Role.coordinator.rawValue
+    }
+    return first.flatMap { entries[$0.name]?.address } ?? ""
+  }
+
   func remarks(of node: String) -> [String] { entries[node]?.purge.remarks ?? [] }
 
   /// The members that store parts of images: voters, slaves in use, owners, users and gateways.

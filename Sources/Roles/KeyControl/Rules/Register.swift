@@ -33,6 +33,17 @@ extension KeyStoreContents {
 
   func member(named name: String) -> MemberRecord? { state.members.first { $0.answers(to: name) } }
 
+  /// - Parameter known: an earlier result. It saves reading the certificates again.
+  func ownerKeys(reusing known: [OwnerKey]) -> [OwnerKey] {
+    let keys = Dictionary(known.map { (sha256($0.nodeKey), $0.nodeKey) }) { first, _ in first }
+    return state.members.filter { $0.isActive && $0.roles == Role.imageOwner.rawValue }.compactMap {
+      member in
+      (keys[member.keyDigest] ?? Certificate(der: member.certificate)?.publicKey.point).map {
+        OwnerKey(name: member.name, nodeKey: $0)
+      }
+    }
+  }
+
   func place(ofMember name: String) throws(RPCError) -> Int {
     guard let place = state.members.firstIndex(where: { $0.answers(to: name) }) else {
       throw RPCError(

@@ -30,6 +30,7 @@ extension KeyControlService {
     var reply = ReportReply()
     if !caller.role.isPerson { withReports { $0.record(report, from: caller.node) } }
     do {
+      if caller.role == .coordinator { try publish() }
       if store.contents.member(named: caller.node) == nil || !report.lostRevocations.isEmpty {
         try await restore(from: report, context)
       }
@@ -47,6 +48,7 @@ extension KeyControlService {
     let bulletin = bulletin
     if bulletin.sequence != report.sequence { reply.bulletin = bulletin }
     if caller.role.isPerson { reply.bulletin?.alarms = [] }
+    if caller.role != .coordinator { reply.bulletin?.owners = [] }
     return reply
   }
 

@@ -105,7 +105,7 @@ final class KeyControlService: Sendable {
   }
 
   /// Sequences start from the time, so that every node takes the first bulletin after a start.
-  private func publish() throws {
+  func publish() throws {
     try published.withLock { published in
       let (contents, old) = (store.contents, published.bulletin)
       let state = contents.state
@@ -114,6 +114,8 @@ final class KeyControlService: Sendable {
         authorities: contents.trustedAuthorities,
         revocations: state.revocations.suffix(Self.publishedRevocations), alarms: state.alarms,
         voters: state.voters, purge: state.purge)
+      new.coordinator = reports.coordinatorAddress(contents)
+      new.owners = contents.ownerKeys(reusing: old.owners)
       let spaces = contents.codeSpaces(beside: configuration.codeSpaces)
       if state.keys != published.keys || state.grants != published.grants
         || spaces != published.codeSpaces

@@ -133,10 +133,10 @@ class Consortium:
             shutil.rmtree(cluster, ignore_errors=True)
             self._create()
         compile_library(HERE / "stop_at_line.c", cluster)
-        self.coordinator = Node("kce-1", cluster)
+        self.coordinator = Node("coordinator-1", cluster)
         self.sites = [Site(number, cluster, pictures) for number in range(len(OWNERS))]
         others = [Node(name, cluster) for name in ("scs-1", "scs-2", "scs-3", "mcs-1", "mu-1")]
-        self.nodes = [self.coordinator, *others, *self.sites]
+        self.nodes = [Node("kce-1", cluster), self.coordinator, *others, *self.sites]
 
     def __enter__(self):
         return self
@@ -148,7 +148,7 @@ class Consortium:
     def _create(self):
         try:
             sfmedir("dev", "up", "--dir", self._cluster, "--masters", 1, "--slaves", 3, "--model",
-                    DEFAULT_MODEL, "--encoder", "none")
+                    DEFAULT_MODEL, "--encoder", "none", "--coordinator")
             for number, port in enumerate(free_ports(len(OWNERS) - 1), 1):
                 self._add_site(number, f"{HOST}:{port}")
         finally:

@@ -6,7 +6,7 @@ import statistics
 import threading
 
 from campaign import Campaign, short_terms
-from consortium import cpu_seconds, with_setting
+from consortium import cpu_seconds
 from figures import at_least, at_most, exactly, figure
 from peers import HOST, Failure, wait_for
 from pictures import sample
@@ -18,7 +18,7 @@ FILES = 250
 
 
 class Relay:
-    """Counts all bytes of TCP between one owner and the KCE, with TLS and all other calls."""
+    """Counts the bytes of each TCP connection to the coordinator, with TLS."""
 
     def __init__(self, target):
         self._target, self._listener = target, socket.create_server((HOST, 0))
@@ -31,7 +31,10 @@ class Relay:
             while True:
                 owner = self._listener.accept()[0]
                 coordinator = socket.create_connection((HOST, self._target))
-                for way in ((owner, coordinator, self.sent), (coordinator, owner, self.received)):
+                sent, received = [], []
+                self.sent.append(sent)
+                self.received.append(received)
+                for way in ((owner, coordinator, sent), (coordinator, owner, received)):
                     threading.Thread(target=self._copy, args=way, daemon=True).start()
 
     @staticmethod
@@ -47,20 +50,21 @@ class Relay:
 def cost(consortium):
     """bytes and seconds of a round"""
     consortium.give_pictures(training=200, held_out=8)
-    relays = [Relay(consortium.coordinator.port) for _ in consortium.sites]
-    for site, relay in zip(consortium.sites, relays):
-        site.config.write_text(with_setting(site.config.read_text(), "key_control", relay.address))
+    relay, config = Relay(consortium.coordinator.port), consortium.coordinator.config
+    original = config.read_text()
+    config.write_text(f'public_address = "{relay.address}"\n{original}')
     consortium.start()
+    config.write_text(original)
     campaign = Campaign(consortium, short_terms("cost"))
-    for relay in relays:
-        relay.sent.clear()
-        relay.received.clear()
+    for lengths in relay.sent + relay.received:
+        lengths.clear()
     rounds = campaign.run_through(ROUNDS)
     model_bytes = 4 * campaign.call("status")[0]["parameter_count"]
     yield exactly("rounds with five members", sum(len(one["counted"]) == 5 for one in rounds),
                   ROUNDS)
     for way in ("sent", "received"):
-        counts = [sum(getattr(relay, way)) // ROUNDS for relay in relays]
+        # The officer's connections carry little.
+        counts = sorted(sum(one) // ROUNDS for one in getattr(relay, way))[-len(consortium.sites):]
         if min(counts) < model_bytes:
             raise Failure(f"a relay has counted only {min(counts)} bytes")
         yield at_most(f"bytes {way} by a member in a round", max(counts), int(1.01 * model_bytes))

@@ -1,10 +1,11 @@
 import Campaigns
 import Federation
 import Messages
+import RPC
 import TestScheduling
 import Testing
 
-@testable import KeyControl
+@testable import Coordinator
 
 @Suite(.calls) struct CampaignTests {
   @Test func theFirstRoundWaitsForAllNamedMembersOrForAnOfficer() throws {
@@ -12,7 +13,7 @@ import Testing
     try five.accept("abcde", by: "abce")
     try five.accept("abcd", by: "d")
     let shown = try five.campaign.description(
-      for: five.rules.identity("alice"), owners: five.owners)
+      for: #require(Identity(cluster: "test", role: .officer, node: "alice")), owners: five.owners)
     #expect(shown.owners.map { $0.waitsFor.joined() } == ["", "", "", "", "d", "", ""])
     #expect(five.state == .registered)
     try five.accept("abcde", by: "d")
@@ -45,9 +46,7 @@ import Testing
     try sites.play("abc")
     try sites.step(.decline(from: "d", round: 1, reason: String(repeating: "x", count: 999)))
     try sites.step(.leave("e"))
-    try sites.rules.revoke("f")
-    try sites.rules.admit(.imageOwner, "f")
-    sites.owners = NodeKeys(ownersIn: sites.rules.contents.state.members)
+    sites.owners["f"] = sites.owners["g"]
     try sites.step(.tick)
     #expect(sites.campaign.view(for: "f").order == nil)
     try sites.play("abc")
@@ -115,7 +114,7 @@ import Testing
     let judged = sites.campaign.model.values.average
     try sites.step(.resume)
     try sites.play()
-    sites.rules.now = sites.campaign.terms.endsAtMilliseconds
+    sites.now = sites.campaign.terms.endsAtMilliseconds
     try sites.step(.tick)
     #expect(sites.results == [0: judged])
     #expect(sites.refusal(.resume)?.reason == .campaignEnded)

@@ -1,5 +1,6 @@
 import Base
 import Campaigns
+import ImageTestSupport
 import Messages
 import Monitoring
 import RPC
@@ -8,7 +9,7 @@ import TestScheduling
 import TestSupport
 import Testing
 
-@testable import KeyControl
+@testable import Coordinator
 
 @Suite(.calls) struct CoordinatorTests {
   private let clock = ManualClock()
@@ -18,7 +19,7 @@ import Testing
     _ sites: Consortium, _ path: String, _ disk: any Disk = SystemDisk()
   ) -> Coordinator {
     Coordinator(path: path, disk: disk, clock: clock, logger: CapturedLog().logger) {
-      [members = sites.rules.contents.state.members] in members
+      [owners = sites.owners] in owners
     }
   }
 
@@ -64,13 +65,24 @@ import Testing
     #expect(isHalted(present))
   }
 
+  @Test func withoutTheRegisterNoMemberIsRemoved() async throws {
+    let (sites, folder) = try (Consortium(), TemporaryDirectory("campaigns"))
+    let id = try await begin(coordinator(sites, folder.path), sites)
+    let blind = Coordinator(
+      path: folder.path, disk: SystemDisk(), clock: clock, logger: CapturedLog().logger
+    ) { nil }
+    await blind.tick()
+    #expect(await rpcError { try await blind.step(.pause, in: id) }?.code == .unavailable)
+    #expect(try await blind.list().first?.state == .running)
+  }
+
   @Test func aFullDiskChangesNothingAndCostsTheMembersNoTime() async throws {
     let (sites, disk) = (try Consortium(), SimulatedDisk())
     let present = coordinator(sites, "/campaigns", disk)
     let id = try await begin(present, sites)
     disk.limitCapacity(0)
     clock.advance(seconds: 3599)
-    #expect(await failure { try await present.step(.pause, in: id) }?.code == .unavailable)
+    #expect(await rpcError { try await present.step(.pause, in: id) }?.code == .unavailable)
     #expect(isHalted(present))
     disk.limitCapacity(.max)
     clock.advance(seconds: 3599)
@@ -84,7 +96,7 @@ import Testing
     let (sites, folder) = try (Consortium(), TemporaryDirectory("campaigns"))
     var present = coordinator(sites, folder.path("all"))
     func refusal(_ terms: [UInt8], _ parameters: [UInt8]? = nil) async -> Reason? {
-      await failure {
+      await rpcError {
         try await present.start(terms: terms, parameters: parameters ?? first, by: "alice")
       }?.reason
     }
@@ -106,14 +118,21 @@ import Testing
   @Test func theServiceWakesFollowersAndRefusesHostileCalls() async throws {
     typealias Methods = FederationMethods
     let sites = try Consortium()
-    let kce = try await Fixture(sites.rules)
-    let (officer, a, d) = try (kce.channel(of: "alice"), kce.channel(of: "a"), kce.channel(of: "d"))
+    let network = try TestNetwork()
+    let service = FederationService(coordinator(sites, "/campaigns", SimulatedDisk()), clock: clock)
+    let server = try network.serve(.coordinator, "coordinator-1", service.register).server
+    func channel(of name: String, as role: Role = .imageOwner) throws -> Channel {
+      try network.channel(to: server.address, of: .coordinator, as: role, name)
+    }
+    let (officer, a, d) = try (
+      channel(of: "alice", as: .officer), channel(of: "a"), channel(of: "d")
+    )
     var header = StartCampaignHeader(terms: Consortium.terms(), sizeBytes: .max)
-    #expect(await failure { try await officer.stream(Methods.startCampaign, header) } != nil)
+    #expect(await rpcError { try await officer.stream(Methods.startCampaign, header) } != nil)
     header.sizeBytes = 8
     let id = try await officer.stream(Methods.startCampaign, header, first).id
     for name in Consortium.names("abc") {
-      try await kce.channel(of: name).call(Methods.consent, sites.consent(of: name, in: id))
+      try await channel(of: name).call(Methods.consent, sites.consent(of: name, in: id))
     }
     let seen = try await a.call(Methods.follow, FollowRequest(campaign: id)).sequence
     let request = FollowRequest(campaign: id, sequence: seen)
@@ -130,10 +149,10 @@ import Testing
     let huge = UpdateHeader(campaign: id, round: 1, sizeBytes: .max)
     let model = CommonModelRequest(campaign: id, round: 1)
     let refusals = await [
-      failure { try await a.stream(Methods.upload, huge) },
-      failure { try await d.stream(Methods.upload, huge) },
-      failure { try await d.stream(Methods.getCommonModel, model) },
-      failure { try await officer.stream(Methods.exportCampaign, .init(name: "trial", stage: 9)) },
+      rpcError { try await a.stream(Methods.upload, huge) },
+      rpcError { try await d.stream(Methods.upload, huge) },
+      rpcError { try await d.stream(Methods.getCommonModel, model) },
+      rpcError { try await officer.stream(Methods.exportCampaign, .init(name: "trial", stage: 9)) },
       a.refusal(Methods.follow),
     ]
     #expect(
@@ -143,19 +162,29 @@ import Testing
     for _ in 1...FederationService.consentBurst { _ = await d.refusal(Methods.leave) }
     #expect(await d.refusal(Methods.leave)?.code == .resourceExhausted)
     var silent: [ClientCall<UpdateHeader, Empty>] = []
-    await eventually {
+    await TestSupport.eventually {
       if let call = try? await d.open(Methods.upload, Channel.patient) { silent.append(call) }
-      return await failure { try await d.stream(Methods.upload, huge) }?.code == .resourceExhausted
+      return await rpcError { try await d.stream(Methods.upload, huge) }?.code == .resourceExhausted
     }
-    #expect(await failure { try await a.stream(Methods.upload, huge) }?.reason == .badLength)
+    #expect(await rpcError { try await a.stream(Methods.upload, huge) }?.reason == .badLength)
     for call in silent { call.cancel() }
-    await kce.stop()
-    #expect(try kce.audited("Consent OK", "trial") == 3)
+    await network.stop([server])
   }
 }
 
 extension Channel {
   fileprivate static let patient = CallOptions(timeout: .seconds(280))
+
+  @discardableResult
+  fileprivate func call<Request, Reply>(_ method: Method<Request, Reply>, _ request: Request)
+    async throws -> Reply
+  {
+    try await unary(method, request, Self.patient)
+  }
+
+  fileprivate func refusal<Request, Reply>(_ method: Method<Request, Reply>) async -> RPCError? {
+    await rpcError { try await call(method, Request()) }
+  }
 
   fileprivate func stream<Request, Reply>(
     _ method: Method<Request, Reply>, _ header: Request, _ bulk: [UInt8] = []

@@ -6,11 +6,9 @@ import Simulator
 import TestScheduling
 import Testing
 
-@testable import KeyControl
+@testable import Coordinator
 
 @Suite(.calls) struct CampaignFolderTests {
-  private typealias Campaign = KeyControl.Campaign
-
   private func folder(_ disk: SimulatedDisk) -> CampaignFolder {
     CampaignFolder("/campaigns/trial", disk: disk)
   }
@@ -39,7 +37,7 @@ import Testing
       restarted.campaign.history
         == calm.campaign.history.map {
           var record = $0
-          record.endedAtMilliseconds = restarted.rules.now
+          record.endedAtMilliseconds = restarted.now
           return record
         })
     #expect(try present.result(ofStage: 1).map(sha256) == calm.campaign.history.last?.modelDigest)

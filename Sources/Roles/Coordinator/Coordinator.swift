@@ -7,9 +7,7 @@ import Messages
 import Monitoring
 import RPC
 
-/// Runs the campaigns of the KCE with a clock and a disk.
-///
-/// It has its own thread and only reads the register, so its sums and writes delay no other call.
+/// Runs campaigns with a clock and a disk. It has its own thread, because sums and writes block.
 actor Coordinator {
   /// Parameters to send.
   struct Download: Sendable {
@@ -44,7 +42,7 @@ actor Coordinator {
   private let thread = SerialThread()
   private let path: String
   private let disk: any Disk
-  private let register: @Sendable () -> [MemberRecord]
+  private let register: @Sendable () -> NodeKeys?
   private let clock: any Clock
   private let logger: Logger
   /// Changes all sequences at a restart, after which a prompt may need its answer again.
@@ -54,15 +52,15 @@ actor Coordinator {
   private var unreadable: [String: String] = [:]
   private var isLoaded = false
   private var isStopped = false
-  private var known: (records: [MemberRecord], owners: NodeKeys) = ([], [:])
   private var lastTicket = 0
   private let figures = Locked<[String: (summary: CampaignSummary, isHalted: Bool)]>([:])
 
   nonisolated var unownedExecutor: UnownedSerialExecutor { thread.asUnownedSerialExecutor() }
 
+  /// - Parameter register: returns the owners with a valid key; nil while they are unknown.
   init(
     path: String, disk: any Disk, clock: any Clock, logger: Logger,
-    register: @escaping @Sendable () -> [MemberRecord]
+    register: @escaping @Sendable () -> NodeKeys?
   ) {
     self.path = path
     self.disk = disk
@@ -142,7 +140,7 @@ actor Coordinator {
 
   func describe(_ name: String, for caller: Identity) throws -> CampaignDescription {
     let entry = try entry(named: name)
-    var reply = entry.campaign.description(for: caller, owners: owners())
+    var reply = try entry.campaign.description(for: caller, owners: owners())
     reply.remainingMilliseconds = remainingMilliseconds(entry)
     return reply
   }
@@ -249,7 +247,8 @@ actor Coordinator {
       entry.isWritable = false
       // Members must not miss a time limit because their answers were refused.
       startTimer(entry)
-      throw RPCError(.campaignNotSaved, "the KCE cannot save the campaign; its log has the reason")
+      throw RPCError(
+        .campaignNotSaved, "the coordinator cannot save the campaign; its log has the reason")
     }
   }
 
@@ -277,11 +276,12 @@ actor Coordinator {
     figures.withLock { $0[summary.name] = (summary, isHalted) }
   }
 
-  private func owners() -> NodeKeys {
-    let records = register()
-    if records != known.records { known.owners = NodeKeys(ownersIn: records) }
-    known.records = records
-    return known.owners
+  /// Without the register, a step would remove all members.
+  private func owners() throws -> NodeKeys {
+    guard let owners = register() else {
+      throw RPCError(.unavailable, "the coordinator waits for the key control entity")
+    }
+    return owners
   }
 
   private func entry(_ id: [UInt8]) throws -> Entry {
@@ -289,7 +289,7 @@ actor Coordinator {
     if let entry = entries.values.first(where: { $0.campaign.summary.id == id }) { return entry }
     // Members give up a campaign that does not exist. This one may still be repaired.
     guard unreadable.isEmpty else { throw Self.cannotRead("a campaign") }
-    throw RPCError(.noSuchCampaign, "the KCE does not have this campaign")
+    throw RPCError(.noSuchCampaign, "the coordinator does not have this campaign")
   }
 
   private func entry(named name: String) throws -> Entry {
@@ -300,12 +300,12 @@ actor Coordinator {
   }
 
   private static func cannotRead(_ what: String) -> RPCError {
-    RPCError(.campaignUnreadable, "the KCE cannot read \(what)")
+    RPCError(.campaignUnreadable, "the coordinator cannot read \(what)")
   }
 
-  /// Reads the campaigns at the first call, so that they neither delay nor prevent the KCE's start.
+  /// Reads the campaigns at the first call, so that they neither delay nor prevent the start.
   private func checkIsReady() throws {
-    guard !isStopped else { throw RPCError(.unavailable, "the KCE is stopping") }
+    guard !isStopped else { throw RPCError(.unavailable, "the coordinator is stopping") }
     guard !isLoaded else { return }
     do throws(DiskError) {
       for name in try disk.listDirectory(path) where Identity.isName(name) { load(name) }
@@ -321,7 +321,7 @@ actor Coordinator {
       guard let campaign = try folder.load() else { return }
       let (entry, summary) = (Entry(campaign, folder), campaign.summary)
       entries[name] = entry
-      // Members could not answer while the KCE was down, so the step gets its whole time again.
+      // Members could not answer during the restart, so the step gets its whole time again.
       startTimer(entry)
       publish(entry)
       guard campaign.round != nil else { return }

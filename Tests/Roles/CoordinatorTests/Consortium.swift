@@ -6,16 +6,16 @@ import Messages
 import RPC
 import Testing
 
-@testable import KeyControl
+@testable import Coordinator
 
 /// A campaign with the owners a to g, whose members run the real protocol in this process.
 final class Consortium {
   static let id = [UInt8](repeating: 7, count: 16)
   static let first: [Float] = [1, 2]
 
-  let rules: Rules
+  var now = SystemClock().wallMilliseconds()
   var campaign: Campaign
-  var owners: NodeKeys
+  var owners: NodeKeys = [:]
   var results: [UInt32: [Float]] = [:]
   /// Gets each change that must be saved, and may replace the campaign.
   var save: (inout Campaign, [Campaign.Action]) throws -> Void = { _, _ in }
@@ -24,16 +24,14 @@ final class Consortium {
 
   /// - Parameter named: the members in the terms, one letter each.
   init(named: String = "abc", aggregation: String = "median") throws {
-    rules = try Rules(["alice": .officer])
     for name in Self.names("abcdefg") {
       let key = SigningKey()
-      try rules.admit(.imageOwner, name, key: key)
+      owners[name] = key.publicKey.point
       secrets[name] = key.secret
     }
-    owners = NodeKeys(ownersIn: rules.contents.state.members)
     campaign = try Campaign(
       Terms(parsing: Self.terms(named: named, aggregation: aggregation)), id: Self.id,
-      parameters: Self.first, startedBy: "alice", at: rules.now)
+      parameters: Self.first, startedBy: "alice", at: now)
   }
 
   /// A campaign in its first round.
@@ -68,14 +66,17 @@ final class Consortium {
   @discardableResult
   func step(_ event: Campaign.Event) throws -> [Campaign.Action] {
     var changed = campaign
-    let actions = try changed.step(event, owners: owners, at: rules.now)
+    let actions = try changed.step(event, owners: owners, at: now)
     if actions.contains(.save) { try save(&changed, actions) }
     campaign = changed
     for case .keep(let stage, let result) in actions { results[stage] = result }
     return actions
   }
 
-  func refusal(_ event: Campaign.Event) -> RPCError? { errorOf { try step(event) } }
+  func refusal(_ event: Campaign.Event) -> RPCError? {
+    do { try step(event) } catch { return RPCError(answering: error) }
+    return nil
+  }
 
   func consent(
     of name: String, to letters: String = "abc", in id: [UInt8] = Consortium.id

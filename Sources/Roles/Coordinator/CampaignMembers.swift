@@ -1,5 +1,4 @@
 import Campaigns
-import Enrollment
 import Federation
 import Messages
 import RPC
@@ -104,15 +103,6 @@ struct CampaignMembers: Equatable, Sendable {
       }
       guard let (conflicts, _, name) = ranks.max(by: <), conflicts > 0 else { return rest }
       rest.removeAll { $0 == name }
-    }
-  }
-}
-
-extension NodeKeys {
-  init(ownersIn register: [MemberRecord]) {
-    self.init()
-    for member in register where member.isActive && member.roleSet == [.imageOwner] {
-      self[member.name] = Certificate(der: member.certificate)?.publicKey.point
     }
   }
 }

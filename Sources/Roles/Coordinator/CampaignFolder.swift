@@ -14,7 +14,7 @@ final class CampaignFolder {
     let description: String
   }
 
-  /// Left free for the key store and the audit, without which the KCE refuses calls.
+  /// Left free for the audit journal and the certificate.
   static let reserveBytes = 64 << 20
   private static let maximumFileBytes = 16 * Terms.maximumParameters
   private static let version: UInt32 = 2

@@ -1,0 +1,48 @@
+import Base
+import DaemonSupport
+import Messages
+import Monitoring
+import RPC
+
+extension NodeDaemon {
+  /// Reads the configuration file of the coordinator.
+  package static func coordinator(_ path: String) throws -> NodeDaemon {
+    let file = try ConfigurationFile(path: path)
+    var settings = try CommonConfiguration(file)
+    settings.publicAddress = try file.optionalAddress("public_address")
+    try file.finish()
+    return NodeDaemon(.coordinator, settings) { node, router in
+      let (owners, clock) = (Locked<NodeKeys?>(nil), node.workers.clock)
+      let coordinator = Coordinator(
+        path: "\(node.settings.stateDirectory)/campaigns", disk: SystemDisk(), clock: clock,
+        logger: node.logger, register: { owners.withLock { $0 } })
+      FederationService(coordinator, clock: clock).register(on: &router)
+      return CoordinatorService(coordinator: coordinator, owners: owners, workers: node.workers)
+    }
+  }
+}
+
+private struct CoordinatorService: NodeService {
+  let coordinator: Coordinator
+  let owners: Locked<NodeKeys?>
+  let workers: Workers
+
+  func start() async {
+    workers.start(Worker("campaigns", every: .milliseconds(250))) {
+      await coordinator.tick()
+      return .idle
+    }
+  }
+
+  func follow(_ bulletin: Bulletin) {
+    // The stored bulletin is empty at the first start, and if its file is damaged.
+    guard bulletin.sequence > 0 else { return }
+    let keys = NodeKeys(bulletin.owners.map { ($0.name, $0.nodeKey) }) { first, _ in first }
+    owners.withLock { $0 = keys }
+  }
+
+  /// Ends the calls of members that follow a campaign, which would delay the drain.
+  func handOver() async { await coordinator.stop() }
+
+  func collect(into page: inout MetricsPage) async { coordinator.collect(into: &page) }
+}
