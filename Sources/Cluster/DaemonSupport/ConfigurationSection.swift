@@ -1,3 +1,4 @@
+import Keys
 import RPC
 
 /// A file or a table with typed getters.
@@ -152,6 +153,25 @@ extension ConfigurationSection {
       throw invalid(key, "is '\(text)'; the path must begin with /")
     }
     return text
+  }
+
+  /// Reads `seal_key_command` or `seal_key_file`.
+  ///
+  /// - Parameter stateDirectory: has the file if neither is set; nil: one of them is required.
+  public func sealKey(defaultIn stateDirectory: String? = nil) throws(ConfigurationError)
+    -> SealKeySource
+  {
+    let (file, command) = ("seal_key_file", "seal_key_command")
+    guard has(command) else {
+      let fallback = stateDirectory.map { "\($0)/seal.key" }
+      return .file(try required(file, optionalAbsolutePath(file) ?? fallback))
+    }
+    guard !has(file) else { throw invalid(command, "contradicts \(file): delete one of them") }
+    let words = try strings(command)
+    guard words.first?.hasPrefix("/") == true else {
+      throw invalid(command, "must begin with the absolute path of a program")
+    }
+    return .command(words)
   }
 
   /// Reads one of several words.

@@ -136,19 +136,19 @@ public final class Node: Sendable {
   ///
   /// - Parameters:
   ///   - inventory: the cluster's keys as this node knew them before its start.
-  ///   - sealKeyPath: the seal key of the file `keys.sealed` in the state folder; nil: keys stay in
+  ///   - sealKey: the seal key of the file `keys.sealed` in the state folder; nil: keys stay in
   ///     memory.
   public func keys(
-    inventory: SignedInventory? = nil, sealedWith sealKeyPath: String? = nil
+    inventory: SignedInventory? = nil, sealedWith sealKey: SealKeySource? = nil
   ) async throws -> KeySource {
     let address = Self.keyControl(of: settings)
     logger.notice(
       "fetching keys from the key control entity", metadata: ["address": "\(address)"])
     let channel = dialer().channel(
       to: address, expecting: PeerExpectation(cluster: settings.cluster, role: .keyControl))
-    let file = sealKeyPath.map {
+    let file = sealKey.map {
       SealedKeyFile(
-        path: "\(settings.stateDirectory)/keys.sealed", sealKeyPath: $0, identity: identity,
+        path: "\(settings.stateDirectory)/keys.sealed", sealKey: $0, identity: identity,
         logger: logger)
     }
     let keys = try await KeySource.open(

@@ -10,7 +10,9 @@ import RPC
 /// docs/formats/sealed-keys.md describes the format.
 public final class SealedKeyFile: Sendable {
   let path: String
-  let sealKeyPath: String
+  private let source: SealKeySource
+  /// A command runs only until it has given the key.
+  private let sealKey = Locked<SecretBytes?>(nil)
   private let identity: Identity
   private let logger: Logger
   /// The content of the file; nil if it is missing or cannot be opened.
@@ -21,10 +23,10 @@ public final class SealedKeyFile: Sendable {
   private static let headerBytes = 5 + AES256GCM.nonceBytes
   private static let maximumBytes = 2 << 20
 
-  /// - Parameter sealKeyPath: the file with the seal key, which is created if it does not exist.
-  public init(path: String, sealKeyPath: String, identity: Identity, logger: Logger) {
+  /// - Parameter sealKey: a file is created if it does not exist.
+  public init(path: String, sealKey: SealKeySource, identity: Identity, logger: Logger) {
     self.path = path
-    self.sealKeyPath = sealKeyPath
+    source = sealKey
     self.identity = identity
     self.logger = logger
   }
@@ -73,7 +75,7 @@ public final class SealedKeyFile: Sendable {
     var text = KeyBundle.encode(ring.held, rest: rest.encoded())
     defer { zero(&text) }
     let nonce = SystemEntropy().bytes(AES256GCM.nonceBytes)
-    if !PrivateFile.exists(sealKeyPath) { try makeSealKey() }
+    if case .file(let path) = source, !PrivateFile.exists(path) { try makeSealKey(at: path) }
     var key = try readSealKey().withBytes { Array($0) }
     defer { zero(&key) }
     let header = Self.magic + [Self.version] + nonce
@@ -84,19 +86,17 @@ public final class SealedKeyFile: Sendable {
 
   private var identityBytes: [UInt8] { Array(identity.uri.utf8) }
 
-  private func makeSealKey() throws {
+  private func makeSealKey(at path: String) throws {
     var new = SystemEntropy().bytes(AES256GCM.keyBytes)
     defer { zero(&new) }
-    try PrivateFile.write(new, to: sealKeyPath, replacing: false)
+    try PrivateFile.write(new, to: path, replacing: false)
+    sealKey.withLock { $0 = nil }
   }
 
   private func readSealKey() throws -> SecretBytes {
-    var bytes = try PrivateFile.read(sealKeyPath, maximumBytes: AES256GCM.keyBytes)
-    defer { zero(&bytes) }
-    guard bytes.count == AES256GCM.keyBytes else {
-      throw EnrollmentError.keyDelivery("\(sealKeyPath) has \(bytes.count) bytes, not 32")
-    }
-    return SecretBytes(bytes)
+    let key = try sealKey.withLock { $0 } ?? source.read()
+    sealKey.withLock { $0 = key }
+    return key
   }
 
   func open(_ bytes: [UInt8], sealKey: SecretBytes) throws -> KeyRing {

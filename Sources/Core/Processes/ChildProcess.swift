@@ -78,7 +78,7 @@ package struct ChildProcess: Sendable {
     }
   }
 
-  private init(
+  init(
     _ program: String, _ arguments: [String],
     _ environment: UnsafePointer<UnsafeMutablePointer<CChar>?>, ownSession: Bool,
     streams: (inout posix_spawn_file_actions_t) -> Void

@@ -23,7 +23,8 @@ struct SplitOptions: ParsableArguments {
     help: ArgumentHelp("The folder for the shares (default: ./seal-shares).", valueName: "folder"))
   var out: String?
   @Flag(
-    name: .long, help: "Also write the whole key to seal_key_file, for starts without officers.")
+    name: .long,
+    help: "Also start without officers: with seal_key_file, or with the key of seal_key_command.")
   var unattended = false
 
   func validate() throws {
@@ -46,7 +47,7 @@ struct SplitOptions: ParsableArguments {
 
   /// Says where the new seal key is.
   func report(_ what: String, _ settings: KeyControlConfiguration) {
-    let file = split == nil || unattended ? ", sealed with \(settings.sealKeyFile)" : ""
+    let file = split == nil || unattended ? ", sealed with \(settings.sealKey)" : ""
     print("\(what) the key store \(settings.storePath)\(file)")
     guard let shares, let needed else { return }
     print("any \(needed) of the \(shares) shares in \(folder) open it")
@@ -91,11 +92,16 @@ struct Reseal: ParsableCommand {
 
   @OptionGroup var options: ConfigurationOption
   @OptionGroup var present: ShareOptions
+  @Option(name: .long, help: "A configuration with the present seal_key_file or seal_key_command.")
+  var oldConfig: String?
   @OptionGroup var new: SplitOptions
 
   func run() throws {
     let settings = try options.load()
-    try reporting { try settings.reseal(shares: present.share, split: new.split) }
+    try reporting {
+      let old = try oldConfig.map { try KeyControlConfiguration(path: $0) }
+      try settings.reseal(shares: present.share, split: new.split, old: old)
+    }
     new.report("resealed", settings)
     print("start the daemon and make a new backup: older ones need the old seal key")
   }

@@ -1,5 +1,6 @@
 import Base
 import Enrollment
+import Keys
 import Messages
 import RPC
 
@@ -39,22 +40,27 @@ public struct SealSplit: Sendable {
 }
 
 /// What the holders of the seal key do on the machine of the key control entity. The parameter
-/// `shares` has the paths of officers' shares; without any, the seal key's file is used.
+/// `shares` has the paths of officers' shares; without any, the configured seal key is used.
 extension KeyControlConfiguration {
-  /// The new seal key while ``reseal(shares:split:)`` runs.
-  private var nextSealKeyFile: String { sealKeyFile + ".new" }
+  /// The seal key's file, and that of the new key during a reseal. Nil if a command gives the key.
+  private var sealKeyFiles: (present: String, next: String)? {
+    if case .file(let path) = sealKey { (path, path + ".new") } else { nil }
+  }
 
   func header() throws(KeyStoreError) -> (identifier: [UInt8], neededShares: Int) {
     try KeyStoreFormat.header(KeyStore.read(storePath), path: storePath)
   }
 
-  /// The seal key in its file; nil if it is split and no file has it.
+  /// The configured seal key; nil if it is split, and its file or command does not give it.
   func storedSealKey() throws(KeyStoreError) -> SealKey? {
     let (identifier, needed) = try header()
-    for path in [sealKeyFile, nextSealKeyFile] {
-      if let key = try? SealKey(path: path), key.identifier == identifier { return key }
+    if let next = sealKeyFiles?.next, let key = try? SealKey(.file(next)),
+      key.identifier == identifier
+    {
+      return key
     }
-    return needed > 0 ? nil : try SealKey(path: sealKeyFile)
+    guard needed > 0 else { return try SealKey(sealKey) }
+    return (try? SealKey(sealKey)).flatMap { $0.identifier == identifier ? $0 : nil }
   }
 
   func openStore(shares paths: [String] = []) throws -> KeyStore {
@@ -111,7 +117,7 @@ extension KeyControlConfiguration {
   /// Makes the seal key, the authority and the first keys.
   ///
   /// Overwrites nothing: an existing key store is an error, and an existing seal key is used if
-  /// the key is to be in a file.
+  /// the daemon is to start without officers.
   public func initialize(split: SealSplit? = nil) throws {
     do throws(DiskError) { try PrivateFile.makeDirectory(common.stateDirectory) } catch {
       throw KeyStoreError.file(error)
@@ -119,8 +125,8 @@ extension KeyControlConfiguration {
     guard !PrivateFile.exists(storePath) else { throw KeyStoreError.file(.exists(path: storePath)) }
     var key = SealKey()
     if split?.isUnattended ?? true {
-      if !PrivateFile.exists(sealKeyFile) { try key.write(to: sealKeyFile) }
-      key = try SealKey(path: sealKeyFile)
+      if let path = sealKeyFiles?.present, !PrivateFile.exists(path) { try key.write(to: path) }
+      key = try SealKey(sealKey)
     }
     key.neededShares = split?.needed ?? 0
     try split?.write(key)
@@ -130,25 +136,33 @@ extension KeyControlConfiguration {
   /// Seals the store with a new key. The daemon must be stopped.
   ///
   /// The new key is durable before the store needs it, so a crash leaves a store that opens.
-  public func reseal(shares: [String], split: SealSplit?) throws {
+  ///
+  /// - Parameter old: the settings that give the present key, if these do not.
+  public func reseal(shares: [String], split: SealSplit?, old: Self? = nil) throws {
     let lock = try asDaemon { try lockState() }
     defer { lock.release() }
-    let store = try openStore(shares: shares)
-    if (try? SealKey(path: nextSealKeyFile))?.identifier == (try header().identifier) {
-      try useNextSealKey()
+    var present = self
+    present.sealKey = old?.sealKey ?? sealKey
+    let (store, identifier) = try (present.openStore(shares: shares), header().identifier)
+    let isUnattended = split?.isUnattended ?? true
+    var key = isUnattended && sealKeyFiles == nil ? try SealKey(sealKey) : SealKey()
+    guard key.identifier != identifier else { throw KeyStoreError.sameSealKey }
+    key.neededShares = split?.needed ?? 0
+    if let files = sealKeyFiles {
+      if (try? SealKey(.file(files.next)))?.identifier == identifier { try useNextSealKey(files) }
+      if PrivateFile.exists(files.next) { try PrivateFile.remove(files.next) }
     }
-    if PrivateFile.exists(nextSealKeyFile) { try PrivateFile.remove(nextSealKeyFile) }
-    let (key, hasFile) = (SealKey(neededShares: split?.needed ?? 0), split?.isUnattended ?? true)
     try split?.write(key)
-    if hasFile { try key.write(to: nextSealKeyFile) }
+    if isUnattended, let next = sealKeyFiles?.next { try key.write(to: next) }
     try asDaemon { try store.reseal(with: key, at: SystemClock().wallMilliseconds()) }
-    if hasFile { return try useNextSealKey() }
-    if PrivateFile.exists(sealKeyFile) { try PrivateFile.remove(sealKeyFile) }
+    guard let files = sealKeyFiles else { return }
+    if isUnattended { return try useNextSealKey(files) }
+    if PrivateFile.exists(files.present) { try PrivateFile.remove(files.present) }
   }
 
-  private func useNextSealKey() throws {
-    try SystemDisk().rename(nextSealKeyFile, to: sealKeyFile)
-    try PrivateFile.synchronizeDirectory(of: sealKeyFile)
+  private func useNextSealKey(_ files: (present: String, next: String)) throws {
+    try SystemDisk().rename(files.next, to: files.present)
+    try PrivateFile.synchronizeDirectory(of: files.present)
   }
 
   /// Gives a share to the waiting daemon.

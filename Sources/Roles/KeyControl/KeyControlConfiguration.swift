@@ -8,17 +8,17 @@ import RPC
 public struct KeyControlConfiguration: Sendable, Equatable {
   public var common: CommonConfiguration
   /// Need not exist if the seal key is split.
-  public var sealKeyFile: String
+  public var sealKey: SealKeySource
   public var policy: TrustPolicy
   /// The code spaces of the cluster. Masters refuse codes of other spaces.
   public var codeSpaces: [String]
 
   public init(
-    common: CommonConfiguration, sealKeyFile: String, policy: TrustPolicy = TrustPolicy(),
+    common: CommonConfiguration, sealKey: SealKeySource, policy: TrustPolicy = TrustPolicy(),
     codeSpaces: [String] = KeyRing.defaultCodeSpaces
   ) {
     self.common = common
-    self.sealKeyFile = sealKeyFile
+    self.sealKey = sealKey
     self.policy = policy
     self.codeSpaces = codeSpaces
   }
@@ -27,13 +27,13 @@ public struct KeyControlConfiguration: Sendable, Equatable {
     try self.init(ConfigurationFile(path: path))
   }
 
-  /// - Parameter credentials: if they have a seal key, it is used instead of the configured one.
+  /// - Parameter credentials: if they have a seal key, it is used instead of the configured file.
   public init(
     _ file: ConfigurationFile, credentials: ServiceCredentials = ServiceCredentials()
   ) throws(ConfigurationError) {
     common = try CommonConfiguration(file, needsKeyControl: false)
-    let configured = try file.absolutePath("seal_key_file")
-    sealKeyFile = credentials.path(of: "seal-key") ?? configured
+    sealKey = try file.sealKey()
+    if case .file = sealKey, let path = credentials.path(of: "seal-key") { sealKey = .file(path) }
     policy = TrustPolicy()
     policy.certificateDays = try file.integer(
       "certificate_days", default: policy.certificateDays, in: 1...365)

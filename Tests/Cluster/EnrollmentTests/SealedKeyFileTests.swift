@@ -16,7 +16,7 @@ import Testing
     -> SealedKeyFile
   {
     SealedKeyFile(
-      path: directory.path("keys.sealed"), sealKeyPath: directory.path("seal.key"),
+      path: directory.path("keys.sealed"), sealKey: .file(directory.path("seal.key")),
       identity: try #require(Identity(cluster: "c", role: .master, node: node)), logger: logger)
   }
 

@@ -57,7 +57,7 @@ final class Fixture: Sendable {
       common: CommonConfiguration(
         cluster: cluster, node: "kce-1", listen: Address(host: "127.0.0.1", port: 0),
         stateDirectory: folder.path("state")),
-      sealKeyFile: folder.path("seal.key"))
+      sealKey: .file(folder.path("seal.key")))
   }
 
   var address: Address { Address(host: "127.0.0.1", port: daemon.port) }

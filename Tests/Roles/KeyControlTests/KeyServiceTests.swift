@@ -102,7 +102,7 @@ import Testing
     #expect(after.key(.images, version: 2) != after.key(.images, version: 1))
     // The change is durable, and the previous file is kept.
     let path = fixture.configuration.storePath
-    let sealKey = try SealKey(path: fixture.configuration.sealKeyFile)
+    let sealKey = try SealKey(fixture.configuration.sealKey)
     #expect(try KeyStore(path: path, sealKey: sealKey).contents.currentKey(.images)?.version == 3)
     #expect(
       try KeyStore(path: path + ".previous", sealKey: sealKey).contents.currentKey(.images)?.version

@@ -184,15 +184,27 @@ private struct GoldenEntropy: Entropy {
   @Test func theSealKeyFileIsChecked() throws {
     let folder = try TemporaryDirectory()
     let path = folder.path("seal.key")
-    #expect(throws: KeyStoreError.file(.missing(path: path))) { try SealKey(path: path) }
+    #expect(throws: KeyStoreError.file(.missing(path: path))) { try SealKey(.file(path)) }
     try folder.write("seal.key", [UInt8](repeating: 1, count: 31))
-    #expect(throws: KeyStoreError.malformedSealKey(path: path, count: 31)) {
-      try SealKey(path: path)
+    #expect(throws: KeyStoreError.sealKey(.wrongLength(path))) {
+      try SealKey(.file(path))
     }
     try folder.write("seal.key", [UInt8](repeating: 1, count: 33))
-    #expect(throws: KeyStoreError.self) { try SealKey(path: path) }
+    #expect(throws: KeyStoreError.self) { try SealKey(.file(path)) }
     try folder.write("seal.key", [UInt8](repeating: 1, count: 32), mode: 0o644)
-    #expect(throws: KeyStoreError.file(.exposed(path: path))) { try SealKey(path: path) }
+    #expect(throws: KeyStoreError.file(.exposed(path: path))) { try SealKey(.file(path)) }
+  }
+
+  @Test func aCommandSealsANewStoreAndIsReplacedByAReseal() throws {
+    let folder = try TemporaryDirectory()
+    var (old, new) = (Fixture.configuration(folder), Fixture.configuration(folder))
+    old.sealKey = .command(["/usr/bin/printf", "%032d", "1"])
+    new.sealKey = .command(["/usr/bin/printf", "%032d", "2"])
+    try old.initialize()
+    #expect(throws: KeyStoreError.sameSealKey) { try old.reseal(shares: [], split: nil) }
+    try new.reseal(shares: [], split: nil, old: old)
+    #expect(try new.check() == "")
+    #expect(throws: KeyStoreError.sealedKey(path: old.storePath)) { try old.check() }
   }
 
   @Test func twoDaemonsCannotUseOneStateFolder() async throws {
@@ -239,7 +251,8 @@ private struct GoldenEntropy: Entropy {
       """
     let file = try ConfigurationFile(path: "f", text: text)
     let credentials = ServiceCredentials(folder: folder.path)
-    #expect(try KeyControlConfiguration(file, credentials: credentials).sealKeyFile == credential)
+    #expect(
+      try KeyControlConfiguration(file, credentials: credentials).sealKey == .file(credential))
   }
 
   @Test func codeSpacesMustBeDifferentNames() throws {

@@ -39,7 +39,7 @@ import Testing
       #expect(SealKey(shares: given, needed: 2) == nil)
     }
     #expect(!opens(shares([1, 2, 2])))
-    #expect(!PrivateFile.exists(configuration.sealKeyFile))
+    #expect(!PrivateFile.exists("\(configuration.sealKey)"))
   }
 
   @Test func aForgedShareNeitherOpensTheStoreNorBlocksTheOthers() throws {

@@ -2,12 +2,15 @@ import Base
 import DaemonSupport
 import Enrollment
 import Glibc
+import Keys
 
 public enum KeyStoreError: Error, Equatable, Sendable, CustomStringConvertible,
   ExitStatusConvertible
 {
   case file(DiskError)
-  case malformedSealKey(path: String, count: Int)
+  case sealKey(SealKeyError)
+  /// The command for a new seal key prints the present one.
+  case sameSealKey
   case truncated(path: String)
   case notAKeyStore(path: String)
   case unknownVersion(path: String, UInt8)
@@ -29,8 +32,10 @@ public enum KeyStoreError: Error, Equatable, Sendable, CustomStringConvertible,
   public var description: String {
     switch self {
     case .file(let error): "\(error)"
-    case .malformedSealKey(let path, let count):
-      "the seal key \(path) has \(count) bytes; it must have \(SealKey.byteCount)"
+    case .sealKey(let error): "\(error)"
+    case .sameSealKey:
+      "seal_key_command prints the present key; set a new command, and name a file with the old "
+        + "one as --old-config"
     case .truncated(let path): "the key store \(path) is truncated"
     case .notAKeyStore(let path): "\(path) is not a key store"
     case .unknownVersion(let path, let version):
@@ -55,12 +60,13 @@ public enum KeyStoreError: Error, Equatable, Sendable, CustomStringConvertible,
   public var exitStatus: ExitStatus {
     switch self {
     case .file(let error) where error == .exposed(path: error.path): .notPermitted
-    case .malformedSealKey, .sealedKey, .malformedShare, .foreignShare,
+    case .sealKey(.command): .unavailable
+    case .sealKey, .sealedKey, .malformedShare, .foreignShare,
       .sharesNeeded:
       .notPermitted
     case .file(let error) where error == .missing(path: error.path) || error.code == EEXIST:
       .configuration
-    case .wrongCluster: .configuration
+    case .wrongCluster, .sameSealKey: .configuration
     case .inUse, .notWaiting: .unavailable
     case .file, .truncated, .notAKeyStore, .unknownVersion, .altered, .malformed:
       .inputOutput

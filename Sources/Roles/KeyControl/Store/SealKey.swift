@@ -1,10 +1,10 @@
 import Base
-import Glibc
+import Keys
 import Shadows
 
 /// The key that seals the key store (docs/formats/key-store.md).
 struct SealKey: Sendable {
-  static let byteCount = 32
+  static let byteCount = SealKeySource.keyBytes
   static let identifierBytes = 8
 
   var secret = SecretBytes(randomCount: byteCount, entropy: SystemEntropy())
@@ -36,20 +36,12 @@ struct SealKey: Sendable {
 }
 
 extension SealKey {
-  init(path: String) throws(KeyStoreError) {
-    var bytes: [UInt8]
-    do {
-      bytes = try PrivateFile.read(path, maximumBytes: Self.byteCount)
-    } catch  where error.code == EFBIG {
-      throw .malformedSealKey(path: path, count: Self.byteCount + 1)
-    } catch {
-      throw .file(error)
+  /// Blocks.
+  init(_ source: SealKeySource) throws(KeyStoreError) {
+    do { self.init(secret: try source.read()) } catch {
+      if case .file(let cause) = error { throw .file(cause) }
+      throw .sealKey(error)
     }
-    defer { zero(&bytes) }
-    guard bytes.count == Self.byteCount else {
-      throw .malformedSealKey(path: path, count: bytes.count)
-    }
-    self.init(secret: SecretBytes(bytes))
   }
 
   /// Tries all combinations, so that a forged share does not block the other officers.

@@ -1,5 +1,6 @@
 import Base
 import DaemonSupport
+import Keys
 import MasterState
 import RPC
 import Raft
@@ -12,15 +13,14 @@ package struct MasterSettings: Sendable {
   var isWitness: Bool
   private let path: String
   /// Seals the copy of this master's keys, with which it starts while the KCE is unreachable.
-  var sealKeyFile: String
+  var sealKey: SealKeySource
 
   package init(path: String, isWitness: Bool) throws(ConfigurationError) {
     self.isWitness = isWitness
     self.path = path
     let file = try ConfigurationFile(path: path)
     common = try CommonConfiguration(file)
-    sealKeyFile =
-      try file.optionalAbsolutePath("seal_key_file") ?? "\(common.stateDirectory)/seal.key"
+    sealKey = try file.sealKey(defaultIn: common.stateDirectory)
     master = MasterConfiguration(slaves: try Self.slaves(file))
     master.members = try Self.members(file, node: common.node, isWitness: isWitness)
     master.consensus = try Self.consensus(file)

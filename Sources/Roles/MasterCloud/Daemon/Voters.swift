@@ -22,7 +22,7 @@ extension MasterSettings {
 
   private func makeMaster(_ node: Node) async throws -> MasterService {
     let keys = try await node.keys(
-      inventory: MasterService.storedInventory(in: common.stateDirectory), sealedWith: sealKeyFile)
+      inventory: MasterService.storedInventory(in: common.stateDirectory), sealedWith: sealKey)
     return try await MasterService(
       node: common.node, cluster: common.cluster, directory: common.stateDirectory,
       configuration: master, keys: keys, dialer: node.dialer(),
