@@ -136,27 +136,22 @@ public final class Node: Sendable {
   ///
   /// - Parameters:
   ///   - inventory: the cluster's keys as this node knew them before its start.
-  ///   - sealKey: the seal key of the file `keys.sealed` in the state folder; nil: keys stay in
-  ///     memory.
+  ///   - sealKey: the seal key of the file `keys.sealed` in the state folder.
   public func keys(
-    inventory: SignedInventory? = nil, sealedWith sealKey: SealKeySource? = nil
+    inventory: SignedInventory? = nil, sealedWith sealKey: SealKeySource
   ) async throws -> KeySource {
     let address = Self.keyControl(of: settings)
     logger.notice(
       "fetching keys from the key control entity", metadata: ["address": "\(address)"])
     let channel = dialer().channel(
       to: address, expecting: PeerExpectation(cluster: settings.cluster, role: .keyControl))
-    let file = sealKey.map {
-      SealedKeyFile(
-        path: "\(settings.stateDirectory)/keys.sealed", sealKey: $0, identity: identity,
-        logger: logger)
-    }
+    let file = SealedKeyFile(
+      path: "\(settings.stateDirectory)/keys.sealed", sealKey: sealKey, identity: identity,
+      logger: logger)
     let keys = try await KeySource.open(
       channel, identity: identity, inventory: inventory, storedIn: file, logger: logger)
     // Stored keys may be old, so they are refreshed at once.
-    let interval = Self.keyRefreshInterval
-    workers.start(Worker("keys", every: interval, after: file == nil ? interval : .zero)) {
-      [logger] in
+    workers.start(Worker("keys", every: Self.keyRefreshInterval)) { [logger] in
       try await keys.refresh()
       if !keys.alarm.isEmpty {
         logger.critical(

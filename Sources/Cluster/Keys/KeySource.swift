@@ -5,7 +5,7 @@ import RPC
 
 /// The keys of this node. They are refreshed when the key control entity makes a new version.
 ///
-/// Keys stay in memory, and masters also have them in a ``SealedKeyFile``. If data needs an unknown
+/// The node also has them on its disk, in a ``SealedKeyFile``. If data needs an unknown
 /// version or code space, the keys are fetched again. If that does not help, the next attempt
 /// waits for ``minimumRefreshInterval``: a caller that invents versions must not make this node
 /// flood the key control entity.
@@ -58,19 +58,19 @@ public final class KeySource: Sendable {
   ///
   /// - Parameters:
   ///   - inventory: the cluster's keys as this node knew them before its start.
-  ///   - file: stores each delivery; nil: keys stay in memory.
+  ///   - file: stores each delivery.
   public static func open(
     _ channel: Channel, identity: Identity, inventory: SignedInventory? = nil,
-    storedIn file: SealedKeyFile? = nil, logger: Logger
+    storedIn file: SealedKeyFile, logger: Logger
   ) async throws -> KeySource {
     let writes = AdmissionGate(name: "writes of keys", places: 1, bytes: 1, queueLimit: 64)
     /// A key must be on the disk before data needs it.
     @Sendable func store(_ delivery: KeyRing) async throws -> KeyRing {
-      if let file { try await writes.run(for: nil) { try await offload { file.add(delivery) } } }
+      try await writes.run(for: nil) { try await offload { file.add(delivery) } }
       return delivery
     }
     let ring: KeyRing
-    if let stored = try await offload({ file?.load() }) {
+    if let stored = try await offload({ file.load() }) {
       ring = stored.knowing(inventory)
     } else {
       ring = try await store(

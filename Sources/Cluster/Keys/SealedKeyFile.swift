@@ -55,14 +55,20 @@ public final class SealedKeyFile: Sendable {
   /// Only one call may run at a time.
   func add(_ delivery: KeyRing) {
     let known = stored.withLock { $0 }
-    // A delivery that a later one has overtaken must not bring a retired key back.
-    if let known, known.hasRetired(anyOf: delivery) { return }
+    // A delivery that a later one has overtaken must not bring a retired or withdrawn key back.
+    if let known, known.hasRetired(anyOf: delivery) || known.hasWithdrawn(anyOf: delivery) {
+      return
+    }
     let merged = known?.merged(with: delivery).ring ?? delivery
     if let known, known.hasSameContent(as: merged) { return }
     do {
       try write(merged)
       stored.withLock { $0 = merged }
     } catch {
+      // The old file must not keep a key that this node has lost.
+      if known?.held.keys.allSatisfy({ merged.held[$0] != nil }) != true {
+        try? PrivateFile.remove(path)
+      }
       logger.warning(
         "keys not stored: the next start may need the key control entity",
         metadata: ["path": "\(path)", "reason": "\(error)"])
@@ -115,5 +121,14 @@ public final class SealedKeyFile: Sendable {
       throw EnrollmentError.keyDelivery("\(path) is truncated")
     }
     return KeyRing(keys: keys, try FetchKeysReply(decoding: rest))
+  }
+}
+
+extension KeyRing {
+  /// Whether an earlier ring holds a key that this one lists but lacks. Each withdrawal of a grant
+  /// adds a key, and so raises the revision.
+  fileprivate func hasWithdrawn(anyOf other: KeyRing) -> Bool {
+    (other.inventory?.revision ?? 0) < (inventory?.revision ?? 0)
+      && other.held.keys.contains { held[$0] == nil && meets(.version($0.name, $0.version)) }
   }
 }

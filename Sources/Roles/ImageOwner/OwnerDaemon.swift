@@ -14,6 +14,7 @@ extension NodeDaemon {
     let file = try ConfigurationFile(path: path)
     let settings = try CommonConfiguration(file)
     let masters = try file.masters(isRequired: true)
+    let sealKey = try file.sealKey(defaultIn: settings.stateDirectory)
     let modelPath = try file.absolutePath("model")
     let encoderPath = try file.optionalAbsolutePath("encoder")
     let limits = try ImageOwnerLimits(file)
@@ -39,7 +40,8 @@ extension NodeDaemon {
         identity: node.identity,
         certificateExpiresAtMilliseconds: {
           node.certificates.identity.expiresAtMilliseconds
-        }, models: models, readers: readers, keys: try await node.keys(), master: leader,
+        }, models: models, readers: readers, keys: try await node.keys(sealedWith: sealKey),
+        master: leader,
         anyMaster: anyMaster, limits: limits, rules: rules, pseudonymises: pseudonymises,
         inputs: inputs,
         audit: node.audit, logger: node.logger)

@@ -14,6 +14,7 @@ extension NodeDaemon {
     let file = try ConfigurationFile(path: path)
     let settings = try CommonConfiguration(file)
     let masters = try file.masters(isRequired: true)
+    let sealKey = try file.sealKey(defaultIn: settings.stateDirectory)
     let modelPath = try file.absolutePath("model")
     let encoderPath = try file.optionalAbsolutePath("encoder")
     let limits = try ImageUserLimits(file)
@@ -30,7 +31,7 @@ extension NodeDaemon {
       let follower = try await ModelFollower(node, models: models, configuredPath: modelPath)
       let readers = ReaderPool(workers: limits.workers, logger: node.logger)
       await readers.prepare(1, with: models.set.searched, encoder: models.set.encoder)
-      let keys = try await node.keys()
+      let keys = try await node.keys(sealedWith: sealKey)
       let shelf = try await offload {
         try Shelf(stateDirectory: settings.stateDirectory, keys: keys, logger: node.logger)
       }

@@ -93,6 +93,25 @@ import Testing
     #expect(source.ring.current(.threshold)?.version == 2)
   }
 
+  @Test func theKeyOfAWithdrawnGrantLeavesTheFileForGood() throws {
+    let directory = try TemporaryDirectory("keys")
+    let (file, rotated) = (try Self.file(directory), Self.ring(versions: 3).inventory)
+    file.add(Self.ring())
+    let withdrawn = KeyRing(keys: [:], FetchKeysReply(codeSpaces: ["a"], inventory: rotated))
+    for delivery in [withdrawn, Self.ring()] {
+      file.add(delivery)
+      #expect(try Self.file(directory).load()?.versions(.threshold) == [])
+    }
+  }
+
+  @Test func aFileThatCannotBeReplacedKeepsNoRetiredKey() throws {
+    let directory = try TemporaryDirectory("keys")
+    try Self.file(directory).add(Self.ring())
+    try directory.write("seal.key", [1])
+    try Self.file(directory).add(Self.ring(retired: 1))
+    #expect(!PrivateFile.exists(directory.path("keys.sealed")))
+  }
+
   @Test func aRetiredKeyLeavesTheFileAndASlowDeliveryDoesNotBringItBack() throws {
     let directory = try TemporaryDirectory("keys")
     let file = try Self.file(directory)

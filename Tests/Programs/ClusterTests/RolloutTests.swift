@@ -1,10 +1,42 @@
 import Base
 import Foundation
 import Imaging
+import Messages
 import Testing
 
 /// Models are published, accepted, activated and rolled back with real daemons.
 extension EndToEndTests {
+  @Test func ownersAndUsersRestartWithoutTheKeyControlEntity() async throws {
+    try await TestCluster.run(slaves: 3, options: ["--masters", "1"]) { cluster in
+      let (rollout, file) = try (Rollout(cluster), "dev/config/mo-1.toml")
+      let command = "seal_key_command = ['/usr/bin/printf', '%032d', '7']\n"
+      try cluster.directory.write(file, text: command + cluster.directory.text(file))
+      try await cluster.restart("mo-1")
+      try await rollout.wait(for: sha256(contents(of: TestCluster.modelPath)).hex)
+      let second = try await rollout.publish(rollout.variant(flipping: 0x1_0000))
+      try await rollout.accept(second)
+      try await rollout.model(["activate", second])
+      try await rollout.wait(for: second)
+
+      for node in ["kce-1", "mo-1", "mu-1"] { try await cluster.kill(node) }
+      let daemons = try ["mo", "mu"].map {
+        try cluster.start(
+          program: "sfmedir-\($0)", ["--config", cluster.directory.path("dev/config/\($0)-1.toml")])
+      }
+      defer { for daemon in daemons { daemon.killIfRunning() } }
+      let folder = try await cluster.phantoms(1)
+      try await cluster.eventually { try await cluster.admin.status("upload", folder) == 0 }
+      let (path, id) = try #require(await cluster.upload(folder).first)
+      try await cluster.eventually { try await cluster.admin.status("query", path) == 0 }
+      #expect(try await cluster.admin.ids("query", path, "--by-code") == [id])
+      #expect(try await cluster.get(id, like: path).isIdentical)
+      let records = try await Thief(of: cluster.state("mo-1"), in: cluster).call(
+        MasterCloudMethods.listImages, .init(), at: "mcs-1"
+      ).records
+      #expect(records.first?.pictures[0].codes.first?.model == UInt64(second.prefix(16), radix: 16))
+    }
+  }
+
   @Test func modelsChangeUnderQueries() async throws {
     try await TestCluster.run(slaves: 3) { cluster in
       let ids = try await cluster.upload(try await cluster.phantoms(4))
