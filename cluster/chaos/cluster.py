@@ -63,6 +63,10 @@ class Template:
         self.folder = pathlib.Path(folder)
         programs.run("sfmedir", "dev", "up", "--dir", self.folder, "--no-web", "--slaves", slaves,
                      *options)
+        key, config = self.folder / "safe.key", ("--config", self.folder / "cli.toml")
+        programs.run("sfmedir", "admin", "backup", "--make-key", key)
+        programs.run("sfmedir", "admin", "backup", "--folder", self.folder / "backups",
+                     "--to", f"{key}.pub", *config)
         programs.run("sfmedir", "dev", "down", "--dir", self.folder)
         plan = json.loads((self.folder / "cluster.json").read_text())
         self.nodes = [(node["node"], node["role"], node["port"]) for node in plan["nodes"]]

@@ -65,6 +65,20 @@ trust: ## attack real daemons, rewrap 1,000 images, and print the figures
 	SFMEDIR_BIN=$${SFMEDIR_BIN:-$(CURDIR)/.build/release} SFMEDIR_REWRAPPED_IMAGES=1000 \
 	  swift test --skip-build --no-parallel --filter 'ClusterTests.(Attack|Officer)|twentyFiveYears'
 
+SAFETY_TEST = SFMEDIR_SAFETY=full SFMEDIR_BIN=$${SFMEDIR_BIN:-$(CURDIR)/.build/release} \
+  swift test --skip-build --no-parallel --filter
+safety: ## attack and misoperate real daemons, and print the figures; SEED=1 SEQUENCES=200
+	@cluster/install-dependencies.sh
+	@$(PROGRAMS)
+	swift build --build-tests $(BUILD_OPTIONS)
+	$(SAFETY_TEST) 'ClusterTests.(StolenKey|SiteIsolation)|anErasedImageLeavesNoByte'
+	first=$(or $(SEED),$$(date +%s)); end=$$((first + $(or $(SEQUENCES),200))); \
+	echo "random sequences with the seeds $$first to $$((end - 1))"; \
+	for seed in $$(seq $$first 20 $$((end - 1))); do \
+	  SFMEDIR_SEEDS=$$seed-$$((seed + 20 < end ? seed + 19 : end - 1)) \
+	    $(SAFETY_TEST) RandomOperationTests || exit; \
+	done
+
 soak: ## run random calls, cancellations and disconnects; ARGUMENTS='--seconds 60 --seed 7'
 	@cluster/install-dependencies.sh
 	swift build -c release --product sfmedir-rpc-bench

@@ -201,6 +201,7 @@ class Test:
             machine.run("rm /etc/sfmedir/mcs.toml; systemctl kill --signal=KILL sfmedir-mcs")
         else:
             self._machines.remove(machine)
+        self._officers.decide("sfmedir admin member revoke mcs-2")
         self._admin.run(script(GUIDE, "### Prepare a machine", "### Replace a master"))
 
     def _cut_power(self):

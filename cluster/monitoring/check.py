@@ -27,6 +27,8 @@ WITHOUT_ALERT = {
     "kce-sealed",
     "key-stolen",
     "quorum-lost",
+    "unknown-shadows",
+    "voter-stolen",
 }
 # Samples of one histogram or summary.
 SUFFIXES = re.compile(r"_(bucket|sum|count)$")

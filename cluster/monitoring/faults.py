@@ -187,9 +187,31 @@ def block_renewal(cluster):
         shutil.copytree(old, cluster.disks["scs-5"].folder / "identity", dirs_exist_ok=True)
 
 
-@fault("date the last backup back by 3 days", "SfmedirBackupOld kce-1")
+@fault("let the KCE forget its backups of days", "SfmedirBackupOld kce-1")
 def age_backup(cluster):
-    shell("touch", "-c", "-d", "3 days ago", str(cluster.disks["kce-1"].folder / "last-backup"))
+    with cluster.stopped("kce-1"):
+        old = cluster.template.folder / "state" / "kce-1" / "key-store"
+        shutil.copy(old, cluster.disks["kce-1"].folder)
+
+
+@fault("take emergency access", "SfmedirAuditAlarm kce-1")
+def take_emergency_access(cluster):
+    cluster.call("emergency", "--reason", "a test")
+
+
+@fault("retire a key, restore the voters", "SfmedirKeysMissing")
+def restore_retired_records(cluster):
+    voters = cluster.of_role(*VOTERS)
+    with cluster.stopped(*voters):
+        for node in voters:
+            shutil.copytree(cluster.disks[node].folder, cluster.folder / "copies" / node)
+    cluster.wait_until_well(WAIT_SECONDS)
+    cluster.call("keys", "rotate", "image")
+    cluster.call("keys", "rewrap", "--wait")
+    key = cluster.folder / "safe.key.pub"
+    cluster.call("backup", "--out", cluster.folder / "rewrapped.backup", "--to", key)
+    cluster.call("keys", "retire", "image", 1)
+    cluster.restore_disks(*voters)
 
 
 @fault(
@@ -236,5 +258,6 @@ SCENARIOS = {
     "state": [change_state, raise_term],
     "restore": [restore_voters, age_backup, kill_daemons],
     "keys": [rotate_key, restore_key_store, block_renewal],
+    "retired": [take_emergency_access, restore_retired_records],
     "audit": [fill_audit_disk, block_audit_export, damage_campaign],
 }

@@ -253,12 +253,12 @@ tests:
       - { series: 'sfmedir_key_store_backup_timestamp_seconds{cluster="h"}', values: "1x600" }
       - { series: 'up{job="sfmedir",role="mu",node="mu-1"}', values: "1 0x5" }
     alert_rule_test:
-      - { eval_time: 47h, alertname: SfmedirBackupOld }
-      - eval_time: 49h
+      - { eval_time: 2h, alertname: SfmedirBackupOld }
+      - eval_time: 4h
         alertname: SfmedirBackupOld
         exp_alerts:
           - exp_labels: { cluster: h, severity: warning, runbook: backup }
-            exp_annotations: { summary: "The last backup is more than two days old." }
+            exp_annotations: { summary: "The last backup is more than three hours old." }
       - { eval_time: 9m, alertname: SfmedirDaemonDown }
       - eval_time: 11m
         alertname: SfmedirDaemonDown
@@ -266,6 +266,29 @@ tests:
           - exp_labels:
               { job: sfmedir, role: mu, node: mu-1, severity: critical, runbook: daemon-down }
             exp_annotations: { summary: "mu-1 does not answer." }
+
+  - name: a slave raises an alarm and stops, and a key is missing
+    interval: 1m
+    input_series:
+      - series: 'sfmedir_audit_alarm_timestamp_seconds{node="scs-1",alarm="mass deletion"}'
+        values: "_x4 300 stale"
+      - { series: 'sfmedir_missing_keys{cluster="h",node="mcs-1"}', values: "0 0 1x5" }
+    alert_rule_test:
+      - { eval_time: 3m, alertname: SfmedirAuditAlarm }
+      - eval_time: 30m
+        alertname: SfmedirAuditAlarm
+        exp_alerts:
+          - exp_labels:
+              { node: scs-1, alarm: mass deletion, severity: critical, runbook: audit-alarm }
+            exp_annotations: { summary: "scs-1 has raised the alarm 'mass deletion'." }
+      - { eval_time: 70m, alertname: SfmedirAuditAlarm }
+      - { eval_time: 1m, alertname: SfmedirKeysMissing }
+      - eval_time: 4m
+        alertname: SfmedirKeysMissing
+        exp_alerts:
+          - exp_labels: { cluster: h, severity: critical, runbook: keys-missing }
+            exp_annotations:
+              summary: "Images cannot be opened, because their keys are lost or retired."
 
   - name: an audit journal fails, an export fails, and another export recovers
     interval: 1m

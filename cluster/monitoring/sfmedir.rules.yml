@@ -131,6 +131,12 @@ groups:
         labels: { severity: critical, runbook: key-store-old }
         annotations:
           summary: "The KCE's key store is an older copy: restore the newest one."
+      - alert: SfmedirKeysMissing
+        expr: max by (cluster) (sfmedir_missing_keys) > 0
+        for: 1m
+        labels: { severity: critical, runbook: keys-missing }
+        annotations:
+          summary: "Images cannot be opened, because their keys are lost or retired."
       - alert: SfmedirKeyStoreNotCopied
         # Also if there is no copy at all.
         expr: |
@@ -141,10 +147,10 @@ groups:
         annotations:
           summary: "The newest keys are on one disk only. Without them all images are lost."
       - alert: SfmedirBackupOld
-        expr: time() - sfmedir_key_store_backup_timestamp_seconds > 2 * 86400
+        expr: time() - sfmedir_key_store_backup_timestamp_seconds > 3 * 3600
         labels: { severity: warning, runbook: backup }
         annotations:
-          summary: "The last backup is more than two days old."
+          summary: "The last backup is more than three hours old."
       - alert: SfmedirCampaignHalted
         expr: sfmedir_campaign_halted == 1
         for: 5m
@@ -174,6 +180,12 @@ groups:
 
   - name: sfmedir-audit
     rules:
+      - alert: SfmedirAuditAlarm
+        # The window outlasts a daemon that the attacker stops.
+        expr: time() - max_over_time(sfmedir_audit_alarm_timestamp_seconds[1h]) < 3600
+        labels: { severity: critical, runbook: audit-alarm }
+        annotations:
+          summary: "{{ $labels.node }} has raised the alarm '{{ $labels.alarm }}'."
       - alert: SfmedirAuditFails
         expr: sfmedir_audit_failing == 1 or sfmedir_audit_export_failing == 1
         for: 5m

@@ -56,7 +56,8 @@ struct AdminCommand: AsyncParsableCommand {
         name: "Cluster",
         subcommands: [
           NodeCommand.self, WhyCommand.self, EndangeredCommand.self, QuotaCommand.self,
-          BackupCommand.self, RestoreCommand.self, UpgradeCommand.self, SegmentsCommand.self,
+          BackupCommand.self, TestBackupCommand.self, RestoreCommand.self, UpgradeCommand.self,
+          SegmentsCommand.self,
           RPCCommand.self,
         ]),
       CommandGroup(

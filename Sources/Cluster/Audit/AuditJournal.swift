@@ -16,6 +16,8 @@ final class AuditJournal: Sendable {
     var flushed = JournalPosition()
     /// Why entries cannot be recorded now.
     var problem: String?
+    /// The last alarm of each action.
+    var alarms: [String: RecentAlarm] = [:]
   }
 
   private struct Waiter {
@@ -82,6 +84,14 @@ final class AuditJournal: Sendable {
   @discardableResult
   func append(_ entry: AuditEntry, _ durability: Durability) async -> Bool {
     let item = Pending(entry: stamped(entry), durability: durability)
+    if entry.alarm {
+      let action = entry.caller.isEmpty ? entry.action : "forbidden call"
+      let alarm = RecentAlarm(
+        action: action,
+        detail: (entry.caller.isEmpty ? entry.detail : "\(entry.caller): \(entry.detail)")
+          .shortened(toBytes: 300), atMilliseconds: item.entry.timeMilliseconds)
+      state.withLock { $0.status.alarms[action] = alarm }
+    }
     if durability == .written, let isWritten = writeDirectly(item) { return isWritten }
     return await withCheckedContinuation { continuation in
       if !enqueue(item, continuation) { continuation.resume(returning: false) }

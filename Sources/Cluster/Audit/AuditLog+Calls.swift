@@ -49,6 +49,14 @@ extension AuditLog: CallAuditor {
     else { return }
     var entry = makeEntry(context, detail: "", error: error)
     entry.refused = true
+    // No daemon calls a method that its role forbids, so somebody else has its key. Refusals with a
+    // reason, such as a revoked key, happen to honest daemons too. The web server passes on the
+    // mistakes of people.
+    if let role = context.caller?.role, !role.isPerson, role != .web,
+      error.code == .permissionDenied, error.reason == nil
+    {
+      entry.alarm = true
+    }
     await journal.append(entry, .written)
   }
 

@@ -6,6 +6,7 @@ import RPC
 
 /// The audit of a daemon: records calls and events, serves auditors, and exports the entries.
 public final class AuditLog: AuditTrail {
+  let node: Identity
   let settings: AuditSettings
   let journal: AuditJournal
   let clock: any Clock
@@ -21,7 +22,7 @@ public final class AuditLog: AuditTrail {
   /// - Parameter workers: a group that only ``stop()`` stops, because other workers record events.
   public init(_ folder: AuditFolder, node: Identity, settings: AuditSettings, workers: Workers) {
     let (clock, logger) = (workers.clock, workers.logger)
-    (self.settings, self.workers, self.clock) = (settings, workers, clock)
+    (self.node, self.settings, self.workers, self.clock) = (node, settings, workers, clock)
     exporting = workers.group()
     let journal = AuditJournal(folder, node: node.uri, clock: clock)
     self.journal = journal
@@ -76,7 +77,20 @@ public final class AuditLog: AuditTrail {
     guard await append(entry, images: event.images, .flushed) else { throw Self.unavailable }
   }
 
+  /// The last alarm of each kind within a day.
+  public var recentAlarms: [RecentAlarm] {
+    journal.status.alarms.values.filter {
+      $0.atMilliseconds + 86_400_000 > clock.wallMilliseconds()
+    }
+    .sorted { $0.atMilliseconds < $1.atMilliseconds }
+  }
+
   public func collect(into page: inout MetricsPage) {
+    for alarm in recentAlarms {
+      page.time(
+        "sfmedir_audit_alarm_timestamp_seconds", "The last audit alarm of a kind.",
+        milliseconds: alarm.atMilliseconds, [("alarm", alarm.action)])
+    }
     let status = journal.status
     page.counter("sfmedir_audit_entries_total", "Audit entries written.", status.entries)
     page.counter(

@@ -6,7 +6,7 @@ import RPC
 extension AuditLog {
   /// Adds the methods for auditors.
   public func register(on router: inout Router) {
-    let service = AuditService(journal: journal)
+    let service = AuditService(node: node, journal: journal)
     router.streaming(AuditJournalMethods.searchAudit) { try await service.search($0) }
     router.streaming(AuditJournalMethods.copyAudit) { try await service.copy($0) }
   }
@@ -18,17 +18,26 @@ private struct AuditService: Sendable {
   private static let maximumCallsOfCaller = 2
   private static let replyBytes = 512 << 10
 
+  let node: Identity
   let journal: AuditJournal
   let reading = DispatchQueue(label: "audit-read")
   let running = Locked<[Identity: Int]>([:])
+
+  /// The site to which an auditor is limited, because this journal covers other sites too.
+  private func limit(of auditor: Identity) -> String? {
+    node.role.servesOneSite || auditor.site == Identity.mainSite ? nil : auditor.site
+  }
 
   func search(_ call: ServerCall<AuditFilter, AuditMatches>) async throws {
     let filter = try await call.receiveMessage()
     call.context.audit(
       detail: [Array(filter.imageID.prefix(32)).hex, filter.person.harmless(300)]
         .filter { !$0.isEmpty }.joined(separator: " "))
+    // Ids cannot be guessed, and a site must see who else has opened its images.
+    let namesImage = 2 * filter.imageID.count >= ImageID.Prefix.shownDigits
+    let site = namesImage ? nil : limit(of: call.context.identity)
     try await forEachSegment(call.context, newestFirst: true) { segment in
-      for reply in try await reading.perform({ Self.matches(filter, in: segment) }) {
+      for reply in try await reading.perform({ Self.matches(filter, of: site, in: segment) }) {
         try await call.send(reply)
       }
     }
@@ -36,6 +45,9 @@ private struct AuditService: Sendable {
 
   func copy(_ call: ServerCall<Empty, AuditSegmentHeader>) async throws {
     _ = try await call.receiveMessage()
+    guard limit(of: call.context.identity) == nil else {
+      throw RPCError(.otherSite, "this journal covers all sites; auditors of 'main' verify it")
+    }
     try await forEachSegment(call.context, newestFirst: false) { segment in
       try await call.send(
         AuditSegmentHeader(number: segment.number, sizeBytes: UInt64(segment.bytes.count)))
@@ -72,11 +84,14 @@ private struct AuditService: Sendable {
     }
   }
 
-  private static func matches(_ filter: AuditFilter, in segment: AuditSegment) -> [AuditMatches] {
+  private static func matches(_ filter: AuditFilter, of site: String?, in segment: AuditSegment)
+    -> [AuditMatches]
+  {
     var (replies, reply, bytes) = ([AuditMatches](), AuditMatches(), 0)
     for piece in segment.pieces().reversed() {
       if case .damage = piece { reply.damaged = true }
-      guard case .record(let record) = piece, var entry = record.entry, filter.matches(entry)
+      guard case .record(let record) = piece, var entry = record.entry, filter.matches(entry),
+        site ?? entry.site == entry.site
       else { continue }
       entry.images.removeAll { !$0.starts(with: filter.imageID) }
       reply.entries.append(entry)

@@ -172,7 +172,14 @@ public final class RunningNode: RunningDaemon {
     var router = Router()
     let service = try await setUp(node, &router)
     node.auditLog.register(on: &router)
-    router.unary(DaemonMethods.daemonStatus) { _, _ in DaemonStatusReply(node.workers) }
+    router.unary(DaemonMethods.daemonStatus) { _, context in
+      guard node.identity.role.servesOneSite || context.identity.roles.contains(.operator) else {
+        throw RPCError(.otherSite, "\(node.identity.node) serves all sites; ask an operator")
+      }
+      var reply = DaemonStatusReply(node.workers)
+      reply.alarms = node.auditLog.recentAlarms
+      return reply
+    }
     let health = router.addHealth()
     let settings = node.settings
     var configuration = settings.serverConfiguration(logger: node.logger)

@@ -22,7 +22,7 @@ public final class CertificateKeeper: Sendable {
   private let state: Locked<State>
 
   /// The clock may be set, and the machine may sleep. So check at least this often.
-  private static let longestWait = Duration.seconds(60)
+  private static let longestWait = Duration.seconds(5)
   private static let shortestPauseMilliseconds: UInt64 = 60_000
   private static let dayMilliseconds: UInt64 = 86_400_000
 

@@ -76,6 +76,7 @@ extension Role {
       RoleProfile(title: "coordinator of campaigns", program: "sfmedir-coordinator", stage: 1)
     case .reader: RoleProfile(title: "searches and opens images", program: "sfmedir")
     case .uploader: RoleProfile(title: "stores, lists and removes images", program: "sfmedir")
+    case .admin: RoleProfile(title: "maintains the daemons of one site", program: "sfmedir")
     case .operator: RoleProfile(title: "maintains slaves and masters", program: "sfmedir")
     case .officer: RoleProfile(title: "decides about keys and members", program: "sfmedir")
     case .auditor: RoleProfile(title: "reads the audit journals", program: "sfmedir")

@@ -159,6 +159,14 @@ struct KeyControlPeer: Sendable {
       expecting: PeerExpectation(cluster: cluster, role: .keyControl), group: group,
       logger: logger)
     defer { channel.close() }
-    return try await channel.unary(method, request, CallOptions(timeout: timeout))
+    // Callers without a certificate share few connections, so many that join at once take turns.
+    let deadline = ContinuousClock.now + timeout
+    return try await Backoff(first: .milliseconds(50), longest: .seconds(1)).run {
+      try await channel.unary(method, request, CallOptions(timeout: deadline - .now))
+    } shouldRetry: {
+      guard let error = $0 as? RPCError else { return false }
+      return error.wasNotStarted && !error.isAnswer && error.code == .resourceExhausted
+        && .now < deadline
+    }
   }
 }

@@ -6,6 +6,8 @@
 struct RenewalPlan: Sendable {
   private let expires: UInt64
   private var next: UInt64
+  /// An earlier time means that a clock was ahead, so neither `next` nor the certificate is usable.
+  private var start: UInt64
   private var failures = 0
 
   private static let firstRetryMilliseconds = 15_000.0
@@ -15,15 +17,15 @@ struct RenewalPlan: Sendable {
   ///   - random: a number from 0 to 1, to spread the renewals of nodes that joined together.
   ///   - earliest: the earliest renewal, for a pause between those of a short-lived certificate.
   init(of identity: NodeIdentity, random: Double, earliest: UInt64 = 0) {
-    expires = identity.expiresAtMilliseconds
+    (start, expires) = (identity.startsAtMilliseconds, identity.expiresAtMilliseconds)
     let lifetime = expires - min(expires, identity.startsAtMilliseconds)
     let jitter = Double(lifetime) / 30 * random
     next = max(earliest, expires - lifetime / 3 + UInt64(jitter))
   }
 
-  func isDue(at now: UInt64) -> Bool { now >= next }
+  func isDue(at now: UInt64) -> Bool { now >= next || now < start }
 
-  func milliseconds(from now: UInt64) -> UInt64 { next - min(next, now) }
+  func milliseconds(from now: UInt64) -> UInt64 { isDue(at: now) ? 0 : next - now }
 
   /// Schedules the next attempt after a failed one.
   ///
@@ -35,6 +37,6 @@ struct RenewalPlan: Sendable {
     let left = expires - min(expires, now)
     if left > 0 { delay = min(delay, max(1000, Double(left) / 4)) }
     failures += 1
-    next = now + UInt64(delay)
+    (start, next) = (now, now + UInt64(delay))
   }
 }

@@ -106,6 +106,9 @@ extension KnownKey {
 
   public var name: KeyName { KeyName(kind, scope: scope) }
   public var id: KeyID { KeyID(name, version) }
+
+  /// Grows with each change of the state: open, closed, retired, closed again, and so on.
+  public var stage: Int { Int(state.rawValue) + 2 * Int(revivals) }
 }
 
 extension [KnownKey] {
@@ -116,12 +119,23 @@ extension [KnownKey] {
   }
 }
 
+extension [KeyUsage] {
+  /// For a message about keys that the cluster lacks.
+  public var missingKeysText: String {
+    let counts = Dictionary(map { ($0.key?.id, $0.records) }) { $0.addingClamped($1) }
+    let texts = counts.map { "\($0?.description ?? "?") (\($1) records)" }.sorted()
+    return
+      "images cannot be opened, because keys are missing: "
+      + texts.prefix(8).joined(separator: ", ")
+  }
+}
+
 extension SignedInventory {
   /// Empty if the inventory cannot be decoded. The signature is not checked.
   public var keys: [KnownKey] { (try? KeyInventory(decoding: inventory))?.keys ?? [] }
 
   /// Grows with every change, because keys are only added and their states only advance.
-  public var revision: Int { keys.reduce(0) { $0 + 1 + Int($1.state.rawValue) } }
+  public var revision: Int { keys.reduce(0) { $0 + 1 + $1.stage } }
 }
 
 extension KeyKind {

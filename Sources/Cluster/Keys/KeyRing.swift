@@ -84,6 +84,9 @@ public final class KeyRing: Sendable {
 
   public var retired: [KeyID] { known.values.filter { $0.state == .retired }.map(\.id) }
 
+  /// Whether the cluster has lost or destroyed the key.
+  public func lacks(_ id: KeyID) -> Bool { (known[id]?.state ?? .retired) == .retired }
+
   public func meets(_ need: KeyNeed) -> Bool {
     switch need {
     case .key(let name, let version): key(name, version: version) != nil
@@ -111,7 +114,9 @@ public final class KeyRing: Sendable {
   /// Whether the other ring holds a key that this one lists as retired.
   func hasRetired(anyOf other: KeyRing) -> Bool {
     other.held.keys.contains {
-      known[$0]?.state == .retired && known[$0]?.fingerprint == other.known[$0]?.fingerprint
+      guard let own = known[$0], let theirs = other.known[$0] else { return false }
+      return own.state == .retired && own.fingerprint == theirs.fingerprint
+        && own.stage > theirs.stage
     }
   }
 

@@ -192,7 +192,9 @@ struct RepairBench: Sendable {
       try Files.removeTree(cluster.folder.state(slave.name))
     }
     try Self.damage(cluster.folder.state(slaves[2].name) + "/segments")
-    try await master.set(slaves[3].name, .draining, replacement: "")
+    _ = try await master.call(
+      MasterCloudMethods.setSlaveCondition,
+      SetSlaveConditionRequest(slave: slaves[3].name, condition: .draining))
     _ = try await connection.channel(to: slaves[2].address, role: .slave).unary(
       SlaveCloudMethods.startScrub, Empty(), CallOptions(timeout: .seconds(30)))
   }

@@ -52,6 +52,51 @@ void   sfmedir__v1__worker_status__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__worker_status__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   sfmedir__v1__recent_alarm__init
+                     (Sfmedir__V1__RecentAlarm         *message)
+{
+  static const Sfmedir__V1__RecentAlarm init_value = SFMEDIR__V1__RECENT_ALARM__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__recent_alarm__get_packed_size
+                     (const Sfmedir__V1__RecentAlarm *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__recent_alarm__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__recent_alarm__pack
+                     (const Sfmedir__V1__RecentAlarm *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__recent_alarm__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__recent_alarm__pack_to_buffer
+                     (const Sfmedir__V1__RecentAlarm *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__recent_alarm__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__RecentAlarm *
+       sfmedir__v1__recent_alarm__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__RecentAlarm *)
+     protobuf_c_message_unpack (&sfmedir__v1__recent_alarm__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__recent_alarm__free_unpacked
+                     (Sfmedir__V1__RecentAlarm *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__recent_alarm__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   sfmedir__v1__daemon_status_reply__init
                      (Sfmedir__V1__DaemonStatusReply         *message)
 {
@@ -200,7 +245,71 @@ const ProtobufCMessageDescriptor sfmedir__v1__worker_status__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__worker_status__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__daemon_status_reply__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__recent_alarm__field_descriptors[3] =
+{
+  {
+    "action",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RecentAlarm, action),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "detail",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RecentAlarm, detail),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "at_milliseconds",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RecentAlarm, at_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__recent_alarm__field_indices_by_name[] = {
+  0,   /* field[0] = action */
+  2,   /* field[2] = at_milliseconds */
+  1,   /* field[1] = detail */
+};
+static const ProtobufCIntRange sfmedir__v1__recent_alarm__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__recent_alarm__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.RecentAlarm",
+  "RecentAlarm",
+  "Sfmedir__V1__RecentAlarm",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__RecentAlarm),
+  3,
+  sfmedir__v1__recent_alarm__field_descriptors,
+  sfmedir__v1__recent_alarm__field_indices_by_name,
+  1,  sfmedir__v1__recent_alarm__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__recent_alarm__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__daemon_status_reply__field_descriptors[3] =
 {
   {
     "version",
@@ -226,15 +335,28 @@ static const ProtobufCFieldDescriptor sfmedir__v1__daemon_status_reply__field_de
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "alarms",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__DaemonStatusReply, n_alarms),
+    offsetof(Sfmedir__V1__DaemonStatusReply, alarms),
+    &sfmedir__v1__recent_alarm__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__daemon_status_reply__field_indices_by_name[] = {
+  2,   /* field[2] = alarms */
   0,   /* field[0] = version */
   1,   /* field[1] = workers */
 };
 static const ProtobufCIntRange sfmedir__v1__daemon_status_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 0, 3 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__daemon_status_reply__descriptor =
 {
@@ -244,7 +366,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__daemon_status_reply__descriptor =
   "Sfmedir__V1__DaemonStatusReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__DaemonStatusReply),
-  2,
+  3,
   sfmedir__v1__daemon_status_reply__field_descriptors,
   sfmedir__v1__daemon_status_reply__field_indices_by_name,
   1,  sfmedir__v1__daemon_status_reply__number_ranges,

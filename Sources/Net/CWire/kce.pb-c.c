@@ -592,6 +592,96 @@ void   sfmedir__v1__key_store_header__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__key_store_header__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   sfmedir__v1__backup_record__init
+                     (Sfmedir__V1__BackupRecord         *message)
+{
+  static const Sfmedir__V1__BackupRecord init_value = SFMEDIR__V1__BACKUP_RECORD__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__backup_record__get_packed_size
+                     (const Sfmedir__V1__BackupRecord *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__backup_record__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__backup_record__pack
+                     (const Sfmedir__V1__BackupRecord *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__backup_record__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__backup_record__pack_to_buffer
+                     (const Sfmedir__V1__BackupRecord *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__backup_record__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__BackupRecord *
+       sfmedir__v1__backup_record__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__BackupRecord *)
+     protobuf_c_message_unpack (&sfmedir__v1__backup_record__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__backup_record__free_unpacked
+                     (Sfmedir__V1__BackupRecord *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__backup_record__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__answer_grant_request__init
+                     (Sfmedir__V1__AnswerGrantRequest         *message)
+{
+  static const Sfmedir__V1__AnswerGrantRequest init_value = SFMEDIR__V1__ANSWER_GRANT_REQUEST__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__answer_grant_request__get_packed_size
+                     (const Sfmedir__V1__AnswerGrantRequest *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__answer_grant_request__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__answer_grant_request__pack
+                     (const Sfmedir__V1__AnswerGrantRequest *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__answer_grant_request__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__answer_grant_request__pack_to_buffer
+                     (const Sfmedir__V1__AnswerGrantRequest *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__answer_grant_request__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__AnswerGrantRequest *
+       sfmedir__v1__answer_grant_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__AnswerGrantRequest *)
+     protobuf_c_message_unpack (&sfmedir__v1__answer_grant_request__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__answer_grant_request__free_unpacked
+                     (Sfmedir__V1__AnswerGrantRequest *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__answer_grant_request__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   sfmedir__v1__stored_authority__init
                      (Sfmedir__V1__StoredAuthority         *message)
 {
@@ -1065,7 +1155,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__key_summary__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__key_summary__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_keys_reply__field_descriptors[1] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_keys_reply__field_descriptors[3] =
 {
   {
     "keys",
@@ -1079,14 +1169,40 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_keys_reply__field_descri
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "backup_at_milliseconds",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListKeysReply, backup_at_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "changed_at_milliseconds",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListKeysReply, changed_at_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__list_keys_reply__field_indices_by_name[] = {
+  1,   /* field[1] = backup_at_milliseconds */
+  2,   /* field[2] = changed_at_milliseconds */
   0,   /* field[0] = keys */
 };
 static const ProtobufCIntRange sfmedir__v1__list_keys_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 1 }
+  { 0, 3 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_keys_reply__descriptor =
 {
@@ -1096,7 +1212,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_keys_reply__descriptor =
   "Sfmedir__V1__ListKeysReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListKeysReply),
-  1,
+  3,
   sfmedir__v1__list_keys_reply__field_descriptors,
   sfmedir__v1__list_keys_reply__field_indices_by_name,
   1,  sfmedir__v1__list_keys_reply__number_ranges,
@@ -1345,6 +1461,108 @@ const ProtobufCMessageDescriptor sfmedir__v1__key_store_header__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__key_store_header__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
+static const ProtobufCFieldDescriptor sfmedir__v1__backup_record__field_descriptors[2] =
+{
+  {
+    "at_milliseconds",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__BackupRecord, at_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "unneeded_keys",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__BackupRecord, n_unneeded_keys),
+    offsetof(Sfmedir__V1__BackupRecord, unneeded_keys),
+    &sfmedir__v1__known_key__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__backup_record__field_indices_by_name[] = {
+  0,   /* field[0] = at_milliseconds */
+  1,   /* field[1] = unneeded_keys */
+};
+static const ProtobufCIntRange sfmedir__v1__backup_record__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__backup_record__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.BackupRecord",
+  "BackupRecord",
+  "Sfmedir__V1__BackupRecord",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__BackupRecord),
+  2,
+  sfmedir__v1__backup_record__field_descriptors,
+  sfmedir__v1__backup_record__field_indices_by_name,
+  1,  sfmedir__v1__backup_record__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__backup_record__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__answer_grant_request__field_descriptors[2] =
+{
+  {
+    "collection",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__AnswerGrantRequest, collection),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "accepts",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__AnswerGrantRequest, accepts),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__answer_grant_request__field_indices_by_name[] = {
+  1,   /* field[1] = accepts */
+  0,   /* field[0] = collection */
+};
+static const ProtobufCIntRange sfmedir__v1__answer_grant_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__answer_grant_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.AnswerGrantRequest",
+  "AnswerGrantRequest",
+  "Sfmedir__V1__AnswerGrantRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__AnswerGrantRequest),
+  2,
+  sfmedir__v1__answer_grant_request__field_descriptors,
+  sfmedir__v1__answer_grant_request__field_indices_by_name,
+  1,  sfmedir__v1__answer_grant_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__answer_grant_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
 static const ProtobufCFieldDescriptor sfmedir__v1__stored_authority__field_descriptors[3] =
 {
   {
@@ -1409,7 +1627,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__stored_authority__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__stored_authority__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__key_store_state__field_descriptors[14] =
+static const ProtobufCFieldDescriptor sfmedir__v1__key_store_state__field_descriptors[16] =
 {
   {
     "cluster",
@@ -1579,6 +1797,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__key_store_state__field_descri
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "last_backup",
+    15,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KeyStoreState, last_backup),
+    &sfmedir__v1__backup_record__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "releases",
+    16,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__KeyStoreState, n_releases),
+    offsetof(Sfmedir__V1__KeyStoreState, releases),
+    &sfmedir__v1__release__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__key_store_state__field_indices_by_name[] = {
   8,   /* field[8] = alarms */
@@ -1590,16 +1832,18 @@ static const unsigned sfmedir__v1__key_store_state__field_indices_by_name[] = {
   10,   /* field[10] = erasures */
   4,   /* field[4] = grants */
   3,   /* field[3] = keys */
+  14,   /* field[14] = last_backup */
   5,   /* field[5] = members */
   13,   /* field[13] = model_records */
   11,   /* field[11] = purge */
+  15,   /* field[15] = releases */
   6,   /* field[6] = revocations */
   9,   /* field[9] = voters */
 };
 static const ProtobufCIntRange sfmedir__v1__key_store_state__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 14 }
+  { 0, 16 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__key_store_state__descriptor =
 {
@@ -1609,14 +1853,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__key_store_state__descriptor =
   "Sfmedir__V1__KeyStoreState",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__KeyStoreState),
-  14,
+  16,
   sfmedir__v1__key_store_state__field_descriptors,
   sfmedir__v1__key_store_state__field_indices_by_name,
   1,  sfmedir__v1__key_store_state__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__key_store_state__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__key_control__method_descriptors[13] =
+static const ProtobufCMethodDescriptor sfmedir__v1__key_control__method_descriptors[15] =
 {
   { "Join", &sfmedir__v1__join_request__descriptor, &sfmedir__v1__join_reply__descriptor },
   { "Renew", &sfmedir__v1__renew_request__descriptor, &sfmedir__v1__join_reply__descriptor },
@@ -1624,28 +1868,32 @@ static const ProtobufCMethodDescriptor sfmedir__v1__key_control__method_descript
   { "ReturnKeys", &sfmedir__v1__sealed_keys__descriptor, &sfmedir__v1__empty__descriptor },
   { "ListKeys", &sfmedir__v1__empty__descriptor, &sfmedir__v1__list_keys_reply__descriptor },
   { "CopyKeyStore", &sfmedir__v1__empty__descriptor, &sfmedir__v1__key_store_header__descriptor },
+  { "RecordBackup", &sfmedir__v1__backup_record__descriptor, &sfmedir__v1__empty__descriptor },
   { "RotateKeys", &sfmedir__v1__keys_request__descriptor, &sfmedir__v1__changed_keys__descriptor },
   { "RewrapKeys", &sfmedir__v1__keys_request__descriptor, &sfmedir__v1__changed_keys__descriptor },
   { "RetireKeys", &sfmedir__v1__keys_request__descriptor, &sfmedir__v1__changed_keys__descriptor },
   { "AddCollection", &sfmedir__v1__grant_request__descriptor, &sfmedir__v1__known_key__descriptor },
   { "AddGrant", &sfmedir__v1__grant_request__descriptor, &sfmedir__v1__grant__descriptor },
+  { "AnswerGrant", &sfmedir__v1__answer_grant_request__descriptor, &sfmedir__v1__grant__descriptor },
   { "WithdrawGrant", &sfmedir__v1__grant_request__descriptor, &sfmedir__v1__grant__descriptor },
   { "ListGrants", &sfmedir__v1__empty__descriptor, &sfmedir__v1__list_grants_reply__descriptor },
 };
 const unsigned sfmedir__v1__key_control__method_indices_by_name[] = {
-  9,        /* AddCollection */
-  10,        /* AddGrant */
+  10,        /* AddCollection */
+  11,        /* AddGrant */
+  12,        /* AnswerGrant */
   5,        /* CopyKeyStore */
   2,        /* FetchKeys */
   0,        /* Join */
-  12,        /* ListGrants */
+  14,        /* ListGrants */
   4,        /* ListKeys */
+  6,        /* RecordBackup */
   1,        /* Renew */
-  8,        /* RetireKeys */
+  9,        /* RetireKeys */
   3,        /* ReturnKeys */
-  7,        /* RewrapKeys */
-  6,        /* RotateKeys */
-  11         /* WithdrawGrant */
+  8,        /* RewrapKeys */
+  7,        /* RotateKeys */
+  13         /* WithdrawGrant */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__key_control__descriptor =
 {
@@ -1654,7 +1902,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__key_control__descriptor =
   "KeyControl",
   "Sfmedir__V1__KeyControl",
   "sfmedir.v1",
-  13,
+  15,
   sfmedir__v1__key_control__method_descriptors,
   sfmedir__v1__key_control__method_indices_by_name
 };
@@ -1706,15 +1954,15 @@ void sfmedir__v1__key_control__copy_key_store(ProtobufCService *service,
   assert(service->descriptor == &sfmedir__v1__key_control__descriptor);
   service->invoke(service, 5, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
-void sfmedir__v1__key_control__rotate_keys(ProtobufCService *service,
-                                           const Sfmedir__V1__KeysRequest *input,
-                                           Sfmedir__V1__ChangedKeys_Closure closure,
-                                           void *closure_data)
+void sfmedir__v1__key_control__record_backup(ProtobufCService *service,
+                                             const Sfmedir__V1__BackupRecord *input,
+                                             Sfmedir__V1__Empty_Closure closure,
+                                             void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__key_control__descriptor);
   service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
-void sfmedir__v1__key_control__rewrap_keys(ProtobufCService *service,
+void sfmedir__v1__key_control__rotate_keys(ProtobufCService *service,
                                            const Sfmedir__V1__KeysRequest *input,
                                            Sfmedir__V1__ChangedKeys_Closure closure,
                                            void *closure_data)
@@ -1722,7 +1970,7 @@ void sfmedir__v1__key_control__rewrap_keys(ProtobufCService *service,
   assert(service->descriptor == &sfmedir__v1__key_control__descriptor);
   service->invoke(service, 7, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
-void sfmedir__v1__key_control__retire_keys(ProtobufCService *service,
+void sfmedir__v1__key_control__rewrap_keys(ProtobufCService *service,
                                            const Sfmedir__V1__KeysRequest *input,
                                            Sfmedir__V1__ChangedKeys_Closure closure,
                                            void *closure_data)
@@ -1730,13 +1978,21 @@ void sfmedir__v1__key_control__retire_keys(ProtobufCService *service,
   assert(service->descriptor == &sfmedir__v1__key_control__descriptor);
   service->invoke(service, 8, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
+void sfmedir__v1__key_control__retire_keys(ProtobufCService *service,
+                                           const Sfmedir__V1__KeysRequest *input,
+                                           Sfmedir__V1__ChangedKeys_Closure closure,
+                                           void *closure_data)
+{
+  assert(service->descriptor == &sfmedir__v1__key_control__descriptor);
+  service->invoke(service, 9, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
 void sfmedir__v1__key_control__add_collection(ProtobufCService *service,
                                               const Sfmedir__V1__GrantRequest *input,
                                               Sfmedir__V1__KnownKey_Closure closure,
                                               void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__key_control__descriptor);
-  service->invoke(service, 9, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 10, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__key_control__add_grant(ProtobufCService *service,
                                          const Sfmedir__V1__GrantRequest *input,
@@ -1744,7 +2000,15 @@ void sfmedir__v1__key_control__add_grant(ProtobufCService *service,
                                          void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__key_control__descriptor);
-  service->invoke(service, 10, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 11, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void sfmedir__v1__key_control__answer_grant(ProtobufCService *service,
+                                            const Sfmedir__V1__AnswerGrantRequest *input,
+                                            Sfmedir__V1__Grant_Closure closure,
+                                            void *closure_data)
+{
+  assert(service->descriptor == &sfmedir__v1__key_control__descriptor);
+  service->invoke(service, 12, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__key_control__withdraw_grant(ProtobufCService *service,
                                               const Sfmedir__V1__GrantRequest *input,
@@ -1752,7 +2016,7 @@ void sfmedir__v1__key_control__withdraw_grant(ProtobufCService *service,
                                               void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__key_control__descriptor);
-  service->invoke(service, 11, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 13, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__key_control__list_grants(ProtobufCService *service,
                                            const Sfmedir__V1__Empty *input,
@@ -1760,7 +2024,7 @@ void sfmedir__v1__key_control__list_grants(ProtobufCService *service,
                                            void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__key_control__descriptor);
-  service->invoke(service, 12, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 14, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__key_control__init (Sfmedir__V1__KeyControl_Service *service,
                                      Sfmedir__V1__KeyControl_ServiceDestroy destroy)

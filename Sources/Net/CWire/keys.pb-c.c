@@ -232,7 +232,7 @@ void   sfmedir__v1__key_usage__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__key_usage__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
-static const ProtobufCFieldDescriptor sfmedir__v1__known_key__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__known_key__field_descriptors[7] =
 {
   {
     "kind",
@@ -306,11 +306,24 @@ static const ProtobufCFieldDescriptor sfmedir__v1__known_key__field_descriptors[
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "revivals",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__KnownKey, revivals),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__known_key__field_indices_by_name[] = {
   5,   /* field[5] = created_at_milliseconds */
   2,   /* field[2] = fingerprint */
   0,   /* field[0] = kind */
+  6,   /* field[6] = revivals */
   3,   /* field[3] = scope */
   4,   /* field[4] = state */
   1,   /* field[1] = version */
@@ -318,7 +331,7 @@ static const unsigned sfmedir__v1__known_key__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__known_key__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__known_key__descriptor =
 {
@@ -328,7 +341,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__known_key__descriptor =
   "Sfmedir__V1__KnownKey",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__KnownKey),
-  6,
+  7,
   sfmedir__v1__known_key__field_descriptors,
   sfmedir__v1__known_key__field_indices_by_name,
   1,  sfmedir__v1__known_key__number_ranges,
@@ -437,7 +450,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__signed_inventory__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__signed_inventory__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__grant__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__grant__field_descriptors[6] =
 {
   {
     "collection",
@@ -499,8 +512,21 @@ static const ProtobufCFieldDescriptor sfmedir__v1__grant__field_descriptors[5] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "accepted_by",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__Grant, accepted_by),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__grant__field_indices_by_name[] = {
+  5,   /* field[5] = accepted_by */
   0,   /* field[0] = collection */
   4,   /* field[4] = granted_at_milliseconds */
   3,   /* field[3] = granted_by */
@@ -510,7 +536,7 @@ static const unsigned sfmedir__v1__grant__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__grant__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__grant__descriptor =
 {
@@ -520,7 +546,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__grant__descriptor =
   "Sfmedir__V1__Grant",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__Grant),
-  5,
+  6,
   sfmedir__v1__grant__field_descriptors,
   sfmedir__v1__grant__field_indices_by_name,
   1,  sfmedir__v1__grant__number_ranges,

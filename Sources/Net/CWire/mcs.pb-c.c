@@ -3932,7 +3932,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_images_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__list_images_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__slave_health__field_descriptors[27] =
+static const ProtobufCFieldDescriptor sfmedir__v1__slave_health__field_descriptors[29] =
 {
   {
     "node",
@@ -4258,12 +4258,38 @@ static const ProtobufCFieldDescriptor sfmedir__v1__slave_health__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "deleted_shadows",
+    28,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SlaveHealth, deleted_shadows),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "awaits_audit",
+    29,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SlaveHealth, awaits_audit),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__slave_health__field_indices_by_name[] = {
   1,   /* field[1] = address */
+  28,   /* field[28] = awaits_audit */
   19,   /* field[19] = bad_shadows */
   10,   /* field[10] = condition */
   8,   /* field[8] = corrupt_shadows */
+  27,   /* field[27] = deleted_shadows */
   24,   /* field[24] = distrusted */
   6,   /* field[6] = free_bytes */
   23,   /* field[23] = garbage_shadows */
@@ -4291,7 +4317,7 @@ static const unsigned sfmedir__v1__slave_health__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__slave_health__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 27 }
+  { 0, 29 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__slave_health__descriptor =
 {
@@ -4301,7 +4327,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__slave_health__descriptor =
   "Sfmedir__V1__SlaveHealth",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SlaveHealth),
-  27,
+  29,
   sfmedir__v1__slave_health__field_descriptors,
   sfmedir__v1__slave_health__field_indices_by_name,
   1,  sfmedir__v1__slave_health__number_ranges,
@@ -4567,7 +4593,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__repair_status__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__repair_status__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__cluster_status_reply__field_descriptors[11] =
+static const ProtobufCFieldDescriptor sfmedir__v1__cluster_status_reply__field_descriptors[12] =
 {
   {
     "node",
@@ -4701,12 +4727,25 @@ static const ProtobufCFieldDescriptor sfmedir__v1__cluster_status_reply__field_d
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "missing_keys",
+    12,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ClusterStatusReply, n_missing_keys),
+    offsetof(Sfmedir__V1__ClusterStatusReply, missing_keys),
+    &sfmedir__v1__key_usage__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__cluster_status_reply__field_indices_by_name[] = {
   6,   /* field[6] = applied_index */
   2,   /* field[2] = image_bytes */
   1,   /* field[1] = images */
   9,   /* field[9] = level */
+  11,   /* field[11] = missing_keys */
   0,   /* field[0] = node */
   5,   /* field[5] = pending_deletions */
   4,   /* field[4] = pending_uploads */
@@ -4718,7 +4757,7 @@ static const unsigned sfmedir__v1__cluster_status_reply__field_indices_by_name[]
 static const ProtobufCIntRange sfmedir__v1__cluster_status_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 11 }
+  { 0, 12 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__cluster_status_reply__descriptor =
 {
@@ -4728,7 +4767,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__cluster_status_reply__descriptor =
   "Sfmedir__V1__ClusterStatusReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ClusterStatusReply),
-  11,
+  12,
   sfmedir__v1__cluster_status_reply__field_descriptors,
   sfmedir__v1__cluster_status_reply__field_indices_by_name,
   1,  sfmedir__v1__cluster_status_reply__number_ranges,
@@ -5813,7 +5852,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_owners_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__list_owners_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__state_copy_header__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__state_copy_header__field_descriptors[5] =
 {
   {
     "size_bytes",
@@ -5863,17 +5902,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__state_copy_header__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "unneeded_keys",
+    5,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__StateCopyHeader, n_unneeded_keys),
+    offsetof(Sfmedir__V1__StateCopyHeader, unneeded_keys),
+    &sfmedir__v1__known_key__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__state_copy_header__field_indices_by_name[] = {
   2,   /* field[2] = applied_index */
   1,   /* field[1] = digest */
   3,   /* field[3] = images */
   0,   /* field[0] = size_bytes */
+  4,   /* field[4] = unneeded_keys */
 };
 static const ProtobufCIntRange sfmedir__v1__state_copy_header__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__state_copy_header__descriptor =
 {
@@ -5883,7 +5935,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__state_copy_header__descriptor =
   "Sfmedir__V1__StateCopyHeader",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__StateCopyHeader),
-  4,
+  5,
   sfmedir__v1__state_copy_header__field_descriptors,
   sfmedir__v1__state_copy_header__field_indices_by_name,
   1,  sfmedir__v1__state_copy_header__number_ranges,

@@ -277,49 +277,49 @@ void   sfmedir__v1__restore_image__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__restore_image__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
-void   sfmedir__v1__erase_image__init
-                     (Sfmedir__V1__EraseImage         *message)
+void   sfmedir__v1__erase_images__init
+                     (Sfmedir__V1__EraseImages         *message)
 {
-  static const Sfmedir__V1__EraseImage init_value = SFMEDIR__V1__ERASE_IMAGE__INIT;
+  static const Sfmedir__V1__EraseImages init_value = SFMEDIR__V1__ERASE_IMAGES__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__erase_image__get_packed_size
-                     (const Sfmedir__V1__EraseImage *message)
+size_t sfmedir__v1__erase_images__get_packed_size
+                     (const Sfmedir__V1__EraseImages *message)
 {
-  assert(message->base.descriptor == &sfmedir__v1__erase_image__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__erase_images__descriptor);
   return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
 }
-size_t sfmedir__v1__erase_image__pack
-                     (const Sfmedir__V1__EraseImage *message,
+size_t sfmedir__v1__erase_images__pack
+                     (const Sfmedir__V1__EraseImages *message,
                       uint8_t       *out)
 {
-  assert(message->base.descriptor == &sfmedir__v1__erase_image__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__erase_images__descriptor);
   return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
 }
-size_t sfmedir__v1__erase_image__pack_to_buffer
-                     (const Sfmedir__V1__EraseImage *message,
+size_t sfmedir__v1__erase_images__pack_to_buffer
+                     (const Sfmedir__V1__EraseImages *message,
                       ProtobufCBuffer *buffer)
 {
-  assert(message->base.descriptor == &sfmedir__v1__erase_image__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__erase_images__descriptor);
   return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
 }
-Sfmedir__V1__EraseImage *
-       sfmedir__v1__erase_image__unpack
+Sfmedir__V1__EraseImages *
+       sfmedir__v1__erase_images__unpack
                      (ProtobufCAllocator  *allocator,
                       size_t               len,
                       const uint8_t       *data)
 {
-  return (Sfmedir__V1__EraseImage *)
-     protobuf_c_message_unpack (&sfmedir__v1__erase_image__descriptor,
+  return (Sfmedir__V1__EraseImages *)
+     protobuf_c_message_unpack (&sfmedir__v1__erase_images__descriptor,
                                 allocator, len, data);
 }
-void   sfmedir__v1__erase_image__free_unpacked
-                     (Sfmedir__V1__EraseImage *message,
+void   sfmedir__v1__erase_images__free_unpacked
+                     (Sfmedir__V1__EraseImages *message,
                       ProtobufCAllocator *allocator)
 {
   if(!message)
     return;
-  assert(message->base.descriptor == &sfmedir__v1__erase_image__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__erase_images__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__reseal_image__init
@@ -2064,7 +2064,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__shadow_placement__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__shadow_placement__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__begin_upload__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__begin_upload__field_descriptors[6] =
 {
   {
     "image_id",
@@ -2126,10 +2126,23 @@ static const ProtobufCFieldDescriptor sfmedir__v1__begin_upload__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "lost_epoch",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__BeginUpload, lost_epoch),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__begin_upload__field_indices_by_name[] = {
   1,   /* field[1] = epoch */
   0,   /* field[0] = image_id */
+  5,   /* field[5] = lost_epoch */
   3,   /* field[3] = owner */
   2,   /* field[2] = placements */
   4,   /* field[4] = sealed_bytes */
@@ -2137,7 +2150,7 @@ static const unsigned sfmedir__v1__begin_upload__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__begin_upload__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__begin_upload__descriptor =
 {
@@ -2147,14 +2160,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__begin_upload__descriptor =
   "Sfmedir__V1__BeginUpload",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__BeginUpload),
-  5,
+  6,
   sfmedir__v1__begin_upload__field_descriptors,
   sfmedir__v1__begin_upload__field_indices_by_name,
   1,  sfmedir__v1__begin_upload__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__begin_upload__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__commit_upload__field_descriptors[7] =
+static const ProtobufCFieldDescriptor sfmedir__v1__commit_upload__field_descriptors[8] =
 {
   {
     "record",
@@ -2240,10 +2253,23 @@ static const ProtobufCFieldDescriptor sfmedir__v1__commit_upload__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "lost_epoch",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__CommitUpload, lost_epoch),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__commit_upload__field_indices_by_name[] = {
   2,   /* field[2] = encrypted_threshold */
   1,   /* field[1] = epoch */
+  7,   /* field[7] = lost_epoch */
   5,   /* field[5] = placements */
   0,   /* field[0] = record */
   6,   /* field[6] = replaces */
@@ -2253,7 +2279,7 @@ static const unsigned sfmedir__v1__commit_upload__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__commit_upload__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__commit_upload__descriptor =
 {
@@ -2263,7 +2289,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__commit_upload__descriptor =
   "Sfmedir__V1__CommitUpload",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__CommitUpload),
-  7,
+  8,
   sfmedir__v1__commit_upload__field_descriptors,
   sfmedir__v1__commit_upload__field_indices_by_name,
   1,  sfmedir__v1__commit_upload__number_ranges,
@@ -2449,81 +2475,81 @@ const ProtobufCMessageDescriptor sfmedir__v1__restore_image__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__restore_image__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__erase_image__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__erase_images__field_descriptors[4] =
 {
   {
-    "image_id",
+    "image_ids",
     1,
-    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__EraseImage, image_id),
+    offsetof(Sfmedir__V1__EraseImages, n_image_ids),
+    offsetof(Sfmedir__V1__EraseImages, image_ids),
     NULL,
     NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
-    "owner",
-    2,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_STRING,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__EraseImage, owner),
-    NULL,
-    &protobuf_c_empty_string,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
     "removed_until_milliseconds",
-    3,
+    2,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_UINT64,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__EraseImage, removed_until_milliseconds),
+    offsetof(Sfmedir__V1__EraseImages, removed_until_milliseconds),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "erasure",
+    "order",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__EraseImages, order),
+    &sfmedir__v1__erasure_order__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "completes_order",
     4,
     PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_UINT64,
+    PROTOBUF_C_TYPE_BOOL,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__EraseImage, erasure),
+    offsetof(Sfmedir__V1__EraseImages, completes_order),
     NULL,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__erase_image__field_indices_by_name[] = {
-  3,   /* field[3] = erasure */
-  0,   /* field[0] = image_id */
-  1,   /* field[1] = owner */
-  2,   /* field[2] = removed_until_milliseconds */
+static const unsigned sfmedir__v1__erase_images__field_indices_by_name[] = {
+  3,   /* field[3] = completes_order */
+  0,   /* field[0] = image_ids */
+  2,   /* field[2] = order */
+  1,   /* field[1] = removed_until_milliseconds */
 };
-static const ProtobufCIntRange sfmedir__v1__erase_image__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__erase_images__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 4 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__erase_image__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__erase_images__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.EraseImage",
-  "EraseImage",
-  "Sfmedir__V1__EraseImage",
+  "sfmedir.v1.EraseImages",
+  "EraseImages",
+  "Sfmedir__V1__EraseImages",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__EraseImage),
+  sizeof(Sfmedir__V1__EraseImages),
   4,
-  sfmedir__v1__erase_image__field_descriptors,
-  sfmedir__v1__erase_image__field_indices_by_name,
-  1,  sfmedir__v1__erase_image__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__erase_image__init,
+  sfmedir__v1__erase_images__field_descriptors,
+  sfmedir__v1__erase_images__field_indices_by_name,
+  1,  sfmedir__v1__erase_images__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__erase_images__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__reseal_image__field_descriptors[2] =
@@ -3446,7 +3472,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__accept_state__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__accept_state__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptors[25] =
+static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptors[26] =
 {
   {
     "begin_upload",
@@ -3677,13 +3703,13 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptor
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "erase_image",
+    "erase_images",
     20,
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_MESSAGE,
     offsetof(Sfmedir__V1__LogCommand, command_case),
-    offsetof(Sfmedir__V1__LogCommand, erase_image),
-    &sfmedir__v1__erase_image__descriptor,
+    offsetof(Sfmedir__V1__LogCommand, erase_images),
+    &sfmedir__v1__erase_images__descriptor,
     NULL,
     0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
@@ -3748,6 +3774,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptor
     0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "tick",
+    26,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__LogCommand, command_case),
+    offsetof(Sfmedir__V1__LogCommand, tick),
+    &sfmedir__v1__empty__descriptor,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__log_command__field_indices_by_name[] = {
   8,   /* field[8] = abort_move */
@@ -3760,7 +3798,7 @@ static const unsigned sfmedir__v1__log_command__field_indices_by_name[] = {
   7,   /* field[7] = commit_move */
   1,   /* field[1] = commit_upload */
   3,   /* field[3] = delete_image */
-  19,   /* field[19] = erase_image */
+  19,   /* field[19] = erase_images */
   23,   /* field[23] = forget_superseded */
   14,   /* field[14] = keep_inventory */
   5,   /* field[5] = proposed_at_milliseconds */
@@ -3775,11 +3813,12 @@ static const unsigned sfmedir__v1__log_command__field_indices_by_name[] = {
   9,   /* field[9] = set_slave_condition */
   22,   /* field[22] = set_withheld */
   4,   /* field[4] = shadows_collected */
+  25,   /* field[25] = tick */
 };
 static const ProtobufCIntRange sfmedir__v1__log_command__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 25 }
+  { 0, 26 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__log_command__descriptor =
 {
@@ -3789,7 +3828,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__log_command__descriptor =
   "Sfmedir__V1__LogCommand",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__LogCommand),
-  25,
+  26,
   sfmedir__v1__log_command__field_descriptors,
   sfmedir__v1__log_command__field_indices_by_name,
   1,  sfmedir__v1__log_command__number_ranges,

@@ -187,6 +187,51 @@ void   sfmedir__v1__get_shadow_header__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__get_shadow_header__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   sfmedir__v1__shadow_names__init
+                     (Sfmedir__V1__ShadowNames         *message)
+{
+  static const Sfmedir__V1__ShadowNames init_value = SFMEDIR__V1__SHADOW_NAMES__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__shadow_names__get_packed_size
+                     (const Sfmedir__V1__ShadowNames *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__shadow_names__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__shadow_names__pack
+                     (const Sfmedir__V1__ShadowNames *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__shadow_names__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__shadow_names__pack_to_buffer
+                     (const Sfmedir__V1__ShadowNames *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__shadow_names__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__ShadowNames *
+       sfmedir__v1__shadow_names__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__ShadowNames *)
+     protobuf_c_message_unpack (&sfmedir__v1__shadow_names__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__shadow_names__free_unpacked
+                     (Sfmedir__V1__ShadowNames *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__shadow_names__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   sfmedir__v1__delete_shadows_request__init
                      (Sfmedir__V1__DeleteShadowsRequest         *message)
 {
@@ -412,49 +457,49 @@ void   sfmedir__v1__master_mark__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__master_mark__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
-void   sfmedir__v1__keep_mark_request__init
-                     (Sfmedir__V1__KeepMarkRequest         *message)
+void   sfmedir__v1__stored_mark__init
+                     (Sfmedir__V1__StoredMark         *message)
 {
-  static const Sfmedir__V1__KeepMarkRequest init_value = SFMEDIR__V1__KEEP_MARK_REQUEST__INIT;
+  static const Sfmedir__V1__StoredMark init_value = SFMEDIR__V1__STORED_MARK__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__keep_mark_request__get_packed_size
-                     (const Sfmedir__V1__KeepMarkRequest *message)
+size_t sfmedir__v1__stored_mark__get_packed_size
+                     (const Sfmedir__V1__StoredMark *message)
 {
-  assert(message->base.descriptor == &sfmedir__v1__keep_mark_request__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__stored_mark__descriptor);
   return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
 }
-size_t sfmedir__v1__keep_mark_request__pack
-                     (const Sfmedir__V1__KeepMarkRequest *message,
+size_t sfmedir__v1__stored_mark__pack
+                     (const Sfmedir__V1__StoredMark *message,
                       uint8_t       *out)
 {
-  assert(message->base.descriptor == &sfmedir__v1__keep_mark_request__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__stored_mark__descriptor);
   return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
 }
-size_t sfmedir__v1__keep_mark_request__pack_to_buffer
-                     (const Sfmedir__V1__KeepMarkRequest *message,
+size_t sfmedir__v1__stored_mark__pack_to_buffer
+                     (const Sfmedir__V1__StoredMark *message,
                       ProtobufCBuffer *buffer)
 {
-  assert(message->base.descriptor == &sfmedir__v1__keep_mark_request__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__stored_mark__descriptor);
   return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
 }
-Sfmedir__V1__KeepMarkRequest *
-       sfmedir__v1__keep_mark_request__unpack
+Sfmedir__V1__StoredMark *
+       sfmedir__v1__stored_mark__unpack
                      (ProtobufCAllocator  *allocator,
                       size_t               len,
                       const uint8_t       *data)
 {
-  return (Sfmedir__V1__KeepMarkRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__keep_mark_request__descriptor,
+  return (Sfmedir__V1__StoredMark *)
+     protobuf_c_message_unpack (&sfmedir__v1__stored_mark__descriptor,
                                 allocator, len, data);
 }
-void   sfmedir__v1__keep_mark_request__free_unpacked
-                     (Sfmedir__V1__KeepMarkRequest *message,
+void   sfmedir__v1__stored_mark__free_unpacked
+                     (Sfmedir__V1__StoredMark *message,
                       ProtobufCAllocator *allocator)
 {
   if(!message)
     return;
-  assert(message->base.descriptor == &sfmedir__v1__keep_mark_request__descriptor);
+  assert(message->base.descriptor == &sfmedir__v1__stored_mark__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__slave_status_reply__init
@@ -502,7 +547,7 @@ void   sfmedir__v1__slave_status_reply__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__slave_status_reply__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
-static const ProtobufCFieldDescriptor sfmedir__v1__put_shadow_header__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__put_shadow_header__field_descriptors[3] =
 {
   {
     "name",
@@ -528,15 +573,28 @@ static const ProtobufCFieldDescriptor sfmedir__v1__put_shadow_header__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "mark",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PutShadowHeader, mark),
+    &sfmedir__v1__master_mark__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__put_shadow_header__field_indices_by_name[] = {
   1,   /* field[1] = body_bytes */
+  2,   /* field[2] = mark */
   0,   /* field[0] = name */
 };
 static const ProtobufCIntRange sfmedir__v1__put_shadow_header__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 0, 3 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__put_shadow_header__descriptor =
 {
@@ -546,7 +604,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__put_shadow_header__descriptor =
   "Sfmedir__V1__PutShadowHeader",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__PutShadowHeader),
-  2,
+  3,
   sfmedir__v1__put_shadow_header__field_descriptors,
   sfmedir__v1__put_shadow_header__field_indices_by_name,
   1,  sfmedir__v1__put_shadow_header__number_ranges,
@@ -667,7 +725,45 @@ const ProtobufCMessageDescriptor sfmedir__v1__get_shadow_header__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__get_shadow_header__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__delete_shadows_request__field_descriptors[1] =
+static const ProtobufCFieldDescriptor sfmedir__v1__shadow_names__field_descriptors[1] =
+{
+  {
+    "names",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__ShadowNames, n_names),
+    offsetof(Sfmedir__V1__ShadowNames, names),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__shadow_names__field_indices_by_name[] = {
+  0,   /* field[0] = names */
+};
+static const ProtobufCIntRange sfmedir__v1__shadow_names__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__shadow_names__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ShadowNames",
+  "ShadowNames",
+  "Sfmedir__V1__ShadowNames",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ShadowNames),
+  1,
+  sfmedir__v1__shadow_names__field_descriptors,
+  sfmedir__v1__shadow_names__field_indices_by_name,
+  1,  sfmedir__v1__shadow_names__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__shadow_names__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__delete_shadows_request__field_descriptors[4] =
 {
   {
     "names",
@@ -681,14 +777,53 @@ static const ProtobufCFieldDescriptor sfmedir__v1__delete_shadows_request__field
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "order",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DeleteShadowsRequest, order),
+    &sfmedir__v1__erasure_order__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "owner",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DeleteShadowsRequest, owner),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "image_ids",
+    4,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__DeleteShadowsRequest, n_image_ids),
+    offsetof(Sfmedir__V1__DeleteShadowsRequest, image_ids),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__delete_shadows_request__field_indices_by_name[] = {
+  3,   /* field[3] = image_ids */
   0,   /* field[0] = names */
+  1,   /* field[1] = order */
+  2,   /* field[2] = owner */
 };
 static const ProtobufCIntRange sfmedir__v1__delete_shadows_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 1 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__delete_shadows_request__descriptor =
 {
@@ -698,14 +833,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__delete_shadows_request__descriptor
   "Sfmedir__V1__DeleteShadowsRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__DeleteShadowsRequest),
-  1,
+  4,
   sfmedir__v1__delete_shadows_request__field_descriptors,
   sfmedir__v1__delete_shadows_request__field_indices_by_name,
   1,  sfmedir__v1__delete_shadows_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__delete_shadows_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__delete_shadows_reply__field_descriptors[1] =
+static const ProtobufCFieldDescriptor sfmedir__v1__delete_shadows_reply__field_descriptors[2] =
 {
   {
     "deleted",
@@ -719,14 +854,27 @@ static const ProtobufCFieldDescriptor sfmedir__v1__delete_shadows_reply__field_d
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "destroyed",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DeleteShadowsReply, destroyed),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__delete_shadows_reply__field_indices_by_name[] = {
   0,   /* field[0] = deleted */
+  1,   /* field[1] = destroyed */
 };
 static const ProtobufCIntRange sfmedir__v1__delete_shadows_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 1 }
+  { 0, 2 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__delete_shadows_reply__descriptor =
 {
@@ -736,7 +884,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__delete_shadows_reply__descriptor =
   "Sfmedir__V1__DeleteShadowsReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__DeleteShadowsReply),
-  1,
+  2,
   sfmedir__v1__delete_shadows_reply__field_descriptors,
   sfmedir__v1__delete_shadows_reply__field_indices_by_name,
   1,  sfmedir__v1__delete_shadows_reply__number_ranges,
@@ -922,7 +1070,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__master_mark__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__master_mark__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__keep_mark_request__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__stored_mark__field_descriptors[2] =
 {
   {
     "mark",
@@ -930,50 +1078,50 @@ static const ProtobufCFieldDescriptor sfmedir__v1__keep_mark_request__field_desc
     PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_MESSAGE,
     0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__KeepMarkRequest, mark),
+    offsetof(Sfmedir__V1__StoredMark, mark),
     &sfmedir__v1__master_mark__descriptor,
     NULL,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "replaced_masters",
+    "sender",
     2,
-    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_LABEL_NONE,
     PROTOBUF_C_TYPE_STRING,
-    offsetof(Sfmedir__V1__KeepMarkRequest, n_replaced_masters),
-    offsetof(Sfmedir__V1__KeepMarkRequest, replaced_masters),
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredMark, sender),
     NULL,
     &protobuf_c_empty_string,
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
-static const unsigned sfmedir__v1__keep_mark_request__field_indices_by_name[] = {
+static const unsigned sfmedir__v1__stored_mark__field_indices_by_name[] = {
   0,   /* field[0] = mark */
-  1,   /* field[1] = replaced_masters */
+  1,   /* field[1] = sender */
 };
-static const ProtobufCIntRange sfmedir__v1__keep_mark_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__stored_mark__number_ranges[1 + 1] =
 {
   { 1, 0 },
   { 0, 2 }
 };
-const ProtobufCMessageDescriptor sfmedir__v1__keep_mark_request__descriptor =
+const ProtobufCMessageDescriptor sfmedir__v1__stored_mark__descriptor =
 {
   PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
-  "sfmedir.v1.KeepMarkRequest",
-  "KeepMarkRequest",
-  "Sfmedir__V1__KeepMarkRequest",
+  "sfmedir.v1.StoredMark",
+  "StoredMark",
+  "Sfmedir__V1__StoredMark",
   "sfmedir.v1",
-  sizeof(Sfmedir__V1__KeepMarkRequest),
+  sizeof(Sfmedir__V1__StoredMark),
   2,
-  sfmedir__v1__keep_mark_request__field_descriptors,
-  sfmedir__v1__keep_mark_request__field_indices_by_name,
-  1,  sfmedir__v1__keep_mark_request__number_ranges,
-  (ProtobufCMessageInit) sfmedir__v1__keep_mark_request__init,
+  sfmedir__v1__stored_mark__field_descriptors,
+  sfmedir__v1__stored_mark__field_indices_by_name,
+  1,  sfmedir__v1__stored_mark__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__stored_mark__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__slave_status_reply__field_descriptors[16] =
+static const ProtobufCFieldDescriptor sfmedir__v1__slave_status_reply__field_descriptors[18] =
 {
   {
     "node",
@@ -1167,15 +1315,41 @@ static const ProtobufCFieldDescriptor sfmedir__v1__slave_status_reply__field_des
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "deleted_shadows",
+    17,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SlaveStatusReply, deleted_shadows),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "mark_is_void",
+    18,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SlaveStatusReply, mark_is_void),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__slave_status_reply__field_indices_by_name[] = {
   11,   /* field[11] = bad_shadows */
   7,   /* field[7] = damages */
+  16,   /* field[16] = deleted_shadows */
   3,   /* field[3] = disk_bytes */
   4,   /* field[4] = free_bytes */
   13,   /* field[13] = instance */
   8,   /* field[8] = last_full_scrub_milliseconds */
   14,   /* field[14] = mark */
+  17,   /* field[17] = mark_is_void */
   0,   /* field[0] = node */
   5,   /* field[5] = read_only */
   6,   /* field[6] = read_only_reason */
@@ -1189,7 +1363,7 @@ static const unsigned sfmedir__v1__slave_status_reply__field_indices_by_name[] =
 static const ProtobufCIntRange sfmedir__v1__slave_status_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 16 }
+  { 0, 18 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__slave_status_reply__descriptor =
 {
@@ -1199,33 +1373,37 @@ const ProtobufCMessageDescriptor sfmedir__v1__slave_status_reply__descriptor =
   "Sfmedir__V1__SlaveStatusReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SlaveStatusReply),
-  16,
+  18,
   sfmedir__v1__slave_status_reply__field_descriptors,
   sfmedir__v1__slave_status_reply__field_indices_by_name,
   1,  sfmedir__v1__slave_status_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__slave_status_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__slave_cloud__method_descriptors[8] =
+static const ProtobufCMethodDescriptor sfmedir__v1__slave_cloud__method_descriptors[10] =
 {
   { "PutShadow", &sfmedir__v1__put_shadow_header__descriptor, &sfmedir__v1__put_shadow_reply__descriptor },
   { "GetShadow", &sfmedir__v1__get_shadow_request__descriptor, &sfmedir__v1__get_shadow_header__descriptor },
   { "DeleteShadows", &sfmedir__v1__delete_shadows_request__descriptor, &sfmedir__v1__delete_shadows_reply__descriptor },
+  { "RestoreShadows", &sfmedir__v1__shadow_names__descriptor, &sfmedir__v1__shadow_names__descriptor },
+  { "FindShadows", &sfmedir__v1__shadow_names__descriptor, &sfmedir__v1__shadow_names__descriptor },
   { "ListShadows", &sfmedir__v1__list_shadows_request__descriptor, &sfmedir__v1__list_shadows_reply__descriptor },
   { "ListBadShadows", &sfmedir__v1__list_shadows_request__descriptor, &sfmedir__v1__list_shadows_reply__descriptor },
   { "StartScrub", &sfmedir__v1__empty__descriptor, &sfmedir__v1__empty__descriptor },
   { "SlaveStatus", &sfmedir__v1__empty__descriptor, &sfmedir__v1__slave_status_reply__descriptor },
-  { "KeepMark", &sfmedir__v1__keep_mark_request__descriptor, &sfmedir__v1__empty__descriptor },
+  { "KeepMark", &sfmedir__v1__master_mark__descriptor, &sfmedir__v1__empty__descriptor },
 };
 const unsigned sfmedir__v1__slave_cloud__method_indices_by_name[] = {
   2,        /* DeleteShadows */
+  4,        /* FindShadows */
   1,        /* GetShadow */
-  7,        /* KeepMark */
-  4,        /* ListBadShadows */
-  3,        /* ListShadows */
+  9,        /* KeepMark */
+  6,        /* ListBadShadows */
+  5,        /* ListShadows */
   0,        /* PutShadow */
-  6,        /* SlaveStatus */
-  5         /* StartScrub */
+  3,        /* RestoreShadows */
+  8,        /* SlaveStatus */
+  7         /* StartScrub */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__slave_cloud__descriptor =
 {
@@ -1234,7 +1412,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__slave_cloud__descriptor =
   "SlaveCloud",
   "Sfmedir__V1__SlaveCloud",
   "sfmedir.v1",
-  8,
+  10,
   sfmedir__v1__slave_cloud__method_descriptors,
   sfmedir__v1__slave_cloud__method_indices_by_name
 };
@@ -1262,13 +1440,29 @@ void sfmedir__v1__slave_cloud__delete_shadows(ProtobufCService *service,
   assert(service->descriptor == &sfmedir__v1__slave_cloud__descriptor);
   service->invoke(service, 2, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
+void sfmedir__v1__slave_cloud__restore_shadows(ProtobufCService *service,
+                                               const Sfmedir__V1__ShadowNames *input,
+                                               Sfmedir__V1__ShadowNames_Closure closure,
+                                               void *closure_data)
+{
+  assert(service->descriptor == &sfmedir__v1__slave_cloud__descriptor);
+  service->invoke(service, 3, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void sfmedir__v1__slave_cloud__find_shadows(ProtobufCService *service,
+                                            const Sfmedir__V1__ShadowNames *input,
+                                            Sfmedir__V1__ShadowNames_Closure closure,
+                                            void *closure_data)
+{
+  assert(service->descriptor == &sfmedir__v1__slave_cloud__descriptor);
+  service->invoke(service, 4, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
 void sfmedir__v1__slave_cloud__list_shadows(ProtobufCService *service,
                                             const Sfmedir__V1__ListShadowsRequest *input,
                                             Sfmedir__V1__ListShadowsReply_Closure closure,
                                             void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__slave_cloud__descriptor);
-  service->invoke(service, 3, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 5, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__slave_cloud__list_bad_shadows(ProtobufCService *service,
                                                 const Sfmedir__V1__ListShadowsRequest *input,
@@ -1276,7 +1470,7 @@ void sfmedir__v1__slave_cloud__list_bad_shadows(ProtobufCService *service,
                                                 void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__slave_cloud__descriptor);
-  service->invoke(service, 4, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__slave_cloud__start_scrub(ProtobufCService *service,
                                            const Sfmedir__V1__Empty *input,
@@ -1284,7 +1478,7 @@ void sfmedir__v1__slave_cloud__start_scrub(ProtobufCService *service,
                                            void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__slave_cloud__descriptor);
-  service->invoke(service, 5, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 7, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__slave_cloud__slave_status(ProtobufCService *service,
                                             const Sfmedir__V1__Empty *input,
@@ -1292,15 +1486,15 @@ void sfmedir__v1__slave_cloud__slave_status(ProtobufCService *service,
                                             void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__slave_cloud__descriptor);
-  service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 8, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__slave_cloud__keep_mark(ProtobufCService *service,
-                                         const Sfmedir__V1__KeepMarkRequest *input,
+                                         const Sfmedir__V1__MasterMark *input,
                                          Sfmedir__V1__Empty_Closure closure,
                                          void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__slave_cloud__descriptor);
-  service->invoke(service, 7, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 9, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__slave_cloud__init (Sfmedir__V1__SlaveCloud_Service *service,
                                      Sfmedir__V1__SlaveCloud_ServiceDestroy destroy)

@@ -592,6 +592,51 @@ void   sfmedir__v1__purge_round__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__purge_round__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   sfmedir__v1__release__init
+                     (Sfmedir__V1__Release         *message)
+{
+  static const Sfmedir__V1__Release init_value = SFMEDIR__V1__RELEASE__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__release__get_packed_size
+                     (const Sfmedir__V1__Release *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__release__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__release__pack
+                     (const Sfmedir__V1__Release *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__release__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__release__pack_to_buffer
+                     (const Sfmedir__V1__Release *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__release__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__Release *
+       sfmedir__v1__release__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__Release *)
+     protobuf_c_message_unpack (&sfmedir__v1__release__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__release__free_unpacked
+                     (Sfmedir__V1__Release *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__release__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   sfmedir__v1__purge_result__init
                      (Sfmedir__V1__PurgeResult         *message)
 {
@@ -2048,6 +2093,57 @@ const ProtobufCMessageDescriptor sfmedir__v1__purge_round__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__purge_round__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
+static const ProtobufCFieldDescriptor sfmedir__v1__release__field_descriptors[2] =
+{
+  {
+    "node",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__Release, node),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "at_milliseconds",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__Release, at_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__release__field_indices_by_name[] = {
+  1,   /* field[1] = at_milliseconds */
+  0,   /* field[0] = node */
+};
+static const ProtobufCIntRange sfmedir__v1__release__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__release__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.Release",
+  "Release",
+  "Sfmedir__V1__Release",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__Release),
+  2,
+  sfmedir__v1__release__field_descriptors,
+  sfmedir__v1__release__field_indices_by_name,
+  1,  sfmedir__v1__release__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__release__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
 static const ProtobufCFieldDescriptor sfmedir__v1__purge_result__field_descriptors[3] =
 {
   {
@@ -2112,7 +2208,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__purge_result__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__purge_result__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__bulletin__field_descriptors[9] =
+static const ProtobufCFieldDescriptor sfmedir__v1__bulletin__field_descriptors[10] =
 {
   {
     "sequence",
@@ -2199,6 +2295,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__bulletin__field_descriptors[9
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
+    "released",
+    8,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__Bulletin, n_released),
+    offsetof(Sfmedir__V1__Bulletin, released),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
     "coordinator",
     20,
     PROTOBUF_C_LABEL_NONE,
@@ -2226,10 +2334,11 @@ static const ProtobufCFieldDescriptor sfmedir__v1__bulletin__field_descriptors[9
 static const unsigned sfmedir__v1__bulletin__field_indices_by_name[] = {
   4,   /* field[4] = alarms */
   2,   /* field[2] = authorities */
-  7,   /* field[7] = coordinator */
+  8,   /* field[8] = coordinator */
   1,   /* field[1] = keys_sequence */
-  8,   /* field[8] = owners */
+  9,   /* field[9] = owners */
   6,   /* field[6] = purge */
+  7,   /* field[7] = released */
   3,   /* field[3] = revocations */
   0,   /* field[0] = sequence */
   5,   /* field[5] = voters */
@@ -2237,8 +2346,8 @@ static const unsigned sfmedir__v1__bulletin__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__bulletin__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 20, 7 },
-  { 0, 9 }
+  { 20, 8 },
+  { 0, 10 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__bulletin__descriptor =
 {
@@ -2248,7 +2357,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__bulletin__descriptor =
   "Sfmedir__V1__Bulletin",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__Bulletin),
-  9,
+  10,
   sfmedir__v1__bulletin__field_descriptors,
   sfmedir__v1__bulletin__field_indices_by_name,
   2,  sfmedir__v1__bulletin__number_ranges,
@@ -2306,7 +2415,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__owner_key__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__owner_key__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__erasure_order__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__erasure_order__field_descriptors[8] =
 {
   {
     "number",
@@ -2356,17 +2465,69 @@ static const ProtobufCFieldDescriptor sfmedir__v1__erasure_order__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "unknown_shadows",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ErasureOrder, unknown_shadows),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "ordered_at_milliseconds",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ErasureOrder, ordered_at_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "signers",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ErasureOrder, signers),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "signature",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ErasureOrder, signature),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__erasure_order__field_indices_by_name[] = {
   2,   /* field[2] = image_ids */
   0,   /* field[0] = number */
+  5,   /* field[5] = ordered_at_milliseconds */
   3,   /* field[3] = owner */
+  7,   /* field[7] = signature */
+  6,   /* field[6] = signers */
   1,   /* field[1] = site */
+  4,   /* field[4] = unknown_shadows */
 };
 static const ProtobufCIntRange sfmedir__v1__erasure_order__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__erasure_order__descriptor =
 {
@@ -2376,14 +2537,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__erasure_order__descriptor =
   "Sfmedir__V1__ErasureOrder",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ErasureOrder),
-  4,
+  8,
   sfmedir__v1__erasure_order__field_descriptors,
   sfmedir__v1__erasure_order__field_indices_by_name,
   1,  sfmedir__v1__erasure_order__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__erasure_order__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__erasure_outcome__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__erasure_outcome__field_descriptors[6] =
 {
   {
     "number",
@@ -2433,17 +2594,43 @@ static const ProtobufCFieldDescriptor sfmedir__v1__erasure_outcome__field_descri
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "kept_shadows",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ErasureOutcome, kept_shadows),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "unknown_shadows",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ErasureOutcome, unknown_shadows),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__erasure_outcome__field_indices_by_name[] = {
   3,   /* field[3] = awaited_slaves */
   1,   /* field[1] = erased_images */
+  4,   /* field[4] = kept_shadows */
   0,   /* field[0] = number */
   2,   /* field[2] = unknown_ids */
+  5,   /* field[5] = unknown_shadows */
 };
 static const ProtobufCIntRange sfmedir__v1__erasure_outcome__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__erasure_outcome__descriptor =
 {
@@ -2453,7 +2640,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__erasure_outcome__descriptor =
   "Sfmedir__V1__ErasureOutcome",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ErasureOutcome),
-  4,
+  6,
   sfmedir__v1__erasure_outcome__field_descriptors,
   sfmedir__v1__erasure_outcome__field_indices_by_name,
   1,  sfmedir__v1__erasure_outcome__number_ranges,
@@ -2693,18 +2880,6 @@ static const ProtobufCFieldDescriptor sfmedir__v1__leader_report__field_descript
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "former_voters",
-    2,
-    PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_STRING,
-    offsetof(Sfmedir__V1__LeaderReport, n_former_voters),
-    offsetof(Sfmedir__V1__LeaderReport, former_voters),
-    NULL,
-    &protobuf_c_empty_string,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
     "slaves",
     3,
     PROTOBUF_C_LABEL_REPEATED,
@@ -2752,18 +2927,31 @@ static const ProtobufCFieldDescriptor sfmedir__v1__leader_report__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "completed_orders",
+    7,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_UINT64,
+    offsetof(Sfmedir__V1__LeaderReport, n_completed_orders),
+    offsetof(Sfmedir__V1__LeaderReport, completed_orders),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__leader_report__field_indices_by_name[] = {
-  3,   /* field[3] = applied_index */
-  5,   /* field[5] = erasure */
-  1,   /* field[1] = former_voters */
-  2,   /* field[2] = slaves */
-  4,   /* field[4] = usage */
+  2,   /* field[2] = applied_index */
+  5,   /* field[5] = completed_orders */
+  4,   /* field[4] = erasure */
+  1,   /* field[1] = slaves */
+  3,   /* field[3] = usage */
   0,   /* field[0] = voters */
 };
-static const ProtobufCIntRange sfmedir__v1__leader_report__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__leader_report__number_ranges[2 + 1] =
 {
   { 1, 0 },
+  { 3, 1 },
   { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__leader_report__descriptor =
@@ -2777,7 +2965,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__leader_report__descriptor =
   6,
   sfmedir__v1__leader_report__field_descriptors,
   sfmedir__v1__leader_report__field_indices_by_name,
-  1,  sfmedir__v1__leader_report__number_ranges,
+  2,  sfmedir__v1__leader_report__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__leader_report__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -3115,7 +3303,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__progress_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__progress_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__trust__method_descriptors[11] =
+static const ProtobufCMethodDescriptor sfmedir__v1__trust__method_descriptors[12] =
 {
   { "Report", &sfmedir__v1__node_report__descriptor, &sfmedir__v1__report_reply__descriptor },
   { "Progress", &sfmedir__v1__empty__descriptor, &sfmedir__v1__progress_reply__descriptor },
@@ -3123,6 +3311,7 @@ static const ProtobufCMethodDescriptor sfmedir__v1__trust__method_descriptors[11
   { "ListMembers", &sfmedir__v1__member_request__descriptor, &sfmedir__v1__member_record__descriptor },
   { "RevokeMember", &sfmedir__v1__member_request__descriptor, &sfmedir__v1__member_record__descriptor },
   { "RenameMember", &sfmedir__v1__rename_member_request__descriptor, &sfmedir__v1__member_record__descriptor },
+  { "ReleaseNode", &sfmedir__v1__member_request__descriptor, &sfmedir__v1__empty__descriptor },
   { "ListDecisions", &sfmedir__v1__empty__descriptor, &sfmedir__v1__decision__descriptor },
   { "SignDecision", &sfmedir__v1__sign_decision_request__descriptor, &sfmedir__v1__decision__descriptor },
   { "TakeEmergencyAccess", &sfmedir__v1__emergency_request__descriptor, &sfmedir__v1__emergency_reply__descriptor },
@@ -3131,16 +3320,17 @@ static const ProtobufCMethodDescriptor sfmedir__v1__trust__method_descriptors[11
 };
 const unsigned sfmedir__v1__trust__method_indices_by_name[] = {
   2,        /* CreateToken */
-  6,        /* ListDecisions */
-  10,        /* ListErasures */
+  7,        /* ListDecisions */
+  11,        /* ListErasures */
   3,        /* ListMembers */
-  9,        /* OrderErasure */
+  10,        /* OrderErasure */
   1,        /* Progress */
+  6,        /* ReleaseNode */
   5,        /* RenameMember */
   0,        /* Report */
   4,        /* RevokeMember */
-  7,        /* SignDecision */
-  8         /* TakeEmergencyAccess */
+  8,        /* SignDecision */
+  9         /* TakeEmergencyAccess */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__trust__descriptor =
 {
@@ -3149,7 +3339,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__trust__descriptor =
   "Trust",
   "Sfmedir__V1__Trust",
   "sfmedir.v1",
-  11,
+  12,
   sfmedir__v1__trust__method_descriptors,
   sfmedir__v1__trust__method_indices_by_name
 };
@@ -3201,13 +3391,21 @@ void sfmedir__v1__trust__rename_member(ProtobufCService *service,
   assert(service->descriptor == &sfmedir__v1__trust__descriptor);
   service->invoke(service, 5, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
+void sfmedir__v1__trust__release_node(ProtobufCService *service,
+                                      const Sfmedir__V1__MemberRequest *input,
+                                      Sfmedir__V1__Empty_Closure closure,
+                                      void *closure_data)
+{
+  assert(service->descriptor == &sfmedir__v1__trust__descriptor);
+  service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
 void sfmedir__v1__trust__list_decisions(ProtobufCService *service,
                                         const Sfmedir__V1__Empty *input,
                                         Sfmedir__V1__Decision_Closure closure,
                                         void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__trust__descriptor);
-  service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 7, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__trust__sign_decision(ProtobufCService *service,
                                        const Sfmedir__V1__SignDecisionRequest *input,
@@ -3215,7 +3413,7 @@ void sfmedir__v1__trust__sign_decision(ProtobufCService *service,
                                        void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__trust__descriptor);
-  service->invoke(service, 7, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 8, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__trust__take_emergency_access(ProtobufCService *service,
                                                const Sfmedir__V1__EmergencyRequest *input,
@@ -3223,7 +3421,7 @@ void sfmedir__v1__trust__take_emergency_access(ProtobufCService *service,
                                                void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__trust__descriptor);
-  service->invoke(service, 8, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 9, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__trust__order_erasure(ProtobufCService *service,
                                        const Sfmedir__V1__ErasureOrder *input,
@@ -3231,7 +3429,7 @@ void sfmedir__v1__trust__order_erasure(ProtobufCService *service,
                                        void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__trust__descriptor);
-  service->invoke(service, 9, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 10, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__trust__list_erasures(ProtobufCService *service,
                                        const Sfmedir__V1__ListErasuresRequest *input,
@@ -3239,7 +3437,7 @@ void sfmedir__v1__trust__list_erasures(ProtobufCService *service,
                                        void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__trust__descriptor);
-  service->invoke(service, 10, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 11, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__trust__init (Sfmedir__V1__Trust_Service *service,
                                Sfmedir__V1__Trust_ServiceDestroy destroy)

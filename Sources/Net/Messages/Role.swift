@@ -17,16 +17,23 @@ public enum Role: String, Sendable, CaseIterable, CustomStringConvertible {
   case reader
   /// A person who stores, lists and removes the images of their site.
   case uploader
-  /// A person who sees the status and maintains slaves and masters.
+  /// A person who maintains the daemons of their site, and accepts its models and campaigns.
+  case admin
+  /// A person of the site "main" who maintains the slaves and masters of the whole cluster.
   case `operator`
   /// A person who decides about keys, members and erasure.
   case officer
   /// A person who reads the audit journals.
   case auditor
 
-  public static let people: Set<Role> = [.reader, .uploader, .operator, .officer, .auditor]
+  public static let people: Set<Role> = [.reader, .uploader, .admin, .operator, .officer, .auditor]
 
   public var isPerson: Bool { Self.people.contains(self) }
+  /// Whether the role works for one site, and not for the whole cluster.
+  public var servesOneSite: Bool {
+    isPerson ? self != .operator : [.imageOwner, .imageUser, .gateway, .web].contains(self)
+  }
+
   public var description: String { rawValue }
 
   /// Reads names that are joined by "+" or ","; nil if one is unknown.

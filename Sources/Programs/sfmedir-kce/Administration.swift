@@ -62,6 +62,38 @@ struct Token: ParsableCommand {
   }
 }
 
+struct RestoreKeys: ParsableCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "restore-keys",
+    abstract: "Take lost and retired keys back from a backup. Stop the daemon first.",
+    discussion: """
+      Members, grants and newer keys stay as they are. Retired keys come back closed, so that the \
+      restored records are rewrapped; retire them again afterwards.
+
+      Example: sfmedir-kce restore-keys --config /etc/sfmedir/kce.toml restored
+      """)
+
+  @OptionGroup var options: ConfigurationOption
+  @OptionGroup var seal: ShareOptions
+  @Option(
+    help: ArgumentHelp("Names the backup's seal key, if it has changed since.", valueName: "file"))
+  var oldConfig: String?
+  @Option(help: ArgumentHelp("A share of that seal key; repeatable.", valueName: "file"))
+  var oldShare: [String] = []
+  @Argument(help: "The folder that 'sfmedir admin restore' has written.") var folder: String
+
+  func run() throws {
+    let settings = try options.load()
+    let names = try reporting {
+      let old = try oldConfig.map { try KeyControlConfiguration(path: $0) }
+      return try settings.restoreKeys(
+        fromCopyIn: folder, shares: seal.share,
+        old: (old ?? settings, old == nil && oldShare.isEmpty ? seal.share : oldShare))
+    }
+    print(names.isEmpty ? "the key store has all keys of this backup" : "restored: \(names)")
+  }
+}
+
 struct GiveUp: ParsableCommand {
   static let configuration = CommandConfiguration(
     commandName: "give-up",

@@ -24,7 +24,8 @@ struct KeyControlCommand: AsyncParsableCommand {
       """,
     version: Build.version,
     subcommands: [
-      Run.self, Initialize.self, Unseal.self, Reseal.self, Token.self, Keys.self, GiveUp.self,
+      Run.self, Initialize.self, Unseal.self, Reseal.self, Token.self, Keys.self, RestoreKeys.self,
+      GiveUp.self,
     ],
     defaultSubcommand: Run.self)
 }

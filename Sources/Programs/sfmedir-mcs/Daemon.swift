@@ -73,6 +73,9 @@ struct MasterCommand: AsyncParsableCommand {
       valueName: "folder"))
   var log: String?
 
+  @Flag(name: .long, help: "With --recover: accept images that cannot be opened for lack of a key.")
+  var withoutKeys = false
+
   @Flag(name: .long, help: "With --recover: do it. Otherwise only print what would be lost.")
   var yes = false
 
@@ -81,8 +84,8 @@ struct MasterCommand: AsyncParsableCommand {
       throw ValidationError(
         "--recover cannot be combined with --initialize, --check, --witness or --set-term")
     }
-    guard recover || (from == nil && log == nil && !yes) else {
-      throw ValidationError("--from, --log and --yes require --recover")
+    guard recover || (from == nil && log == nil && !withoutKeys && !yes) else {
+      throw ValidationError("--from, --log, --without-keys and --yes require --recover")
     }
     guard setTerm == nil || !(initialize || check) else {
       throw ValidationError("--set-term cannot be combined with --initialize or --check")
@@ -106,7 +109,7 @@ struct MasterCommand: AsyncParsableCommand {
         return nil
       }
       if recover {
-        try await settings.recover(from: from, log: log, isConfirmed: yes)
+        try await settings.recover(from: from, log: log, needsKeys: !withoutKeys, isConfirmed: yes)
         return nil
       }
       if let setTerm {

@@ -22,6 +22,8 @@ package actor ImageIndex {
     package var withoutPictures = 0
     /// Pictures whose descriptors cannot be decrypted.
     package var unreadablePictures: UInt64 = 0
+    /// The records that cannot be opened, by the site of their owner.
+    package var unopened: [String: Int] = [:]
     /// Images that wait for the index's encoder.
     package var toEmbed = 0
     /// Whether images were left out, because too many of them cannot be decrypted.
@@ -42,6 +44,7 @@ package actor ImageIndex {
   private var ledger = LabelLedger()
   /// The images with a part that cannot be decrypted, and the number of such pictures.
   private var unreadable: [ImageID: UInt64] = [:]
+  private var unopenedSites: [ImageID: String] = [:]
   /// Invariant: every image of the catalogue is here or in `tables`.
   private var others: [ImageID: Bool] = [:]
   /// Limits the memory, because a malicious master could send any number of images.
@@ -95,6 +98,7 @@ package actor ImageIndex {
     guard isWithoutPictures != nil || tables.contains(id) else { return }
     if isWithoutPictures == true { counts.withoutPictures -= 1 }
     counts.unreadablePictures -= unreadable.removeValue(forKey: id) ?? 0
+    if let site = unopenedSites.removeValue(forKey: id) { counts.unopened[site]? -= 1 }
     tables.remove(id)
     toEmbed.remove(id)
     try catalogue().remove(id)
@@ -118,6 +122,11 @@ package actor ImageIndex {
     }
     if failures > 0 || image.tags == nil { unreadable[id] = failures }
     counts.unreadablePictures += failures
+    if image.tags == nil {
+      let site = record.collectionName.site.shortened(toBytes: 63)
+      unopenedSites[id] = site
+      counts.unopened[site, default: 0] += 1
+    }
     guard !tables.contains(id) else { return }
     others[id] = pictures.isEmpty
     if pictures.isEmpty { counts.withoutPictures += 1 }

@@ -32,6 +32,7 @@ public final class ImageUser: Sendable {
   let imagesInMemory: AdmissionGate
   let index: PictureIndex
   let checks: RecordChecks
+  private let audit: (any AuditTrail)?
   private let headKeeper = HeadKeeper()
   let recentFiles = Locked(RecentFiles())
   let shelf: Shelf
@@ -67,6 +68,7 @@ public final class ImageUser: Sendable {
     imagesInMemory = AdmissionGate(
       name: "images in memory", places: limits.queueLimit, bytes: limits.memoryBytes,
       queueLimit: limits.queueLimit)
+    self.audit = audit
     checks = RecordChecks(
       site: identity.site, models: models, readers: readers,
       path: indexPath.map { $0.parentFolder + "/suspects" },
@@ -83,9 +85,16 @@ public final class ImageUser: Sendable {
 
   /// Reads the index from disk, and keeps it and the heads up to date between queries.
   public func start(on workers: Workers) {
+    var wasSound = true
     workers.start(Worker("index", every: .seconds(5))) { [self] in
       recentFiles.withLock { $0.removeExpired() }
       _ = await heads(of: index.current(timeout: .seconds(3600)), models.set)
+      // Only this daemon can tell that a stolen master or owner has overwritten records.
+      let problem = await index.unopenedText(of: site)
+      if exchange(&wasSound, with: problem == nil), let problem {
+        try await audit?.record(
+          AuditEvent(action: "records unreadable", detail: problem, isAlarm: true))
+      }
       return .idle
     }
     shelf.start(on: workers)
@@ -164,12 +173,12 @@ public final class ImageUser: Sendable {
     }
     router.unary(ImageUserMethods.userStatus) { [self] _, context in
       var reply = await status.reply(context)
-      // The backlog and the heads should not lag behind an upload that has just ended.
-      let set = models.set
-      if set.encoder != nil, !reply.master.isEmpty {
-        reply.heads = await heads(of: index.current(timeout: .seconds(1)), set, waits: true)
-          .statuses
+      // The status should not lag behind an upload that has just ended.
+      if !reply.master.isEmpty {
+        let (set, snapshot) = (models.set, await index.current(timeout: .seconds(1)))
+        if set.encoder != nil { reply.heads = await heads(of: snapshot, set, waits: true).statuses }
       }
+      if reply.problem.isEmpty { reply.problem = await index.unopenedText(of: site) ?? "" }
       await index.describe(in: &reply)
       return reply
     }

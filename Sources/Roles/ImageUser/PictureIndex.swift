@@ -120,6 +120,13 @@ actor PictureIndex {
       problem: problem.isEmpty && previous != nil ? Self.catchingUp : problem)
   }
 
+  /// Says how many records of a site cannot be opened; nil if all can.
+  func unopenedText(of site: String) -> String? {
+    let count = latest.counts.unopened[site] ?? 0
+    return count == 0
+      ? nil : "\(count) records of this site cannot be opened; 'sfmedir ls' says why"
+  }
+
   /// For the daemon's status.
   func describe(in reply: inout NodeStatusReply) {
     reply.indexedImages = UInt64(latest.counts.searchable)

@@ -114,6 +114,35 @@ extension KeyControlConfiguration {
     try openStore(shares: shares).contents.summary(at: SystemClock().wallMilliseconds())
   }
 
+  /// Opens a copy of the key store in another folder, such as that of a restored backup.
+  private func copy(in folder: String, shares: [String]) throws -> KeyStoreContents {
+    var copy = self
+    copy.common.stateDirectory = folder
+    return try copy.openStore(shares: shares).contents
+  }
+
+  public func keyRing(ofCopyIn folder: String, shares: [String]) throws -> KeyRing {
+    let contents = try copy(in: folder, shares: shares)
+    return KeyRing(
+      keys: contents.secrets.filter { $0.key.name != .authority }, known: contents.state.keys)
+  }
+
+  /// Adds the keys of such a copy that the store lacks, and returns their names. The daemon must be
+  /// stopped.
+  ///
+  /// - Parameter old: the configuration and the shares that open the copy.
+  public func restoreKeys(
+    fromCopyIn folder: String, shares: [String], old: (configuration: Self, shares: [String])
+  ) throws -> String {
+    let lock = try asDaemon { try lockState() }
+    defer { lock.release() }
+    let store = try openStore(shares: shares)
+    let copy = try old.configuration.copy(in: folder, shares: old.shares)
+    return try asDaemon {
+      try store.changeAlone { $0.takeKeys(of: copy, at: SystemClock().wallMilliseconds()) }.names
+    }
+  }
+
   /// Makes the seal key, the authority and the first keys.
   ///
   /// Overwrites nothing: an existing key store is an error, and an existing seal key is used if

@@ -45,9 +45,6 @@ public struct KeyControlConfiguration: Sendable, Equatable {
   }
 
   public var storePath: String { "\(common.stateDirectory)/key-store" }
-  /// Backups touch this file, so that metrics show the age of the last one.
-  var backupMarkPath: String { "\(common.stateDirectory)/last-backup" }
-
   public var givenUp: GivenUpKeys { GivenUpKeys(stateDirectory: common.stateDirectory) }
 
   var tokens: JoinTokens {

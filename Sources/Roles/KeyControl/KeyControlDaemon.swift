@@ -17,6 +17,8 @@ public enum KeyControlDaemon {
     let (common, clock) = (configuration.common, context.workers.clock)
     let lock = try configuration.lockState()
     let store = try await configuration.openStore(sealKey(configuration, context.logger))
+    let givenUp = try configuration.givenUp.load()
+    try await store.change { try $0.giveUp(givenUp, at: clock.wallMilliseconds()) }
     let tokens = configuration.tokens
     do {
       try tokens.sweep(clock: clock)
@@ -74,15 +76,8 @@ private struct LockedStore: NodeService {
       "When a key, a grant or a revocation was last added.",
       milliseconds: store.contents.state.changedAtMilliseconds)
     page.time(
-      "sfmedir_key_store_backup_timestamp_seconds", "When the key store was last copied.",
-      milliseconds: Self.changeMilliseconds(configuration.backupMarkPath))
-  }
-
-  /// 0 if there is no such file.
-  private static func changeMilliseconds(_ path: String) -> UInt64 {
-    var found = stat()
-    guard stat(path, &found) == 0 else { return 0 }
-    return UInt64(max(0, found.st_mtim.tv_sec * 1000 + found.st_mtim.tv_nsec / 1_000_000))
+      "sfmedir_key_store_backup_timestamp_seconds", "When the last backup was complete.",
+      milliseconds: store.contents.state.lastBackup?.atMilliseconds ?? 0)
   }
 }
 

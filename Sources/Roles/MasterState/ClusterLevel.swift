@@ -16,8 +16,8 @@ extension LogCommand {
     switch command {
     case nil, .beginUpload, .commitUpload, .abortUpload, .deleteImage, .shadowsCollected,
       .beginMove, .commitMove, .abortMove, .setSlaveCondition, .addSlave, .removeSlave, .setQuota,
-      .keepInventory, .acceptState, .raiseLevel, .restoreImage, .eraseImage, .resealImage,
-      .resealThreshold, .setWithheld, .forgetSuperseded, .setCodes:
+      .keepInventory, .acceptState, .raiseLevel, .restoreImage, .eraseImages, .resealImage,
+      .resealThreshold, .setWithheld, .forgetSuperseded, .setCodes, .tick:
       1
     }
   }

@@ -19,6 +19,9 @@ package actor ClusterState: ReplicatedStateMachine {
   private let path: String
   private let open: @Sendable (_ path: String) throws -> StateMachine
   private var machine: StateMachine
+  private let audit: (any AuditTrail)?
+  /// Erasures that are applied and not audited yet.
+  private var erasures: [AuditEvent] = []
   /// The state's hashes at the last indices that are multiples of ``markInterval``.
   private var recentMarks: [StateMark] = []
 
@@ -41,9 +44,9 @@ package actor ClusterState: ReplicatedStateMachine {
   ///   waits during a step.
   package init(
     path: String, keptChanges: Int = StateMachine.defaultKeptChanges, indexedAtOnce: Int = 1000,
-    highestLevel: UInt32 = ClusterLevel.highest
+    highestLevel: UInt32 = ClusterLevel.highest, audit: (any AuditTrail)? = nil
   ) throws {
-    self.path = path
+    (self.path, self.audit) = (path, audit)
     open = { try StateMachine(path: $0, keptChanges: keptChanges, highestLevel: highestLevel) }
     self.indexedAtOnce = indexedAtOnce
     machine = try open(path)
@@ -120,7 +123,13 @@ package actor ClusterState: ReplicatedStateMachine {
     return outcomes
   }
 
-  package func commit() throws { try machine.commit() }
+  /// Every master audits each erasure, whoever has proposed it. After a crash before the commit,
+  /// the entry is applied and audited again.
+  package func commit() async throws {
+    // A failing audit journal has its own alert, and must not stop the log.
+    for event in exchange(&erasures, with: []) { try? await audit?.record(event) }
+    try machine.commit()
+  }
 
   package func marks() -> [StateMark] { recentMarks }
 
@@ -139,6 +148,7 @@ package actor ClusterState: ReplicatedStateMachine {
 
   private func apply(_ steps: [StateMachine.Step], first: UInt64) throws -> [LogOutcome?] {
     try machine.apply(steps, first: first).map { applied in
+      if audit != nil, let event = applied.erased { erasures.append(event) }
       if let id = ImageID(applied.replaced) { index.remove(id) }
       for change in applied.changes {
         switch change {
@@ -320,12 +330,18 @@ package actor ClusterState: ReplicatedStateMachine {
     }
   }
 
-  package func install(_ file: String, base: LogBase) throws {
+  package func install(_ file: String, base: LogBase) async throws {
+    try replaceState(with: file, base: base)
+    try await commit()
+  }
+
+  private func replaceState(with file: String, base: LogBase) throws {
     // A crash may have left files of an earlier snapshot, which SQLite would use with this one.
     for suffix in ["-wal", "-shm"] { unlink(file + suffix) }
     guard try open(file).base().position == base.position else {
       throw DatabaseError(code: 0, description: "the snapshot is not at position \(base.position)")
     }
+    try noteImages(missingIn: file)
     // Move the write-ahead log into the old state file and delete it before the rename. Otherwise
     // SQLite would apply it to the new file.
     try machine.checkpoint()
@@ -348,6 +364,26 @@ package actor ClusterState: ReplicatedStateMachine {
     recentMarks = []
     // On a busy machine the shared threads could delay all searches.
     Task(executorPreference: thread) { [weak self] in _ = try? await self?.fillIndex() }
+  }
+
+  /// A snapshot cannot be verified. So a master reports the images that it loses by one.
+  private func noteImages(missingIn snapshot: String) throws {
+    guard audit != nil else { return }
+    try machine.commit()
+    try machine.database.query("ATTACH ? AS snapshot", [.text(snapshot)])
+    defer { try? machine.database.execute("DETACH snapshot") }
+    let gone = try machine.database.all(
+      """
+      SELECT image_id, removed_at FROM pictures
+      WHERE image_id NOT IN (SELECT image_id FROM snapshot.pictures)
+      """, []
+    ) { (id: $0.blob(0), wasRemoved: $0.integer(1) > 0) }
+    guard !gone.isEmpty else { return }
+    erasures.append(
+      AuditEvent(
+        action: "erased", images: gone.map(\.id),
+        detail: "\(gone.count) images are missing in another master's snapshot",
+        isAlarm: gone.contains { !$0.wasRemoved }))
   }
 
   /// Returns the nearest images over all given codes, ordered by rank, then by id. After a

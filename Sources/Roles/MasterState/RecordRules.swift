@@ -190,6 +190,7 @@ package enum RecordRules {
   /// compromised master must not stop the others at every start.
   static func isPlausible(_ command: LogCommand) -> Bool {
     guard command.proposedAtMilliseconds <= UInt64(Int64.max) else { return false }
+    if case .eraseImages(let erase) = command.command { return erase.imageIDs.count <= 1000 }
     if case .setCodes(let set) = command.command { return (try? check(set)) != nil }
     let carried: ImageRecord? =
       switch command.command {

@@ -80,11 +80,17 @@ package struct StateMachine: StateTable {
     precondition(first == last + 1, "entry \(first) does not follow entry \(last)")
     var hash = try hash()
     var history = try database.consensus("history")
+    var clock = UInt64(try database.meta("clock"))
     var results: [Applied] = []
     for (offset, step) in steps.enumerated() {
       let index = first + UInt64(offset)
       var applied = Applied()
-      if let command = step.command { applied = try applyOnce(command, at: index) }
+      if var command = step.command {
+        // Time never goes back, or a thief could backdate a removal and let it expire at once.
+        command.proposedAtMilliseconds = max(clock, command.proposedAtMilliseconds)
+        if command.proposedAtMilliseconds <= Int64.max { clock = command.proposedAtMilliseconds }
+        applied = try applyOnce(command, at: index)
+      }
       if case .membership(let membership) = step.entry.payload {
         try database.setConsensus("membership", MembershipCodec.encode(membership))
       }
@@ -101,6 +107,7 @@ package struct StateMachine: StateTable {
       }
       results.append(applied)
     }
+    try database.setMeta("clock", Int64(clock))
     try database.setConsensus("hash", hash)
     try database.setConsensus("history", history)
     if let last = steps.last { try database.setMeta("applied_term", Int64(last.entry.term)) }
@@ -161,7 +168,8 @@ package struct StateMachine: StateTable {
     case .deleteImage(let delete):
       return try records.setRemoval(of: delete.imageID, owner: delete.owner, to: max(1, time))
     case .restoreImage(let restore): return try records.apply(restore, at: time)
-    case .eraseImage(let erase): return try records.apply(erase)
+    case .eraseImages(let erase): return try erasureTable.apply(erase)
+    case .tick: break
     case .resealImage(let reseal): return try records.apply(reseal, at: time)
     case .setCodes(let set): return try records.apply(set, at: time)
     case .forgetSuperseded(let forget): try supersededTable.forgetSuperseded(forget.imageIDs)
@@ -182,6 +190,11 @@ package struct StateMachine: StateTable {
     case nil: outcome = LogOutcome(.invalidArgument, "unknown command")
     }
     return Applied(outcome: outcome)
+  }
+
+  /// Whether an image, an upload or a move has this shadow.
+  package func isInUse(_ name: [UInt8], on slave: String) throws(DatabaseError) -> Bool {
+    try placementTable.knows(name, on: slave, countsGarbage: false)
   }
 
   package func counts() throws(DatabaseError) -> StateCounts {

@@ -6,7 +6,7 @@ struct StateSchema {
   private let database: Database
 
   /// The version of these tables. A state with any other version is refused.
-  static let version: Int64 = 10
+  static let version: Int64 = 11
 
   init(_ database: Database) { self.database = database }
 
@@ -133,6 +133,8 @@ struct StateSchema {
     CREATE TABLE erasures (
       number INTEGER NOT NULL, image_id BLOB NOT NULL, PRIMARY KEY (number, image_id)
     ) WITHOUT ROWID;
+    -- The orders whose records are all erased, as ErasureOrder.
+    CREATE TABLE orders (number INTEGER PRIMARY KEY, body BLOB NOT NULL);
     -- Values of the consensus: membership, hashes, key inventory.
     CREATE TABLE consensus (key TEXT PRIMARY KEY, value BLOB NOT NULL) WITHOUT ROWID;
     -- Answers to requests, kept for as long as a client may repeat them.

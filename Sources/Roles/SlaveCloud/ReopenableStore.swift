@@ -15,6 +15,7 @@ final class ReopenableStore: Sendable {
   private let logger: Logger
   private struct State {
     var store: SegmentStore
+    var trash: Trash
     var report: RecoveryReport
     var isReopening = false
     var isStopped = false
@@ -34,13 +35,17 @@ final class ReopenableStore: Sendable {
     self.logger = logger
     let (store, report) = try SegmentStore.open(
       directory: directory, disk: disk, configuration: configuration)
-    state = Locked(State(store: store, report: report))
+    state = Locked(State(store: store, trash: Trash(in: store), report: report))
     log(report)
   }
 
   var store: SegmentStore { state.withLock { $0.store } }
+  var trash: Trash { state.withLock { $0.trash } }
   var report: RecoveryReport { state.withLock { $0.report } }
   var instance: UInt64 { state.withLock { $0.instance } }
+
+  /// Makes the leader compare the shadows with its placements, as after a restart.
+  func requestAudit() { state.withLock { $0.instance = SystemEntropy().uniform(below: .max) } }
 
   private func log(_ report: RecoveryReport) {
     scrub.withLock { state in
@@ -90,8 +95,9 @@ final class ReopenableStore: Sendable {
       let (store, report) = try await offload {
         try SegmentStore.open(directory: directory, disk: disk, configuration: configuration)
       }
+      let trash = Trash(in: store)
       let isStopped = state.withLock { state in
-        state.store = store
+        (state.store, state.trash) = (store, trash)
         state.report = report
         state.instance = SystemEntropy().uniform(below: .max)
         state.isReopening = false

@@ -19,6 +19,9 @@ public struct MaintenanceConfiguration: Sendable {
   /// shadows, which leaves space for tombstones and compaction: they free space.
   public var reserveBytes: UInt64 = 512 << 20
 
+  /// Deleted shadows are kept for this long, by this slave's clock.
+  public var undoDays = 14
+
   public init() {}
 }
 
@@ -36,11 +39,13 @@ struct ScrubState: Sendable {
   static let maximumBadNames = 100_000
 
   mutating func addBad(_ name: [UInt8]) {
-    if badNames.count < Self.maximumBadNames { badNames.insert(name) }
+    if name.count == SlaveService.nameBytes, badNames.count < Self.maximumBadNames {
+      badNames.insert(name)
+    }
   }
 }
 
-/// Scrubs and compacts the segments and reopens the store, one task at a time.
+/// Empties the trash, scrubs and compacts the segments and reopens the store, one task at a time.
 struct SegmentMaintenance: Sendable {
   let segments: ReopenableStore
   let configuration: MaintenanceConfiguration
@@ -59,6 +64,7 @@ struct SegmentMaintenance: Sendable {
     workers.start(Worker("segments", every: .seconds(30), wakeOn: wakeup)) {
       if !exchange(&isLoaded, with: true) { await load() }
       await segments.reopenIfSpaceIsFree(configuration.freeBytesToReopen)
+      if segments.store.status == .readWrite { try await expire() }
       await compact()
       // Continue a running pass without a pause, to keep the configured rate.
       return await scrubIfDue() ? .busy : .idle
@@ -73,6 +79,13 @@ struct SegmentMaintenance: Sendable {
       logger.warning(
         "scrub progress cannot be read; scrubbing restarts", metadata: ["reason": "\(error)"])
     }
+  }
+
+  /// Destroys the deleted shadows whose time is over.
+  func expire() async throws {
+    let now = clock.wallMilliseconds()
+    try await segments.trash.expire(
+      until: now - min(now, UInt64(configuration.undoDays) * 86_400_000))
   }
 
   /// Compacts until no segment has enough garbage.

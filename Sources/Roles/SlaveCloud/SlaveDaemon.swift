@@ -15,7 +15,7 @@ extension NodeDaemon {
         try SlaveService(
           node: settings.common.node, directory: settings.dataDirectory,
           configuration: settings.segments, maintenance: settings.maintenance,
-          deletionsPerSecond: settings.deletionsPerSecond, workers: node.workers)
+          audit: node.audit, workers: node.workers)
       }
       service.register(on: &router)
       return service
@@ -24,9 +24,8 @@ extension NodeDaemon {
 }
 
 extension SlaveService: NodeService {
-  public var interceptors: [any ServerInterceptor] { [masters, deletions] }
+
   public var facts: Logger.Metadata { ["data": "\(directory)"] }
-  public func follow(_ bulletin: Bulletin) { deletions.follow(voters: bulletin.voters) }
 
   public func start() async { startMaintenance() }
   /// Reopens a store that became read-only, after the operator repaired the disk.
@@ -37,7 +36,7 @@ extension SlaveService: NodeService {
 private struct SlaveSettings: Sendable {
   var common: CommonConfiguration
   var dataDirectory: String
-  var deletionsPerSecond = DeletionGate.defaultPerSecond
+
   var segments = SegmentStoreConfiguration()
   var maintenance = MaintenanceConfiguration()
 
@@ -63,8 +62,7 @@ private struct SlaveSettings: Sendable {
       Double(try file.integer("compact_garbage_percent", default: 50, in: 5...100)) / 100
     maintenance.compactionBytesPerSecond =
       try file.integer("compact_mib_per_second", default: 32, in: 0...10_000) << 20
-    deletionsPerSecond = try file.integer(
-      "deletions_per_second", default: deletionsPerSecond, in: 1...100_000)
+    maintenance.undoDays = try file.integer("undo_days", default: maintenance.undoDays, in: 0...365)
     try file.finish()
   }
 }

@@ -6,6 +6,9 @@ extension SlaveService {
   public func collect(into page: inout MetricsPage) async {
     let status = await status()
     page.gauge("sfmedir_store_shadows", "Stored shadows.", status.shadows)
+    page.gauge(
+      "sfmedir_store_deleted_shadows", "Deleted shadows that are still kept.", status.deletedShadows
+    )
     page.gauge("sfmedir_store_shadow_bytes", "The size of stored shadows.", status.storedBytes)
     page.gauge("sfmedir_store_disk_bytes", "The size of all segments.", status.diskBytes)
     page.gauge("sfmedir_store_free_bytes", "Free space on the disk.", status.freeBytes)

@@ -1,10 +1,12 @@
+import Audit
 import Base
+import Enrollment
 import Logging
 import Messages
 import RPC
 import SegmentStore
 
-/// A slave stores opaque shadows under random names in append-only segments.
+/// A slave stores opaque shadows under opaque names in append-only segments.
 ///
 /// It has no keys and no thresholds. It cannot find out which shadows belong together either,
 /// because the master removes a shadow's header before sending it.
@@ -14,10 +16,11 @@ public final class SlaveService: Sendable {
   private let disk: any Disk
   private let segments: ReopenableStore
   let maintenance: SegmentMaintenance
-  /// Refuses replaced masters. It must be one of the server's interceptors.
-  public let masters: KnownMasters
-  /// It must be one of the server's interceptors too.
-  public let deletions: DeletionGate
+  private let marks: MasterMarks
+  /// Nil without a key control entity.
+  private let bulletin = Locked<Bulletin?>(nil)
+  private let massDeletion: LossAlarm
+  private let clock: any Clock
   private let maximumShadowBytes: Int
   private let shadowsInMemory: AdmissionGate
   private let reserveBytes: UInt64
@@ -33,7 +36,7 @@ public final class SlaveService: Sendable {
     node: String, directory: String, disk: any Disk = SystemDisk(),
     configuration: SegmentStoreConfiguration,
     maintenance settings: MaintenanceConfiguration = MaintenanceConfiguration(),
-    deletionsPerSecond: Int = DeletionGate.defaultPerSecond, workers: Workers
+    audit: (any AuditTrail)? = nil, workers: Workers
   ) throws {
     let logger = workers.logger
     self.node = node
@@ -46,8 +49,8 @@ public final class SlaveService: Sendable {
       bytes: max(1 << 30, 2 * maximumShadowBytes), queueLimit: Self.maximumShadowsInMemory)
     segments = try ReopenableStore(
       directory: directory, disk: disk, configuration: configuration, logger: logger)
-    masters = KnownMasters(node: node, store: segments.store)
-    deletions = DeletionGate(node: node, perSecond: deletionsPerSecond)
+    marks = MasterMarks(in: segments.store)
+    (massDeletion, clock) = (LossAlarm("mass deletion", audit: audit), workers.clock)
     reserveBytes = settings.reserveBytes
     maintenance = SegmentMaintenance(segments: segments, configuration: settings, workers: workers)
   }
@@ -61,15 +64,30 @@ public final class SlaveService: Sendable {
   public func reopen() async { await segments.reopen() }
 
   /// Call it after the workers have stopped.
-  public func stop() async { await segments.stop() }
+  public func stop() async {
+    try? await marks.save(in: store)
+    await segments.stop()
+  }
+
+  public func follow(_ bulletin: Bulletin) {
+    self.bulletin.withLock { $0 = bulletin }
+    marks.follow(voters: bulletin.voters)
+  }
 
   public func register(on router: inout Router) {
     router.streaming(SlaveCloudMethods.putShadow) { try await self.putShadow($0) }
     router.streaming(SlaveCloudMethods.getShadow) { try await self.getShadow($0) }
     router.unary(SlaveCloudMethods.deleteShadows) { request, context in
-      context.audit(detail: "\(request.names.count) shadows")
-      return try await self.deleteShadows(request)
+      try await self.changing(request.names, context) {
+        try await self.delete($0, request, by: context.identity.node)
+      }
     }
+    router.unary(SlaveCloudMethods.restoreShadows) { request, context in
+      try await self.changing(request.names, context) {
+        ShadowNames(names: try await self.segments.trash.restore($0))
+      }
+    }
+    router.unary(SlaveCloudMethods.findShadows) { request, _ in try self.find(request.names) }
     router.unary(SlaveCloudMethods.listShadows) { request, _ in try self.listShadows(request) }
     router.unary(SlaveCloudMethods.listBadShadows) { request, _ in self.listBadShadows(request) }
     router.unary(SlaveCloudMethods.startScrub) { _, _ in
@@ -81,17 +99,24 @@ public final class SlaveService: Sendable {
       return Empty()
     }
     router.unary(SlaveCloudMethods.slaveStatus) { _, _ in await self.status() }
-    router.unary(SlaveCloudMethods.keepMark) { request, _ in
-      do throws(SegmentStoreError) { try await self.masters.keep(request, in: self.store) } catch {
+    router.unary(SlaveCloudMethods.keepMark) { mark, context in
+      guard self.marks.see(mark, from: context.identity.node) else { throw self.noVoter(context) }
+      do { try await self.marks.save(in: self.store) } catch let error as SegmentStoreError {
         throw error.rpcError(self.node)
       }
       return Empty()
     }
   }
 
+  private func noVoter(_ context: CallContext) -> RPCError {
+    RPCError(
+      .notAVoter, "\(node) does not know \(context.identity.node) as a member of the masters' log")
+  }
+
   private func putShadow(_ call: ServerCall<PutShadowHeader, PutShadowReply>) async throws {
     let header = try await call.receiveMessage()
     try check(header.name)
+    if let mark = header.mark { marks.see(mark, from: call.context.identity.node) }
     try await checkFreeSpace(for: header.bodyBytes)
     let (body, memory) = try await call.receiveBulk(
       count: header.bodyBytes, maximum: maximumShadowBytes, entering: shadowsInMemory,
@@ -100,9 +125,10 @@ public final class SlaveService: Sendable {
     var reply = PutShadowReply()
     do {
       if store.contains(key: header.name) {
-        // Names are random and used once. The same bytes are a repeated call; other bytes are an
+        // A name is used once. The same bytes are a repeated call; other bytes are an
         // error.
-        guard try await isStored(body, as: header.name) else {
+        guard !segments.trash.contains(header.name), try await isStored(body, as: header.name)
+        else {
           throw RPCError(.shadowNameTaken, "another shadow has this name")
         }
         reply.existed = true
@@ -143,34 +169,87 @@ public final class SlaveService: Sendable {
     }
   }
 
-  private func deleteShadows(_ request: DeleteShadowsRequest) async throws -> DeleteShadowsReply {
-    guard request.names.count <= DeletionGate.burst else {
-      throw RPCError(
-        .invalidArgument, "\(request.names.count) names in one call, at most \(DeletionGate.burst)")
+  /// Runs a change of these shadows for a voter.
+  private func changing<Reply>(
+    _ names: [[UInt8]], _ context: CallContext, _ change: (Set<[UInt8]>) async throws -> Reply
+  ) async throws -> Reply {
+    guard bulletin.withLock({ $0?.voters.contains(context.identity.node) }) != false else {
+      throw noVoter(context)
     }
-    for name in request.names { try check(name) }
-    try deletions.admit(request.names.count)
-    defer { segments.scrub.withLock { $0.badNames.subtract(request.names) } }
-    // Delete concurrently, so that all deletions share one fsync.
-    let deleted = try await withThrowingTaskGroup(of: Bool.self) { group in
-      for name in Set(request.names) {
-        group.addTask { [store, node] in
-          do throws(SegmentStoreError) {
-            return try await store.delete(key: name)
-          } catch {
-            throw error.rpcError(node)
-          }
+    try checkCount(names)
+    for name in names { try check(name) }
+    context.audit(detail: "\(names.count) shadows")
+    do { return try await change(Set(names)) } catch let error as SegmentStoreError {
+      throw error.rpcError(node)
+    }
+  }
+
+  private func delete(_ names: Set<[UInt8]>, _ request: DeleteShadowsRequest, by master: String)
+    async throws -> DeleteShadowsReply
+  {
+    let (trash, ordered) = (segments.trash, try ordered(among: names, by: request))
+    // Shadows may have expired since the last check.
+    await checkTrash(after: master)
+    let destroyed = try await trash.destroy(ordered)
+    let added = try await trash.add(names.subtracting(ordered), at: clock.wallMilliseconds())
+    segments.scrub.withLock { $0.badNames.subtract(names) }
+    // If the caller does not lead, the leader takes the shadows back.
+    if added > 0, master != marks.sender { segments.requestAudit() }
+    await checkTrash(after: master)
+    return DeleteShadowsReply(
+      deleted: UInt32(names.count(where: trash.contains)), destroyed: UInt32(destroyed))
+  }
+
+  private func checkTrash(after master: String) async {
+    let deleted = segments.trash.totals.count
+    try? await massDeletion.check(
+      UInt64(deleted), of: UInt64(max(deleted, store.statistics().keys - deleted)),
+      "shadows are deleted, the last ones by \(master); they are kept for"
+        + " \(maintenance.configuration.undoDays) days")
+  }
+
+  /// The names that the request's order permits to destroy at once.
+  private func ordered(among names: Set<[UInt8]>, by request: DeleteShadowsRequest) throws
+    -> Set<[UInt8]>
+  {
+    guard let order = request.order else { return [] }
+    try checkCount(request.imageIDs)
+    try checkCount(order.imageIDs)
+    guard bulletin.withLock({ $0 }).map(order.isSigned(byAuthorityOf:)) == true else {
+      throw RPCError(.notOrdered, "\(node): the authority has not signed erasure \(order.number)")
+    }
+    let images = request.imageIDs.filter { order.covers($0, of: request.owner) }.map {
+      ShadowName(imageID: $0, owner: request.owner, slave: node)
+    }
+    let byPrefix = Dictionary(images.map { ($0.prefix, $0) }) { first, _ in first }
+    return names.filter {
+      byPrefix[Array($0.prefix(ShadowName.prefixBytes))]?.matches(
+        $0, storedUntil: order.orderedAtMilliseconds) == true
+    }
+  }
+
+  private func find(_ prefixes: [[UInt8]]) throws(RPCError) -> ShadowNames {
+    try checkCount(prefixes)
+    return ShadowNames(
+      names: prefixes.filter { $0.count == ShadowName.prefixBytes }.flatMap { prefix in
+        store.keys(after: prefix, limit: ShadowName.maximumFound).filter {
+          $0.count == Self.nameBytes && $0.starts(with: prefix)
         }
-      }
-      return try await group.reduce(0) { $0 + ($1 ? 1 : 0) }
-    }
-    return DeleteShadowsReply(deleted: UInt32(deleted))
+      })
   }
 
   private func listShadows(_ request: ListShadowsRequest) throws(RPCError) -> ListShadowsReply {
     let limit =
       request.limit == 0 ? Self.maximumListed : min(Int(request.limit), Self.maximumListed)
-    let names = store.keys(after: request.after.isEmpty ? nil : request.after, limit: limit + 1)
+    var (names, after) = ([[UInt8]](), request.after)
+    let trash = segments.trash
+    while names.count <= limit, after.count <= Self.nameBytes,
+      case let keys = store.keys(after: after.isEmpty ? nil : after, limit: limit + 1),
+      let last = keys.last
+    {
+      names += keys.filter { $0.count == Self.nameBytes && !trash.contains($0) }
+      after = last
+    }
     return ListShadowsReply(names: Array(names.prefix(limit)), more: names.count > limit)
   }
 
@@ -186,11 +265,15 @@ public final class SlaveService: Sendable {
   func status() async -> SlaveStatusReply {
     // Ask the disk first, because that may take time. The other values are then from one moment.
     let free = await freeSpaceBytes()
-    let statistics = store.statistics()
+    let (statistics, trash, (mark, isVoid)) = (
+      store.statistics(), segments.trash.totals, marks.status
+    )
     var reply = SlaveStatusReply(
-      node: node, shadows: UInt64(statistics.keys), storedBytes: statistics.liveSizeBytes,
+      node: node, shadows: UInt64(max(0, statistics.keys - 2 * trash.count)),
+      storedBytes: statistics.liveSizeBytes - min(statistics.liveSizeBytes, trash.sizeBytes),
       diskBytes: statistics.totalSizeBytes, freeBytes: free ?? 0, reserveBytes: reserveBytes,
-      instance: segments.instance, mark: masters.mark, version: Build.version)
+      instance: segments.instance, mark: mark, version: Build.version,
+      deletedShadows: UInt64(trash.count), markIsVoid: isVoid)
     if case .readOnly(let reason) = store.status {
       reply.readOnly = true
       reply.readOnlyReason = "\(reason)"
@@ -219,6 +302,12 @@ public final class SlaveService: Sendable {
   /// loop.
   private func freeSpaceBytes() async -> UInt64? {
     try? await offload { [disk, directory] in try disk.freeSpaceBytes(directory) }
+  }
+
+  private func checkCount(_ list: [[UInt8]]) throws(RPCError) {
+    guard list.count > Trash.maximumNames else { return }
+    throw RPCError(
+      .invalidArgument, "\(list.count) names in one call, at most \(Trash.maximumNames)")
   }
 
   private func check(_ name: [UInt8]) throws(RPCError) {

@@ -5,13 +5,17 @@ import Raft
 
 /// The RPC service through which the nodes of the consensus and operators reach a node.
 public struct ConsensusService<Machine: ReplicatedStateMachine>: Sendable {
+  /// Throws if the entries of a voter must not enter this node's log.
+  public typealias Screen = @Sendable (Message.Append, _ sender: Identity) async throws -> Void
+
   private let driver: ReplicaDriver<Machine>
   private let links: PeerLinks
   private let highestLevel: UInt32
   private let directory: String
   private let maximumSnapshotBytes: UInt64
   private let marks: @Sendable () async throws -> [StateMark]
-  private let alarm: @Sendable () -> String
+  private let alarms: @Sendable () -> [String]
+  private let screen: Screen
   private let isReceiving = Locked(false)
 
   /// - Parameters:
@@ -22,9 +26,9 @@ public struct ConsensusService<Machine: ReplicatedStateMachine>: Sendable {
     driver: ReplicaDriver<Machine>, links: PeerLinks, highestLevel: UInt32, directory: String,
     maximumSnapshotBytes: UInt64 = 256 << 30,
     marks: @escaping @Sendable () async throws -> [StateMark] = { [] },
-    alarm: @escaping @Sendable () -> String = { "" }
+    alarms: @escaping @Sendable () -> [String] = { [] }, screen: @escaping Screen = { _, _ in }
   ) {
-    self.alarm = alarm
+    (self.alarms, self.screen) = (alarms, screen)
     self.driver = driver
     self.links = links
     self.highestLevel = highestLevel
@@ -62,7 +66,7 @@ public struct ConsensusService<Machine: ReplicatedStateMachine>: Sendable {
           + "its disk is an older copy"
         : nil
     }
-    reply.alarm = [alarm(), status.isWitnessFull ? full : "", lost ?? ""]
+    reply.alarm = (alarms() + [status.isWitnessFull ? full : "", lost ?? ""])
       .filter { !$0.isEmpty }.joined(separator: "; ")
     let peers = Dictionary(uniqueKeysWithValues: status.peers.map { ($0.member.id, $0) })
     for member in status.membership.everyone {
@@ -149,13 +153,16 @@ public struct ConsensusService<Machine: ReplicatedStateMachine>: Sendable {
       if verified != from, try await checkMembership(of: from, log: batch.logIdentity) {
         verified = from
       }
-      driver.receive(
-        try batch.messages.map { wire throws(RPCError) in
-          guard let message = MessageCodec.decode(wire, from: from, to: driver.node) else {
-            throw RPCError(.invalidArgument, "invalid consensus message")
-          }
-          return message
-        })
+      let messages = try batch.messages.map { wire throws(RPCError) in
+        guard let message = MessageCodec.decode(wire, from: from, to: driver.node) else {
+          throw RPCError(.invalidArgument, "invalid consensus message")
+        }
+        return message
+      }
+      for case .append(let append) in messages.map(\.body) {
+        try await screen(append, call.context.identity)
+      }
+      driver.receive(messages)
     }
     try await call.send(Empty())
   }
@@ -220,10 +227,6 @@ public struct ConsensusService<Machine: ReplicatedStateMachine>: Sendable {
       from: from, term: header.term, base: base, path: path)
     try await call.send(RaftSnapshotReply(installed: index != nil, index: index ?? 0))
   }
-}
-
-extension RPCError {
-  /// The reason of a refusal between voters of different logs.
 }
 
 extension ConsensusFailure {

@@ -158,39 +158,33 @@ extension JournalRecord {
   }
 }
 
-/// Encodes an entry for disk and wire: term (8), kind (1), length (4), content.
+/// Encodes an entry for disk and wire: term (8), kind (1), the tag if it has one, length (4), content.
 public enum EntryCodec {
   static func append(_ entry: Entry, to bytes: inout [UInt8]) {
     bytes.append(bigEndian: entry.term)
-    switch entry.payload {
-    case .nothing:
-      bytes.append(0)
-      bytes.append(bigEndian: UInt32(0))
-    case .command(let command):
-      bytes.append(1)
-      bytes.append(bigEndian: UInt32(command.count))
-      bytes += command
-    case .membership(let membership):
-      var content: [UInt8] = []
-      MembershipCodec.append(membership, to: &content)
-      bytes.append(2)
-      bytes.append(bigEndian: UInt32(content.count))
-      bytes += content
-    }
+    let (kind, content): (UInt8, [UInt8]) =
+      switch entry.payload {
+      case .nothing: (0, [])
+      case .command(let command): (1, command)
+      case .membership(let membership): (2, MembershipCodec.encode(membership))
+      }
+    bytes += entry.tag.isEmpty ? [kind] : [kind | hasTag, UInt8(entry.tag.count)] + entry.tag
+    bytes.append(bigEndian: UInt32(content.count))
+    bytes += content
   }
+
+  private static let hasTag: UInt8 = 0x80
 
   static func read(_ reader: inout ByteReader<JournalDamage>) throws(JournalDamage) -> Entry {
     let term = try reader.index()
     let kind = try reader.byte()
+    let tag = kind & hasTag == 0 ? [] : try reader.bytes(Int(try reader.byte()))
     let content = try reader.bytes(Int(try reader.integer(UInt32.self)))
-    switch kind {
-    case 0 where content.isEmpty: return Entry(term: term, payload: .nothing)
-    case 1: return Entry(term: term, payload: .command(content))
+    switch kind & ~hasTag {
+    case 0 where content.isEmpty && kind == 0: return Entry(term: term, payload: .nothing)
+    case 1: return Entry(term: term, payload: .command(content), tag: tag)
     case 2:
-      var inner = ByteReader<JournalDamage>(content)
-      let membership = try MembershipCodec.read(&inner)
-      guard inner.remaining == 0 else { throw JournalDamage("a membership with extra bytes") }
-      return Entry(term: term, payload: .membership(membership))
+      return Entry(term: term, payload: .membership(try MembershipCodec.decode(content)), tag: tag)
     default: throw JournalDamage("an entry of kind \(kind) with \(content.count) bytes")
     }
   }

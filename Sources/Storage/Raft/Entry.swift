@@ -21,10 +21,11 @@ public enum Payload: Hashable, Sendable {
 public struct Entry: Hashable, Sendable {
   public let term: Term
   public let payload: Payload
+  /// Proves to other data nodes that a data node wrote the entry at its index. At most 255 bytes.
+  public let tag: [UInt8]
 
-  public init(term: Term, payload: Payload) {
-    self.term = term
-    self.payload = payload
+  public init(term: Term, payload: Payload, tag: [UInt8] = []) {
+    (self.term, self.payload, self.tag) = (term, payload, tag)
   }
 }
 

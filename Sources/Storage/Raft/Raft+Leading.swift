@@ -80,8 +80,13 @@ extension Raft {
       actions.append(.refused(id: request, refusal))
       return
     }
-    append([Entry(term: hardState.term, payload: payload)])
+    write(payload)
     actions.append(.accepted(id: request, position: log.last))
+  }
+
+  private mutating func write(_ payload: Payload) {
+    let tag = configuration.tag(Entry(term: hardState.term, payload: payload), log.lastIndex + 1)
+    append([Entry(term: hardState.term, payload: payload, tag: tag)])
   }
 
   private func refusal(of payload: Payload) -> Refusal? {
@@ -138,8 +143,8 @@ extension Raft {
     let change = log.latestMembership.index
     if commit >= change && membership.previous != nil {
       // Both majorities have the joint membership. An entry ends it, so that nodes need no commit
-      // index to know the members.
-      append([Entry(term: hardState.term, payload: .membership(membership.afterChange))])
+      // index to know the members. A witness cannot tag it, and leaves it to its successor.
+      if !isWitness { write(.membership(membership.afterChange)) }
     } else if commit >= change && !membership.members.contains(where: { $0.id == id }) {
       // This node was replaced, and the entry that says so is committed.
       becomeFollower(of: nil)

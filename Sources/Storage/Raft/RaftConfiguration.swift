@@ -1,5 +1,7 @@
 /// The settings of the consensus. Except for `seed` they must be the same on all nodes.
 public struct RaftConfiguration: Sendable {
+  /// Computes ``Entry/tag`` for an entry that this node writes at an index.
+  public var tag: @Sendable (Entry, Index) -> [UInt8] = { _, _ in [] }
   /// The interval between a leader's heartbeats.
   public var heartbeatTicks: Tick = 40
   /// The minimum election timeout. A voter that heard a leader within this time grants no votes.

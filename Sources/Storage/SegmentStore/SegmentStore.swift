@@ -322,6 +322,11 @@ public final class SegmentStore: Sendable {
   /// Whether the key has a record. The record may be damaged.
   public func contains(key: [UInt8]) -> Bool { shared.withLock { $0.index[key] != nil } }
 
+  /// The size of the key's record with its header; 0 if there is none.
+  public func sizeBytes(ofKey key: [UInt8]) -> UInt64 {
+    shared.withLock { $0.index[key]?.recordSizeBytes ?? 0 }
+  }
+
   /// Returns the first `limit` keys after `key`, or from the start if it is nil, in byte order.
   public func keys(after key: [UInt8]? = nil, limit: Int) -> [[UInt8]] {
     shared.withLock { $0.index.keys(after: key, limit: limit) }

@@ -44,7 +44,9 @@ import Testing
     await server.channel(identity(.witness, "w")).ask(read)
     #expect(try server.entries().count { $0.refused } == CallerBudgets.refusalsOfNetwork + 1)
     await server.log.stop()
-    #expect(try server.entries().filter(\.alarm).map(\.detail) == ["1 more calls were refused"])
+    let alarms = try server.entries().filter(\.alarm).map(\.detail)
+    #expect(alarms.count == 2 && alarms[0].contains("role witness may not call"))
+    #expect(alarms.last == "1 more calls were refused")
   }
 
   @Test func refusalsAreRecordedButPollingAndRedirectsAreNot() async throws {

@@ -27,19 +27,19 @@ import Testing
 
   /// The roles, and the methods that exactly these roles may call.
   private static let expected = """
-    kce mo mcs witness scs mu gateway web reader uploader operator officer auditor: Check Watch Join
-    kce mo mcs witness scs mu gateway web reader uploader operator officer auditor: Renew
-    mo mcs witness scs mu gateway web reader uploader operator officer auditor: Report
+    kce mo mcs witness scs mu gateway web reader uploader admin operator officer auditor: Check Watch Join
+    kce mo mcs witness scs mu gateway web reader uploader admin operator officer auditor: Renew
+    mo mcs witness scs mu gateway web reader uploader admin operator officer auditor: Report
     mo: PutImage HasImages DeleteImage MasterCloud/RestoreImage ListRecords ResealImage SetWithheld
     mo mcs mu: FetchKeys ReturnKeys
     mo: SetCodes CountCodes
     mo mu: MasterCloud/ListImages FetchImage
     mo mu operator: ListMasters MasterCloud/CompleteID
-    mo mu operator auditor: ClusterStatus
-    mcs: CheckJoin InstallSnapshot PutShadow GetShadow DeleteShadows ListShadows KeepMark
+    mo mu admin operator auditor: ClusterStatus
+    mcs: CheckJoin InstallSnapshot PutShadow DeleteShadows RestoreShadows ListShadows KeepMark
     mcs witness: Exchange
     mcs witness operator auditor: ConsensusStatus
-    mcs operator: ListStateMarks ListBadShadows StartScrub SlaveStatus
+    mcs operator: ListStateMarks ListBadShadows StartScrub SlaveStatus GetShadow FindShadows
     mu: SearchImages StreamChanges FetchRegions ReportResults
     web reader: QueryImages GetImage KeepQuery GetFrame GetLists ChangeList
     reader: ImageUser/CompleteID
@@ -49,23 +49,26 @@ import Testing
     officer auditor: WebStatus
     web uploader: CheckImages LabelImages
     gateway web uploader: StoreImage
-    reader operator: UserStatus
+    reader admin operator: UserStatus
     gateway: Similar
     mo mu: FollowModels
     mo mu officer: GetModelRecord GetModelFile
     officer: PublishModel ActivateModel RollBackModel RetireSpace
-    operator officer auditor: ModelStatus
-    operator officer: OfferModel CopyModel MeasureModel AcceptModel
+    admin operator officer auditor: ModelStatus
+    admin officer: OfferModel CopyModel MeasureModel AcceptModel
     gateway uploader: CheckInstances
     uploader: DiscardRefused SyncDay SendInstance
     uploader: RemoveImage ImageOwner/RestoreImage MoveImage ListOwnImages
-    uploader operator: OwnerStatus GatewayStatus RetryRefused
+    uploader admin operator: OwnerStatus GatewayStatus
+    uploader admin: RetryRefused
     uploader: ImageOwner/CompleteID
     uploader officer: WithholdPatient
     mo: CheckExcluded
-    operator officer: ShowCampaigns AcceptCampaign LeaveCampaign MemberStatus CheckPictures
+    admin officer: ShowCampaigns AcceptCampaign LeaveCampaign MemberStatus CheckPictures
     uploader officer auditor: ListGrants
-    operator: DaemonStatus CopyKeyStore MasterStatus
+    admin operator: DaemonStatus MasterStatus
+    operator: CopyKeyStore RecordBackup ReleaseNode
+    officer: AnswerGrant
     operator: ExplainImage ListEndangered SetSlaveCondition AddSlave RemoveSlave SetQuota
     operator: AcceptState CopyState ListOwners UpgradeCluster TransferLeadership ChangeVoters
     operator officer auditor: ListKeys
@@ -73,7 +76,7 @@ import Testing
     officer: RevokeMember RenameMember SignDecision TakeEmergencyAccess OrderErasure
     officer auditor: Progress ListMembers ListDecisions ListErasures
     mo: Consent Leave Follow GetCommonModel Judge Decline Answer Upload
-    mo operator officer auditor: ListCampaigns DescribeCampaign
+    mo admin operator officer auditor: ListCampaigns DescribeCampaign
     officer: StartCampaign PauseCampaign ResumeCampaign StopCampaign ExportCampaign
     auditor: SearchAudit CopyAudit
     """

@@ -29,6 +29,16 @@ import Testing
     #expect(late.isDue(at: 211 * Self.day))
   }
 
+  @Test func aCertificateFromAClockThatWasAheadIsRenewedAtOnce() throws {
+    var plan = RenewalPlan(of: try identity(days: 300), random: 0)
+    #expect(plan.isDue(at: Self.day - 1) && plan.milliseconds(from: 1000) == 0)
+    plan.failed(at: 1000, random: 0.5)
+    #expect(plan.milliseconds(from: 1000) == 15_000)
+    // A retry that was planned by the wrong clock does not wait for that time either.
+    plan.failed(at: 900 * Self.day, random: 0.5)
+    #expect(plan.isDue(at: 2 * Self.day))
+  }
+
   @Test func failedRenewalsAreRetriedWithBackoff() throws {
     var plan = RenewalPlan(of: try identity(days: 300), random: 0)
     let now = 201 * Self.day

@@ -261,6 +261,7 @@ import Testing
           + "\(needles.count) pieces are left in all files"
       )
       #expect(try found() == 0)
+      if SafetyCheck.isFull { #expect(ContinuousClock.now - began < .seconds(30)) }
       #expect(!PrivateFile.exists(cached))
       let text = try cluster.directory.text("receipt")
       print(text)

@@ -1,4 +1,5 @@
 import Base
+import ClusterClient
 import Enrollment
 import Foundation
 import Keys
@@ -77,7 +78,7 @@ extension TestCluster {
       defer { for node in [owner, user] { node.kill() } }
       for node in [owner, user] { try node.start() }
       let north = try await cluster.person(
-        "nora", at: "north", "reader,uploader,operator,officer,auditor",
+        "nora", at: "north", "reader,uploader,admin,officer,auditor",
         settings: "image_owner = \"\(owner.address)\"\nimage_user = \"\(user.address)\"\n")
       try await north.lines("status", "--wait", "120")
       try await body(cluster, north)
@@ -97,6 +98,21 @@ extension TestCluster {
     let rules = "\(rule)'default'\n\(rule)'\(collection)'\nallow_faces = true\n"
     try directory.write(file, text: directory.text(file) + rules)
     try await restart("mo-1")
+  }
+
+  /// Removes everything but these files and folders from a node's state folder.
+  func clear(_ node: String, except kept: [String] = ["identity"]) throws {
+    for name in try FileManager.default.contentsOfDirectory(atPath: state(node))
+    where !kept.contains(name) {
+      try FileManager.default.removeItem(atPath: "\(state(node))/\(name)")
+    }
+  }
+
+  /// How many of the images are identical to their files.
+  func identical(_ ids: [String: String]) async throws -> Int {
+    var count = 0
+    for (path, id) in ids where try await get(id, like: path).isIdentical { count += 1 }
+    return count
   }
 
   /// Repeats a check until it holds. The suite's time limit ends it.
@@ -169,6 +185,40 @@ final class Thief: Sendable {
       _ = try await call(method, request, at: node)
       return .ok
     } catch { return RPCError(answering: error).code }
+  }
+
+  /// Calls a method with all of these JSON fields that its request has. Returns the replies' bytes.
+  func attempt<Described: AnyMethod>(
+    _ described: Described, _ fields: [String: String], at node: String
+  ) async -> (code: StatusCode, replies: [UInt8]) {
+    func request(_ fields: [String: String]) -> Described.Request? {
+      let members = fields.map { "\"\($0)\": \($1)" }.joined(separator: ", ")
+      return try? Described.Request(json: JSONValue(parsing: "{\(members)}"))
+    }
+    let method = Method<Described.Request, Described.Reply>(
+      described.name, clientStreams: described.clientStreams, serverStreams: described.serverStreams
+    )
+    var replies: [UInt8] = []
+    do {
+      // Some replies never end.
+      let isWatch = [HealthMethods.watch.name, ModelRegistryMethods.followModels.name].contains(
+        method.name)
+      let call = try await channel(to: node).open(
+        method, CallOptions(timeout: isWatch ? .milliseconds(200) : .seconds(30)))
+      try await call.sendLast(request(fields.filter { request([$0: $1]) != nil }) ?? .init())
+      while let part = try await call.receive() {
+        if case .message(let reply) = part { replies += reply.encoded() }
+      }
+      return (.ok, replies)
+    } catch { return (RPCError(answering: error).code, replies) }
+  }
+
+  /// The methods that the certificate's roles may call.
+  var permittedMethods: [any AnyMethod] {
+    registeredMethods.filter { method in
+      PermissionTable.cluster.isOpen(method.name)
+        || !PermissionTable.cluster.roles(of: method.name).isDisjoint(with: identity.roles)
+    }
   }
 
   /// Calls the leader, and again if that changes.

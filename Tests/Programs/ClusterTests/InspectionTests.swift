@@ -11,7 +11,9 @@ import Testing
       let jobs = try await cluster.lines(of: ["status", "--workers"]).map {
         "\($0["node"]?.text ?? "") \($0["name"]?.text ?? "")"
       }
-      for job in ["kce campaigns", "mcs-1 slaves", "mo-1 re-code", "mu-1 index", "scs-2 segments"] {
+      for job in [
+        "kce authorities", "mcs-1 slaves", "mo-1 re-code", "mu-1 index", "scs-2 segments",
+      ] {
         #expect(jobs.contains(job), "\(job) in \(jobs)")
       }
       #expect(jobs.count { $0.hasSuffix(" sweep") } == 1, "only the leader sweeps")

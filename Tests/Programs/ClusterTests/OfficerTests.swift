@@ -22,6 +22,8 @@ import Testing
       #expect(try await north.status("grant", "add", "mo-1:research", "north") == 77)
       #expect(try await admin.status("grant", "add", "default", "north") == 65)
       try await admin.lines("grant", "add", "research", "north")
+      #expect(try await north.ids("ls", "--all") == [])
+      try await north.lines("grant", "accept", "mo-1:research")
       try await cluster.eventually {
         try await north.run(["query", paths[0]]).lines.compactMap { $0["image_id"]?.text } == shared
       }
@@ -43,6 +45,9 @@ import Testing
       #expect(try await north.ids("query", paths[0]) == shared)
       #expect(try await admin.status("collection", "move", "research", id) == 77)
       #expect(try await cluster.get(id, like: paths[0]).isIdentical)
+      try await north.lines("grant", "decline", "mo-1:research")
+      try await cluster.eventually { try await north.ids("ls", "--all") == [] }
+      try await north.lines("grant", "accept", "mo-1:research")
       try await admin.lines("grant", "withdraw", "research", "north")
       try await cluster.eventually { try await north.ids("ls", "--all") == [] }
       #expect(
@@ -120,6 +125,9 @@ import Testing
         try await admin.lines("keys", "rotate", kind)
         #expect(try await admin.run(["keys", "retire", kind, "1"]).status != 0)
         try await admin.lines("keys", "rewrap", "--wait")
+        #expect(try await admin.run(["keys", "retire", kind, "1"]).errors.contains("backup"))
+        try await cluster.require(
+          ["rm -f safe.key* today.backup"] + Runbook("backup").commands("Steps"))
         try await admin.lines("keys", "retire", kind, "1")
         print(
           "figure: \(kind) key of \(count) images rotated, rewrapped and retired in "

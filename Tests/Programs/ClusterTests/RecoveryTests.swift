@@ -36,10 +36,10 @@ import Testing
         #expect(refused.text.contains("witness-1 can still vote"), "\(refused.text)")
       }
       try await cluster.kill("witness-1")
-      if remains != .master { try clear(recovering, of: cluster) }
+      if remains != .master { try cluster.clear(recovering) }
       let recovered = try await cluster.require(recovery, master: recovering)
       #expect(recovered.contains("has \(remains == .backup ? 3 : 5) images"), "\(recovered)")
-      for node in [joining, "witness-1"] { try clear(node, of: cluster) }
+      for node in [joining, "witness-1"] { try cluster.clear(node) }
       try await cluster.require(try runbook.commands("The other voters"), master: joining)
       try await cluster.up()
       #expect(try await images(cluster) == (remains == .backup ? 3 : 5))
@@ -89,12 +89,4 @@ import Testing
     try await cluster.run(["ls", "--all"]).lines.count { $0["type"]?.text == "image" }
   }
 
-  /// Removes everything but the node's certificate.
-  private func clear(_ node: String, of cluster: TestCluster) throws {
-    let folder = cluster.state(node)
-    for name in try FileManager.default.contentsOfDirectory(atPath: folder) where name != "identity"
-    {
-      try FileManager.default.removeItem(atPath: "\(folder)/\(name)")
-    }
-  }
 }

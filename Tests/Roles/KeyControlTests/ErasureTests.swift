@@ -25,7 +25,7 @@ import Testing
     var leader = LeaderReport(
       voters: ["mcs"], slaves: ["scs"], appliedIndex: 9,
       erasure: ErasureOutcome(number: order.number, awaitedSlaves: ["scs"]))
-    _ = try rules.contents.followVoters(of: leader, at: rules.now)
+    rules.contents.state.voters = leader.voters
     rules.contents.follow(leader, at: rules.now)
     #expect(NodeReports().nextErasure(rules.contents) == order)
     leader.erasure?.awaitedSlaves = []
@@ -69,38 +69,34 @@ import Testing
     #expect(reports.nextErasure(rules.contents) == orders[1])
     try rules.revoke("stolen")
     rules.contents.follow(leader, at: rules.now)
-    #expect(NodeReports().nextErasure(rules.contents) == orders[1])
-    rules.contents.follow(LeaderReport(appliedIndex: 5), at: rules.now)
+    var current = NodeReports()
+    current.record(LeaderReport(completedOrders: [orders[0].number]))
+    #expect(current.nextErasure(rules.contents) == orders[1])
     #expect(NodeReports().nextErasure(rules.contents) == orders[0])
   }
 
-  @Test func oneOfThreeVotersCannotReportTheOthersAway() throws {
-    try rules.admit(.master, "second")
-    try rules.admit(.witness, "witness")
-    rules.contents.state.voters = ["mcs", "second", "witness"]
-    let (leader, master) = (LeaderReport(voters: ["mcs", "witness"]), try rules.identity("mcs"))
-    var reports = NodeReports()
-    for node in ["mcs", "scs"] { reports.record(NodeReport(voters: leader.voters), from: node) }
-    #expect(!reports.confirmVoters(of: leader, by: master, rules.contents))
-    reports.record(NodeReport(voters: leader.voters), from: "witness")
-    #expect(reports.confirmVoters(of: leader, by: master, rules.contents))
+  @Test func votersLeaveOnlyByARelease() throws {
+    for name in ["second", "third"] { try rules.admit(.master, name) }
+    rules.contents.state.voters = ["mcs", "second", "third"]
+    let alone = LeaderReport(voters: ["mcs"])
+    #expect(try rules.contents.revokeFormerVoters(of: alone, at: rules.now) == [])
+    // Both leave between two reports, and the next one comes days later.
+    for name in ["second", "third", "scs"] { rules.contents.release(name, at: rules.now) }
+    rules.contents.expireReleases(at: rules.now + 2 * TrustPolicy.day)
+    #expect(try rules.contents.revokeFormerVoters(of: alone, at: rules.now) == ["second", "third"])
+    #expect(rules.contents.state.voters == ["mcs"])
+    #expect(!rules.contents.state.releases.contains { $0.node == "scs" })
   }
 
-  @Test func aNewMasterThatLeadsAtOnceIsBelievedIfTheKnownVotersNameIt() throws {
-    for name in ["gone", "new", "standby"] { try rules.admit(.master, name) }
+  @Test func onlyAVoterNamesNewVoters() throws {
+    try rules.admit(.master, "new")
     try rules.admit(.witness, "witness")
-    rules.contents.state.voters = ["gone", "mcs", "witness"]
-    let leader = LeaderReport(voters: ["mcs", "new", "witness"])
-    var reports = NodeReports()
-    func believed() throws -> [String] {
-      try ["new", "standby", "witness"].filter {
-        reports.believes(leader, from: try rules.identity($0), rules.contents)
-      }
+    rules.contents.state.voters = ["mcs", "witness"]
+    let report = NodeReport(leader: LeaderReport(), voters: ["mcs", "new", "mu", "absent"])
+    for (name, added) in [("new", []), ("scs", []), ("witness", ["new"])] as [(String, Set<String>)]
+    {
+      #expect(try rules.contents.newVoters(in: report, of: rules.identity(name)) == added)
     }
-    for node in ["new", "witness"] { reports.record(NodeReport(voters: leader.voters), from: node) }
-    #expect(try believed().isEmpty)
-    reports.record(NodeReport(voters: leader.voters), from: "mcs")
-    #expect(try believed() == ["new"])
   }
 
   @Test func erasingAnOwnerRevokesItAndDestroysOnlyItsKeys() throws {

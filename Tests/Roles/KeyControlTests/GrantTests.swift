@@ -31,6 +31,13 @@ import Testing
     return rules.refusal { try $0.addGrant(request, by: officer, at: $1) }
   }
 
+  private func answer(_ accepts: Bool, as name: String) -> RPCError? {
+    let request = AnswerGrantRequest(collection: "north/mo:trial", accepts: accepts)
+    return rules.refusal {
+      try $0.answerGrant(request, by: Fixture.identity(.officer, name), at: $1)
+    }
+  }
+
   private func withdraw(_ collection: String, from receiver: String) -> RPCError? {
     let request = GrantRequest(collection: collection, receiver: receiver)
     return rules.refusal { try $0.withdrawGrant(request, by: officer, at: $1) }
@@ -47,9 +54,15 @@ import Testing
   }
 
   @Test(arguments: ["south", "south/mu"])
-  func aGrantOpensOneCollectionAndItsWithdrawalRotatesTheKey(receiver: String) throws {
+  func anAcceptedGrantOpensOneCollectionAndItsWithdrawalRotatesTheKey(receiver: String) throws {
     let (before, trial) = (try keys("south/mu"), "image/1 of north/mo:trial")
     #expect(grant("trial", to: receiver) == nil)
+    #expect(answer(true, as: "north/ida")?.reason == .noSuchCollection)
+    for accepts in [false, true, false, true] {
+      #expect(try keys("south/mu") == before || !accepts)
+      #expect(answer(accepts, as: "south/sam") == nil)
+      #expect(try keys("south/mu").contains(trial) == accepts)
+    }
     #expect(try keys("south/mu") == before.union([trial]))
     #expect(try keys("south/lab").contains(trial) == (receiver == "south"))
     #expect(try !keys("south/mo").contains(trial))

@@ -144,7 +144,7 @@ import Testing
     #expect(wrongSize == expired)
   }
 
-  @Test func failedJoinsAreLimited() async throws {
+  @Test func failedJoinsAreLimitedAndBlockNoMember() async throws {
     let good = try fixture.token(.slave, "scs-1")
     let bad = Requests.join(SecretBytes([UInt8](repeating: 7, count: 32)), node)
     let channel = try fixture.stranger()
@@ -153,8 +153,11 @@ import Testing
     }
     let limited = await failure { try await channel.join(bad) }
     #expect(limited?.code == .resourceExhausted && limited?.reason == .tooManyFailedJoins)
-    fixture.clock.advance(seconds: 1)
-    _ = try await channel.join(Requests.join(good, node))
+    let key = SigningKey()
+    let request = CertificateRequest.der(for: node, key: key)
+    _ = try await channel.join(
+      JoinRequest(token: good.withBytes { $0 }, certificateRequest: request))
+    _ = try await channel.call(KeyControlMethods.renew, RenewRequest(certificateRequest: request))
   }
 
   @Test func aServerOfAnotherAuthorityIsRefused() async throws {

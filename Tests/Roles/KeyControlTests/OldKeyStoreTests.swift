@@ -110,7 +110,7 @@ import Testing
     try await fixture.restart()
     _ = try await fixture.fetch(.master, "mcs-1", inventory: newer)
     try await rotate(.image)
-    #expect(try await fixture.fetch(.imageOwner, "mo-1").versions(.images) == [1, 2])
+    #expect(try await fixture.fetch(.imageOwner, "mo-1").versions(.images) == [1, 3])
     _ = try await fixture.fetch(.master, "mcs-1", inventory: newer)
   }
 

@@ -40,7 +40,8 @@ import Testing
 
   @discardableResult
   private func lead(_ name: String, _ report: LeaderReport) async throws -> ReportReply {
-    try await fixture.channel(of: name).call(TrustMethods.report, NodeReport(leader: report))
+    try await fixture.channel(of: name).call(
+      TrustMethods.report, NodeReport(leader: report, voters: report.voters))
   }
 
   private func token(_ roles: String, _ name: String) -> CreateTokenRequest {
@@ -92,17 +93,15 @@ import Testing
     #expect(error?.reason == .revoked)
   }
 
-  @Test func onlyAVoterReportsForTheLogAndReplacedVotersAreRevoked() async throws {
+  @Test func onlyAVoterReportsForTheLogAndNoReportAloneRevokesAVoter() async throws {
     try await lead("mcs-1", LeaderReport(voters: ["mcs-1"]))
     for name in ["mcs-2", "mu-1", "eva"] {
-      let reply = try await lead(name, LeaderReport(voters: [name], formerVoters: ["mcs-1"]))
+      let reply = try await lead(name, LeaderReport(voters: [name]))
       #expect(reply.bulletin?.voters == ["mcs-1"] && reply.bulletin?.revocations == [])
     }
     try await lead("mcs-1", LeaderReport(voters: ["mcs-1", "mcs-2"]))
-    let reply = try await lead(
-      "mcs-1", LeaderReport(voters: ["mcs-1"], formerVoters: ["mcs-2", "eva", "mo-1"]))
-    let replaced = try fixture.member("mcs-2").keyDigest
-    #expect(reply.bulletin?.revocations.map(\.keyDigest) == [replaced])
+    let reply = try await lead("mcs-1", LeaderReport(voters: ["mcs-1"]))
+    #expect(reply.bulletin?.voters == ["mcs-1", "mcs-2"] && reply.bulletin?.revocations == [])
   }
 
   @Test func aKeyIsRetiredOnlyWhenUnusedAndLeavesNoCopy() async throws {
@@ -121,14 +120,17 @@ import Testing
     try await count(3)
     #expect(await eva.refusal(retire, request)?.reason == .keyInUse)
     try await count(0)
+    #expect(await eva.refusal(retire, request)?.reason == .backupNeeded)
+    try await fixture.channel(.operator, "otto").call(
+      KeyControlMethods.recordBackup, BackupRecord(unneededKeys: [KnownKey(old)]))
     let backup = try fixture.folder.read("state/key-store")
     try await decide(retire, request)
     #expect(try fixture.contents().secrets[old] == nil)
     #expect(try fixture.folder.files(containing: KeyStoreFormat.magic) == ["state/key-store"])
-    // A backup must not bring the key back.
+    // The masters may be as old as a restored store, so the key must not be destroyed again.
     let ring = try await fixture.fetch(.imageUser, "mu-1")
     try await fixture.restart(with: backup)
-    #expect(try await fixture.fetch(.imageUser, "mu-1", known: ring).versions(.index) == [2])
-    #expect(try fixture.contents().secrets[old] == nil)
+    #expect(try await fixture.fetch(.imageUser, "mu-1", known: ring).closed.map(\.id) == [old])
+    #expect(try fixture.contents().secrets[old] != nil)
   }
 }

@@ -109,13 +109,13 @@ struct ChangingState {
   mutating func delete(
     _ number: Int, request: UInt64? = nil, isRepetition: Bool = false
   ) async throws {
-    let delete = EraseImage(imageID: Self.id(number), owner: "mo-1")
+
     try await apply([
       LogCommand(
-        command: .eraseImage(delete),
+        command: .erase(Self.id(number)),
         client: request == nil ? [] : [UInt8](repeating: 3, count: 16), sequence: request ?? 0)
     ])
-    if !isRepetition { images[delete.imageID] = nil }
+    if !isRepetition { images[Self.id(number)] = nil }
   }
 }
 

@@ -117,8 +117,7 @@ import Testing
         to: slave.address.address, as: try harness.authority.identity(.master, "mcs-9"),
         expecting: PeerExpectation(cluster: harness.authority.cluster, role: .slave),
         group: harness.group, logger: harness.logger)
-      let request = KeepMarkRequest(
-        mark: MasterMark(changeHistory: [UInt8](repeating: 1, count: 8)))
+      let request = MasterMark(changeHistory: [UInt8](repeating: 1, count: 8))
       await channel.storm(SlaveCloudMethods.keepMark, like: request, limit: Self.limit)
     }
     let person = try harness.channel(.operator, "alice")

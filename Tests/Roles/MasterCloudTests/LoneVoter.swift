@@ -16,13 +16,14 @@ extension ClusterState {
 
   /// Applies commands as log entries of one term.
   func apply(_ commands: [LogCommand], first: UInt64) throws -> [LogOutcome] {
+    let outcomes = try apply(
+      commands.map { Entry(term: 1, payload: .command($0.encoded())) }, first: first)
     // Commit, because tests also read the file.
-    defer { try? commit() }
-    return try apply(commands.map { Entry(term: 1, payload: .command($0.encoded())) }, first: first)
-      .map { outcome in
-        guard let outcome else { preconditionFailure("a command has no outcome") }
-        return outcome
-      }
+    try read { try $0.commit() }
+    return outcomes.map { outcome in
+      guard let outcome else { preconditionFailure("a command has no outcome") }
+      return outcome
+    }
   }
 }
 

@@ -94,6 +94,8 @@ final class TestSlave: Sendable {
     running.withLock { $0 = (service, server) }
   }
 
+  func follow(_ bulletin: Bulletin) { running.withLock { $0 }?.service.follow(bulletin) }
+
   /// Stops the slave like a crash: connections break and calls get no answer.
   func kill() async {
     let running = self.running.withLock { running in
@@ -293,14 +295,31 @@ final class MasterHarness: Sendable {
     return sum
   }
 
-  func shadows(on slave: TestSlave) async throws -> UInt64 {
-    let channel = TestServers.network.channel(
-      to: slave.address.address, as: try authority.identity(.master, "mcs-1"),
+  /// A channel to a slave with the key of a master.
+  func channel(to slave: TestSlave, as node: String = "mcs-1") throws -> Channel {
+    TestServers.network.channel(
+      to: slave.address.address, as: try authority.identity(.master, node),
       expecting: PeerExpectation(cluster: authority.cluster, role: .slave), group: group,
       logger: logger)
-    return try await channel.unary(
-      SlaveCloudMethods.slaveStatus, Empty(), CallOptions(timeout: .seconds(30))
-    ).shadows
+  }
+
+  func shadows(on slave: TestSlave) async throws -> UInt64 {
+    try await channel(to: slave).ask(SlaveCloudMethods.slaveStatus, Empty()).shadows
+  }
+
+  func audit(recordingIn bad: BadShadows? = nil, trail: (any AuditTrail)? = nil) -> SlaveAudit {
+    SlaveAudit(
+      state: master.state, log: master.log, slaves: master.slaves, bad: bad ?? master.bad,
+      trail: trail, logger: logger)
+  }
+}
+
+extension LogCommand.Command {
+  /// Erases an image of the site "main" by an order of its own.
+  static func erase(_ id: [UInt8], order number: UInt64 = .random(in: 1...1 << 60)) -> Self {
+    .eraseImages(
+      EraseImages(imageIDs: [id], order: ErasureOrder(number: number, site: "main", imageIDs: [id]))
+    )
   }
 }
 

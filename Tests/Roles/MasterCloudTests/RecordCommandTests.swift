@@ -65,7 +65,7 @@ import Testing
     let second = try await ask()
     #expect(second.excluded == [true, false, false, false] && second.version != first.version)
     #expect(try await ask(as: "mo-2") == first)
-    try await apply(.eraseImage(EraseImage(imageID: record.imageID, erasure: 1)))
+    try await apply(.erase(record.imageID))
     let third = try await ask()
     #expect(third.excluded == [true, true, true, false] && third.version != second.version)
   }
@@ -88,7 +88,7 @@ import Testing
           imageID: id, epoch: stored?.epoch ?? 0, encryptedThreshold: [0, 0, 0, thresholdKey])),
       .deleteImage(DeleteImage(imageID: id, owner: owner)),
       .restoreImage(RestoreImage(imageID: id, owner: owner)),
-      .eraseImage(EraseImage(imageID: id, owner: owner)),
+      .erase(id),
     ]
   }
 
@@ -160,8 +160,22 @@ import Testing
     try await apply(.deleteImage(DeleteImage(imageID: record.imageID, owner: "mo-1")))
     try await apply(.restoreImage(RestoreImage(imageID: record.imageID, owner: "mo-1")))
     try await apply(
-      .eraseImage(EraseImage(imageID: record.imageID, removedUntilMilliseconds: .max)))
+      .eraseImages(EraseImages(imageIDs: [record.imageID], removedUntilMilliseconds: .max)))
     #expect(try await state.counts().images == 1)
+  }
+
+  @Test func aBackdatedRemovalDoesNotExpireEarly() async throws {
+    let record = Self.record(1)
+    try await apply(begin(record))
+    let commands: [(LogCommand.Command, UInt64)] = [
+      (.tick(Empty()), 5000),
+      (.deleteImage(DeleteImage(imageID: record.imageID, owner: "mo-1")), 1),
+      (.eraseImages(EraseImages(imageIDs: [record.imageID], removedUntilMilliseconds: 4999)), 1),
+    ]
+    _ = try await state.apply(
+      commands.map { LogCommand(command: $0, proposedAtMilliseconds: $1) },
+      first: state.appliedIndex() + 1)
+    #expect(try await state.counts().removedImages == 1)
   }
 
   @Test func countsStayExactAndClosedKeysOnlyLoseRecordsUnderRandomCommands() async throws {
@@ -198,7 +212,7 @@ import Testing
       let field = LogCommand(command: command).encoded().prefix(1)
       for var variant in variants
       where LogCommand(command: variant.command).encoded().starts(with: field) {
-        try await apply(.eraseImage(EraseImage(imageID: record.imageID)))
+        try await apply(.erase(record.imageID))
         try await apply(begin(record))
         if case .resealThreshold(var reseal) = variant.command, reseal.epoch == 1 {
           reseal.epoch = try await state.lastEpoch(of: record.imageID)

@@ -1,5 +1,6 @@
 import Base
 import Consensus
+import Enrollment
 import Foundation
 import Messages
 import RPC
@@ -176,7 +177,7 @@ private let moves = [
   @Test func aShadowThatMovedIsAdoptedByItsTag() async throws {
     let harness = try await RepairTests.harness(
       slaves: 4, sharing: Sharing(threshold: 2, shadowCount: 3))
-    let images = try await RepairTests.put(3, on: harness)
+    let images = try await RepairTests.put(1, on: harness)
     let state = harness.master.state
     let stored = try #require(try await state.image(images[0].record.imageID))
     let old = stored.placements[0]
@@ -193,12 +194,17 @@ private let moves = [
       Issue.record("the shadow cannot be read")
       return
     }
-    let name = [UInt8](repeating: 9, count: 16)
+    let name = ShadowName(imageID: stored.record.imageID, owner: "mo-1", slave: free).make(
+      storedAt: 0)
     let options = CallOptions(timeout: .seconds(60))
     try await ShadowWriter(slaves: harness.master.slaves).write(
       ShadowBody(shadow.body), named: name, to: free, options)
-    _ = try await harness.master.slaves.channel(to: old.slave).unary(
-      SlaveCloudMethods.deleteShadows, DeleteShadowsRequest(names: [old.name]), options)
+    // Its old slave is gone, and a thief has deleted it on the new one.
+    _ = try await harness.master.slaves.channel(to: free).unary(
+      SlaveCloudMethods.deleteShadows, DeleteShadowsRequest(names: [name]), options)
+    try await harness.channel(.operator, "alice").ask(
+      MasterCloudMethods.setSlaveCondition,
+      SetSlaveConditionRequest(slave: old.slave, condition: .lost))
 
     try await harness.repairRound()
     let place = try #require(
@@ -206,7 +212,8 @@ private let moves = [
     #expect(place.slave == free)
     #expect(place.name == name)
     #expect(try await state.pendingMoves().isEmpty)
-    #expect(try await harness.status().slaves.allSatisfy { $0.unknownShadows == 0 })
+    #expect(
+      try await harness.status().slaves.allSatisfy { $0.unknownShadows + $0.deletedShadows == 0 })
     #expect(harness.master.repair.progress.status.rebuiltShadows == 0)
     try await RepairTests.expectWhole(images, on: harness, shadows: 3)
     await harness.stopAll()

@@ -22,6 +22,7 @@ import Testing
     ) { $0.undoDays = 14 }
     try await harness.master.state.fillIndex()
     _ = try await harness.store(image)
+    for slave in harness.slaves { slave.follow(harness.authority.bulletin()) }
   }
 
   /// Other bytes under the id of the image.
@@ -32,9 +33,10 @@ import Testing
   }
 
   /// Works on the order from its beginning, as a new leader does.
-  private func carryOut(_ order: ErasureOrder) async throws -> ErasureOutcome? {
+  private func carryOut(_ unsigned: ErasureOrder) async throws -> ErasureOutcome? {
+    let order = harness.authority.signed(unsigned)
     for announced in [nil, order] { _ = await harness.master.leaderReport(erasure: announced) }
-    try await harness.master.upkeep.carryOutOrder()
+    try await harness.master.erasures.carryOut()
     return await harness.master.leaderReport(erasure: order)?.erasure
   }
 
@@ -104,22 +106,62 @@ import Testing
     #expect(try await lost.returns(lost.store(replacement)))
   }
 
+  @Test func anImageUnderAMissingKeyIsReportedAndNotCalledStored() async throws {
+    try await harness.owner.ask(
+      MasterCloudMethods.resealImage, image.resealing { $0.imageKeyVersion = 2 })
+    #expect(try await harness.status().missingKeys == [])
+    let lost = try await harness.restart(keys: .unchanging(.master()), background: false)
+    #expect(try await lost.status().missingKeys.map(\.key?.version) == [2])
+    let question = HasImagesRequest(imageIDs: [image.id])
+    #expect(try await lost.owner.ask(MasterCloudMethods.hasImages, question).stored == [false])
+    #expect(try await lost.returns(lost.store(replacement)))
+    #expect(try await lost.status().missingKeys == [])
+  }
+
+  @Test func theAuditTakesBackShadowsThatAThiefHasDeleted() async throws {
+    let (slave, trail) = (harness.slaves[0], CapturedAudit())
+    let thief = try harness.channel(to: slave)
+    let names = try await thief.ask(SlaveCloudMethods.listShadows, ListShadowsRequest()).names
+    try await thief.ask(SlaveCloudMethods.deleteShadows, DeleteShadowsRequest(names: names))
+    #expect(try await harness.shadows(on: slave) == 0)
+    let result = try await harness.audit(trail: trail).run(slave.node)
+    #expect((result.restored, result.missing) == (1, 0))
+    #expect(try await harness.shadows(on: slave) == 1)
+    #expect(trail.events.map(\.isAlarm) == [true])
+  }
+
+  @Test func aFollowerNoticesWhatAStolenLeaderHides() async throws {
+    let (trail, master) = (CapturedAudit(), harness.master)
+    let checks = FollowerChecks(
+      audit: harness.audit(trail: trail), fetches: master.fetches, leadership: master.leadership)
+    await checks.auditSlaves()
+    try await checks.fetchRandomImage()
+    #expect(trail.alarms == [])
+    let stored = try #require(try await master.state.image(image.id))
+    let slave = try #require(harness.slaves.first { $0.node == stored.placements[0].slave })
+    try await harness.channel(to: slave).ask(
+      SlaveCloudMethods.deleteShadows, DeleteShadowsRequest(names: [stored.placements[0].name]))
+    let garbage = ResealThreshold(
+      imageID: image.id, epoch: stored.epoch,
+      encryptedThreshold: stored.encryptedThreshold.dropLast(4) + [0, 0, 0, 0])
+    try await master.log.propose(.resealThreshold(garbage)).check()
+    await checks.auditSlaves()
+    try await checks.fetchRandomImage()
+    #expect(trail.alarms.map(\.action) == ["shadows missing", "image unreadable"])
+    #expect(try await harness.shadows(on: slave) == 0)
+  }
+
   @Test func anOrderErasesOnlyImagesOfItsSiteAndEachIDOnce() async throws {
     let foreign = TestImage(2)
     _ = try await foreign.put(on: harness.channel(.imageOwner, "north/mo-1"))
     let order = ErasureOrder(number: 5, site: "main", imageIDs: [image.id, foreign.id, image.id])
-    var expected = ErasureOutcome(
-      number: 5, erasedImages: 1, unknownIDs: [foreign.id],
-      awaitedSlaves: harness.slaves.map(\.node))
+    let expected = ErasureOutcome(number: 5, erasedImages: 1, unknownIDs: [foreign.id])
     #expect(try await carryOut(order) == expected)
     #expect(try await harness.master.state.image(image.id) == nil)
-    try await eventually {
-      try await harness.master.sweeper.sweep()
-      return try await harness.master.state.counts().pendingDeletions == 0
-    }
+    #expect(try await harness.shadowsOnSlaves() == 3)
     _ = try await harness.store(image)
-    expected.awaitedSlaves = []
     #expect(try await carryOut(order) == expected)
+    #expect(try await harness.returns(image))
     #expect(try await harness.master.state.counts().images == 2)
   }
 

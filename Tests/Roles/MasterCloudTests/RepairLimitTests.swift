@@ -20,8 +20,7 @@ extension RepairTests {
     try FileManager.default.removeItem(atPath: harness.slaves[0].directory.path("segments"))
     try await Self.restart(harness.slaves[0], on: harness)
     let bad = BadShadows(maximumNames: 3)
-    let audit = SlaveAudit(
-      state: harness.master.state, slaves: harness.master.slaves, bad: bad, logger: harness.logger)
+    let audit = harness.audit(recordingIn: bad)
     #expect(try await !audit.run("scs-1").isWhole)
     #expect(bad.count(on: "scs-1") == 3)
     for name in bad.names(on: "scs-1") { bad.remove(name, on: "scs-1") }
@@ -77,9 +76,7 @@ extension RepairTests {
     let harness = try await MasterHarness(
       slaves: 0, authority: authority, reusing: [], background: false,
       change: { $0.slaves = [SlaveAddress(node: "scs-1", address: server.address)] })
-    let audit = SlaveAudit(
-      state: harness.master.state, slaves: harness.master.slaves, bad: harness.master.bad,
-      logger: logger)
+    let audit = harness.audit()
     if kind == "endless" {
       #expect(try await audit.run("scs-1") == SlaveAudit.Result())
     } else {

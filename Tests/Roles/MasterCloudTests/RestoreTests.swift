@@ -70,6 +70,21 @@ import Testing
     #expect(try await Self.alarm(older).contains("restored from an older copy"))
   }
 
+  /// The master ends like after a power failure, before it has sent the slaves any mark.
+  @Test func aRollbackOverTheLastUploadIsNoticed() async throws {
+    let before = try await MasterHarness(background: false)
+    await before.stop()
+    let copy = try TemporaryDirectory("copy")
+    try FileManager.default.removeItem(atPath: copy.path)
+    try FileManager.default.copyItem(atPath: before.directory.path, toPath: copy.path)
+    let later = try await before.restart(background: false)
+    _ = try await later.store(TestImage(1))
+    let old = try await MasterHarness(
+      authority: later.authority, directory: copy, reusing: later.slaves,
+      background: false)
+    #expect(try await Self.alarm(old).contains("restored from an older copy"))
+  }
+
   @Test func acceptingACurrentStateIsRefused() async throws {
     let harness = try await MasterHarness(background: false)
     _ = try await TestImage(seed: 1, bytes: 100).put(on: harness.owner)
@@ -107,8 +122,7 @@ import Testing
         group: harness.group, logger: harness.logger)
     }
     func keep(_ mark: MasterMark, on slave: Channel) async throws {
-      let request = KeepMarkRequest(mark: mark)
-      _ = try await slave.unary(SlaveCloudMethods.keepMark, request, Self.options)
+      _ = try await slave.unary(SlaveCloudMethods.keepMark, mark, Self.options)
     }
     var mark = MasterMark(
       generation: .max, appliedIndex: .max, changeIndex: .max,

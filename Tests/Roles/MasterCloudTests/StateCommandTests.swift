@@ -154,7 +154,7 @@ import Testing
   @Test func erasingAnImageAbortsItsMoves() async throws {
     var stored = try await Stored()
     _ = try await stored.begin(1, from: 1, to: "scs-3", as: 11)
-    #expect(try await stored.apply(.eraseImage(EraseImage(imageID: stored.id))).existed)
+    _ = try await stored.apply(.erase(stored.id))
     #expect(try await stored.state.pendingMoves().isEmpty)
     #expect(try await stored.state.garbage(on: "scs-3", limit: 9) == [Stored.name(11)])
     #expect(try await stored.commit(1, as: 11).reason == .moveSwept)

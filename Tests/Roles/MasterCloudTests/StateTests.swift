@@ -32,7 +32,7 @@ import Testing
       case 2:
         command = .abortUpload(AbortUpload(imageID: id, epoch: epoch))
       case 3:
-        command = .eraseImage(EraseImage(imageID: id, owner: "mo-\(entropy.uniform(below: 2))"))
+        command = .erase(id, order: entropy.uniform(below: 1 << 20))
       case 4:
         command = .beginMove(
           BeginMove(
@@ -425,7 +425,7 @@ import Testing
       let error = #expect(throws: DatabaseError.self) { try StateMachine(path: path) }
       #expect(
         error?.description
-          == "the state has format version \(version); this program reads version 10 only")
+          == "the state has format version \(version); this program reads version 11 only")
     }
   }
 }

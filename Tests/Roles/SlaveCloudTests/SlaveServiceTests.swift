@@ -18,13 +18,13 @@ import Testing
 
   init() throws { directory = try TemporaryDirectory("slave") }
 
-  private static var configuration: SegmentStoreConfiguration {
+  static var configuration: SegmentStoreConfiguration {
     var configuration = SegmentStoreConfiguration()
     configuration.maximumSegmentSizeBytes = 64 << 10
     return configuration
   }
 
-  private static var settings: MaintenanceConfiguration {
+  static var settings: MaintenanceConfiguration {
     var settings = MaintenanceConfiguration()
     settings.scrubBytesPerSecond = 0
     settings.compactionBytesPerSecond = 0
@@ -156,100 +156,6 @@ import Testing
     for number in 180..<200 {
       #expect(try await segments.store.read(key: name(number))?.count == 10_000)
     }
-  }
-
-  /// A slave with a server that masters can call.
-  private struct ServedSlave {
-    let directory: TemporaryDirectory
-    let service: SlaveService
-    let server: Server
-    let channel: Channel
-    /// The channel of a master that may have been replaced.
-    let old: Channel
-    let stop: Teardown
-
-    init(
-      on disk: any Disk = SystemDisk(), in known: TemporaryDirectory? = nil, _ group: EventLoopGroup
-    ) throws {
-      directory = try known ?? TemporaryDirectory("served")
-      let logger = CapturedLog().logger
-      service = try SlaveService(
-        node: "scs-1", directory: directory.path("segments"), disk: disk,
-        configuration: SlaveServiceTests.configuration, maintenance: SlaveServiceTests.settings,
-        workers: Workers(logger: logger))
-      let network = InProcessNetwork()
-      let address = Address(host: "scs-1", port: 1)
-      var router = Router()
-      service.register(on: &router)
-      var configuration = ServerConfiguration(
-        address: address, cluster: "test", permissions: .cluster)
-      service.deletions.follow(voters: ["mcs-0", "mcs-1"])
-      configuration.interceptors = [service.masters, service.deletions]
-      server = Server(
-        inProcess: configuration, router: router, group: group, logger: logger)
-      try network.listen(
-        server, as: Identity(cluster: "test", role: .slave, node: "scs-1")!, at: address)
-      func caller(_ node: String) -> Channel {
-        network.channel(
-          to: address, as: Identity(cluster: "test", role: .master, node: node),
-          expecting: PeerExpectation(cluster: "test", role: .slave), group: group, logger: logger)
-      }
-      channel = caller("mcs-1")
-      old = caller("mcs-0")
-      stop = Teardown { [channel, old, server, service] in
-        channel.close()
-        old.close()
-        await server.shutdown(graceMilliseconds: 1000)
-        await service.stop()
-      }
-    }
-
-    func put(_ body: [UInt8], named name: [UInt8]) async throws {
-      let call = try await channel.open(
-        SlaveCloudMethods.putShadow, CallOptions(timeout: .seconds(120)))
-      try await call.send(PutShadowHeader(name: name, bodyBytes: UInt64(body.count)))
-      try await call.send(bulk: body)
-      try await call.finishSending()
-      _ = try await call.receiveOnly()
-    }
-  }
-
-  @Test func aPurgeRemovesADeletedShadowFromAllFiles() async throws {
-    let slave = try ServedSlave(EventLoopGroup(count: 1))
-    let (gone, kept) = (Array("a deleted shadow".utf8), Array("a stored shadow".utf8))
-    try await slave.put(gone, named: name(1))
-    try await slave.put(kept, named: name(2))
-    let deletion = DeleteShadowsRequest(names: [name(1)])
-    _ = try await slave.channel.unary(SlaveCloudMethods.deleteShadows, deletion, options)
-    #expect(try slave.directory.files(containing: gone).count == 1)
-    #expect(try await slave.service.purge(through: 0) == [])
-    #expect(try slave.directory.files(containing: gone) == [])
-    #expect(try slave.directory.files(containing: kept).count == 1)
-  }
-
-  /// The certificate of a replaced master is still valid, and the master could delete every shadow.
-  @Test func aReplacedMasterStaysRefusedAfterARestart() async throws {
-    let group = EventLoopGroup(count: 1)
-    let slave = try ServedSlave(group)
-    _ = try await slave.old.unary(SlaveCloudMethods.slaveStatus, Empty(), options)
-    var request = KeepMarkRequest(
-      mark: MasterMark(appliedIndex: 7), replacedMasters: ["mcs-0"])
-    _ = try await slave.channel.unary(SlaveCloudMethods.keepMark, request, options)
-    // A later mark without names does not admit the master again.
-    request.mark?.appliedIndex = 8
-    request.replacedMasters = []
-    _ = try await slave.channel.unary(SlaveCloudMethods.keepMark, request, options)
-    await slave.stop()
-    let again = try ServedSlave(in: slave.directory, group)
-    let deletion = DeleteShadowsRequest(names: [name(1)])
-    do throws(RPCError) {
-      _ = try await again.old.unary(SlaveCloudMethods.deleteShadows, deletion, options)
-      Issue.record("a replaced master deletes shadows")
-    } catch {
-      #expect(error.reason == .masterReplaced)
-    }
-    let status = try await again.channel.unary(SlaveCloudMethods.slaveStatus, Empty(), options)
-    #expect(status.mark?.appliedIndex == 8)
   }
 
   @Test func aSlaveReportsDamagedShadows() async throws {

@@ -78,7 +78,7 @@ public final class TestNetwork: Sendable {
       router, Address(host: node, port: 1), group, audit: audit, interceptors: interceptors)
     try network.listen(server, as: identity(role, node), at: server.address)
     let person = Identity(
-      uri: "sfmedir://test/\(Identity.site(of: node))/reader+uploader+operator/person")!
+      uri: "sfmedir://test/\(Identity.site(of: node))/reader+uploader+admin/person")!
     return (server, channel(to: server.address, of: role, as: person))
   }
 

@@ -20,6 +20,21 @@ public final class TestAuthority: Sendable {
     certificatePEM = certificate.pem
   }
 
+  /// A bulletin that names this authority.
+  public func bulletin(voters: [String] = ["mcs-1"], released: [String] = []) -> Bulletin {
+    Bulletin(authorities: [certificate.der], voters: voters, released: released)
+  }
+
+  /// The order as the key control entity issues it at this time, by default now.
+  public func signed(_ order: ErasureOrder, at time: UInt64 = SystemClock().wallMilliseconds())
+    -> ErasureOrder
+  {
+    var signed = order
+    signed.orderedAtMilliseconds = time
+    signed.signature = key.signature(for: signed.signedBytes)
+    return signed
+  }
+
   public func identity(_ role: Role, _ node: String) throws -> Identity {
     guard let identity = Identity(cluster: cluster, role: role, node: node) else {
       throw TestAuthorityError(description: "'\(node)' in '\(cluster)' is not a valid name")

@@ -85,7 +85,7 @@ def add_site(site, daemons):
     folder = pathlib.Path(site).resolve()
     folder.mkdir(mode=0o700)
     sfmedir("member", "add", f"{site}/mo-1", "--role", "mo", "--out", folder / "mo.join")
-    sfmedir("member", "add", f"{site}/admin", "--role", "operator,uploader", "--out",
+    sfmedir("member", "add", f"{site}/admin", "--role", "admin,uploader", "--out",
             folder / "admin.join")
     text = pathlib.Path("sfmedir-dev/config/mo-1.toml").read_text()
     for key, value in {"node": f"{site}/mo-1", "listen": address, "join_file": folder / "mo.join",

@@ -151,12 +151,13 @@ def start_sites(stack):
     daemon = stack.enter_context(subprocess.Popen(
         [BIN / "sfmedir-mu", "--config", "mu-2.toml"], stderr=subprocess.DEVNULL))
     stack.callback(daemon.kill)
-    home("member", "add", "north/nora", "--role", "reader,operator", "--out", "nora.join")
+    home("member", "add", "north/nora", "--role", "reader,admin,officer", "--out", "nora.join")
     north("login", "nora.join", "--no-passphrase")
     config = pathlib.Path("north/cli.toml")
     config.write_text(f'image_user = "{address}"\n' + config.read_text())
     home("collection", "add", "research")
     home("grant", "add", "research", "north")
+    north("grant", "accept", "mo-1:research")
 
 
 def fetch_north(image):

@@ -113,6 +113,26 @@ package final class BackupReader {
     guard remainingBytes > 0 else { throw damaged }
   }
 
+  /// Writes the parts as files, and returns them.
+  package func unpack(into folder: String) throws -> [(path: String, sizeBytes: UInt64)] {
+    try Files.createDirectories(folder, mode: 0o700)
+    var files: [(path: String, sizeBytes: UInt64)] = []
+    while let (name, sizeBytes) = try nextPart() {
+      guard ["key-store", "state.sqlite"].contains(name) else { throw damaged }
+      let part = try FileWriter("\(folder)/\(name)")
+      var left = sizeBytes
+      while left > 0 {
+        let piece = try read(Int(min(left, UInt64(Files.pieceBytes))))
+        guard !piece.isEmpty else { throw damaged }
+        try part.write(piece)
+        left -= UInt64(piece.count)
+      }
+      try part.commit(replacing: false)
+      files.append(("\(folder)/\(name)", sizeBytes))
+    }
+    return files
+  }
+
   /// Returns the name and size of the next part; nil at the end.
   package func nextPart() throws -> (name: String, sizeBytes: UInt64)? {
     guard let length = try read(1).first else { return nil }

@@ -76,6 +76,8 @@ package final class ClusterConnection: Sendable {
       RPCError(.permissionDenied, "it needs the role \(role)"), during: "this command")
   }
 
+  package var dialer: Dialer { Dialer(tls: tls, group: group, logger: logger) }
+
   /// The event loop of the connections. Tasks that mostly make calls are fastest there.
   package var executor: any TaskExecutor { group.nextLoop() }
 

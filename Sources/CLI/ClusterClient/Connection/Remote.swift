@@ -91,10 +91,4 @@ extension Remote {
     return slave
   }
 
-  package func set(_ slave: String, _ condition: SlaveCondition, replacement: String) async throws {
-    let request = SetSlaveConditionRequest(
-      slave: slave, condition: condition, replacement: replacement)
-    _ = try await call(
-      MasterCloudMethods.setSlaveCondition, request, during: "changing the condition of \(slave)")
-  }
 }

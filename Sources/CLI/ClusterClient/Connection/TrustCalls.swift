@@ -30,18 +30,48 @@ package struct TrustCalls: Sendable {
       }
       id = pending.id
     }
+    guard cluster.person.roles.contains(.officer) else {
+      throw Self.unsigned(id, "waits for officers", by: "they run", during: action)
+    }
     let decision = try await sign(decision(id))
     guard decision.isComplete else {
-      var failure = CommandFailure(
-        .temporary, "\(action): not done yet, decision \(id.hex) has \(decision.progress)",
-        advice:
-          "another officer runs 'sfmedir admin decision sign \(id.hex)'; then run this "
-          + "command again"
-      )
-      failure.reason = .signaturesNeeded
-      throw failure
+      throw Self.unsigned(
+        id, "has \(decision.progress)", by: "another officer runs", during: action)
     }
     return try await remote.call(method, request, during: action)
+  }
+
+  private static func unsigned(
+    _ id: [UInt8], _ state: String, by signers: String, during action: String
+  ) -> CommandFailure {
+    var failure = CommandFailure(
+      .temporary, "\(action): not done yet, decision \(id.hex) \(state)",
+      advice: "\(signers) 'sfmedir admin decision sign \(id.hex)'; then run this command again")
+    failure.reason = .signaturesNeeded
+    return failure
+  }
+
+  /// Calls the leader to take a node out of service. If that needs officers, opens their decision.
+  package func takeOutOfService<Request>(
+    _ node: String, by method: Method<Request, Empty>, _ request: Request, during action: String
+  ) async throws {
+    var deadline: ContinuousClock.Instant?
+    while true {
+      do {
+        _ = try await cluster.remote(.master).call(method, request)
+        return
+      } catch let error as RPCError {
+        guard error.reason == .notReleased, deadline.map({ .now < $0 }) ?? true else {
+          throw CommandFailure(error, during: action)
+        }
+      }
+      if deadline == nil {
+        _ = try await call(TrustMethods.releaseNode, MemberRequest(name: node), during: action)
+        // The leader learns of it with its next bulletin.
+        deadline = .now + remote.timeouts.small
+      }
+      try await Task.sleep(for: Self.pause)
+    }
   }
 
   package func list<Request, Reply>(

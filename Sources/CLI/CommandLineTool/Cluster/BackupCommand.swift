@@ -14,9 +14,13 @@ struct BackupCommand: ClusterCommand {
       The cluster keeps running. Images stay on the slaves and are not part of the backup. The key \
       store also needs the seal key of the key control entity: keep a copy of it in another place.
 
+      With --folder the backup is named after its time. Older ones there are deleted, except all \
+      of the last two days and the first one of each of the last 30 days.
+
       EXAMPLE
         sfmedir admin backup --make-key safe.key
         sfmedir admin backup --out 2026-05-01.backup --to safe.key.pub
+        sfmedir admin backup --folder /var/backups/sfmedir --to safe.key.pub
 
       JSON: one line {"type":"backup"} with path, images, applied_index, bytes; with --make-key \
       one line {"type":"key_pair"} with secret, public.
@@ -28,6 +32,9 @@ struct BackupCommand: ClusterCommand {
 
   @Option(help: ArgumentHelp("The backup to write; it must not exist.", valueName: "file"))
   var out: String?
+  @Option(
+    help: ArgumentHelp("Add the backup to this folder, and delete old ones.", valueName: "folder"))
+  var folder: String?
 
   @Option(
     help: ArgumentHelp("A public key that can open the backup; repeatable.", valueName: "key"))
@@ -39,13 +46,13 @@ struct BackupCommand: ClusterCommand {
 
   func validate() throws {
     if makeKey != nil {
-      guard out == nil, to.isEmpty else {
-        throw ValidationError("--make-key excludes --out and --to")
+      guard out == nil, folder == nil, to.isEmpty else {
+        throw ValidationError("--make-key excludes --out, --folder and --to")
       }
       return
     }
-    guard out != nil, (1...255).contains(to.count) else {
-      throw ValidationError("--out and at least one --to are required")
+    guard (out == nil) != (folder == nil), (1...255).contains(to.count) else {
+      throw ValidationError("either --out or --folder, and at least one --to are required")
     }
   }
 
@@ -58,7 +65,8 @@ struct BackupCommand: ClusterCommand {
       output.print("\(makeKey) opens backups for \(makeKey).pub; keep it outside of the cluster")
       return .success
     }
-    guard let out else { preconditionFailure("validated") }
+    let (shelf, now) = (folder.map(BackupFolder.init), SystemClock().wallMilliseconds())
+    guard let out = try out ?? shelf?.newPath(at: now) else { preconditionFailure("validated") }
     let keys = try to.map { try BackupKey(publicKeyAt: $0) }
     guard !Files.exists(out) else { throw CommandFailure.taken(out) }
     let cluster = try await connection.connect(output)
@@ -73,6 +81,10 @@ struct BackupCommand: ClusterCommand {
     try writer.begin("key-store", sizeBytes: UInt64(store.count))
     try writer.write(store)
     try writer.finish()
+    _ = try await cluster.remote(.keyControl).call(
+      KeyControlMethods.recordBackup, BackupRecord(unneededKeys: header.unneededKeys),
+      during: "recording the backup")
+    try shelf?.prune(at: now)
     output.emit([
       "type": "backup", "path": .string(out), "images": JSONValue(header.images),
       "applied_index": JSONValue(header.appliedIndex), "bytes": JSONValue(header.sizeBytes),
@@ -127,24 +139,9 @@ struct RestoreCommand: ToolCommand {
   var out: String
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    let reader = try BackupReader(backup, with: try BackupKey(secretKeyAt: key))
-    try Files.createDirectories(out, mode: 0o700)
-    while let (name, sizeBytes) = try reader.nextPart() {
-      guard ["key-store", "state.sqlite"].contains(name) else {
-        throw CommandFailure(.badInput, "\(backup) has an unknown part '\(printable(name))'")
-      }
-      let path = "\(out)/\(name)"
-      let file = try FileWriter(path)
-      var left = sizeBytes
-      while left > 0 {
-        let piece = try reader.read(Int(min(left, UInt64(Files.pieceBytes))))
-        guard !piece.isEmpty else {
-          throw CommandFailure(.badInput, "\(backup) ends inside of '\(name)'")
-        }
-        try file.write(piece)
-        left -= UInt64(piece.count)
-      }
-      try file.commit(replacing: false)
+    for (path, sizeBytes) in try BackupReader(backup, with: BackupKey(secretKeyAt: key)).unpack(
+      into: out)
+    {
       output.emit(["type": "restored", "path": .string(path), "bytes": JSONValue(sizeBytes)])
       output.print("\(path): \(Units.bytes(sizeBytes))")
     }

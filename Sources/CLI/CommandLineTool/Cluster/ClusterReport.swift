@@ -19,6 +19,7 @@ struct ClusterReport: Sendable {
     /// Empty if it is unknown.
     var version = ""
     var workers: [WorkerStatus] = []
+    var alarms: [RecentAlarm] = []
 
     var leads: Bool { consensus.map { !$0.node.isEmpty && $0.leader == $0.node } ?? false }
 
@@ -37,6 +38,7 @@ struct ClusterReport: Sendable {
 
     mutating func add(_ reply: DaemonStatusReply) {
       (version, workers) = (reply.version.shortened(toBytes: 40), reply.workers)
+      alarms = Array(reply.alarms.prefix(20))
       guard problem.isEmpty,
         let stuck = workers.first(where: { $0.failingSeconds >= Self.toleratedFailureSeconds })
       else { return }
@@ -49,9 +51,25 @@ struct ClusterReport: Sendable {
   var daemons: [Daemon] = []
   var state: ClusterStatusReply?
 
-  var isHealthy: Bool {
-    daemons.allSatisfy { $0.state == "ok" } && state != nil
-      && state!.slaves.allSatisfy(Self.isWell) && (state!.repair ?? RepairStatus()).lostImages == 0
+  /// As the slaves report themselves.
+  var slaves: [Daemon] = []
+  var keys: ListKeysReply?
+
+  var isHealthy: Bool { isSound && !awaitsAudits }
+  var awaitsOnlyAudits: Bool { isSound && awaitsAudits }
+
+  private var isSound: Bool {
+    guard let state, daemons.allSatisfy({ $0.state == "ok" }) else { return false }
+    return state.slaves.allSatisfy(Self.isWell) && state.missingKeys.isEmpty
+      && (state.repair ?? RepairStatus()).lostImages == 0
+  }
+
+  private var awaitsAudits: Bool {
+    state?.slaves.contains { $0.reachable && $0.awaitsAudit } ?? false
+  }
+
+  var alarms: [(node: String, alarm: RecentAlarm)] {
+    (daemons + slaves).flatMap { daemon in daemon.alarms.map { (daemon.name, $0) } }
   }
 
   var newestCommitIndex: UInt64 { daemons.compactMap(\.consensus?.commitIndex).max() ?? 0 }
@@ -62,8 +80,9 @@ struct ClusterReport: Sendable {
   }
 
   static func gather(_ cluster: ClusterConnection, timeout: Duration) async -> ClusterReport {
-    async let keyControl = keyControl(cluster, timeout)
-    async let masters = masters(cluster, timeout)
+    let isOperator = cluster.person.roles.contains(.operator)
+    async let keyControl = isOperator ? keyControl(cluster, timeout) : nil
+    async let masters = isOperator ? masters(cluster, timeout) : []
     async let state = state(cluster, timeout)
     async let owner = node(
       cluster.configuration.imageOwner, .imageOwner, ImageOwnerMethods.ownerStatus, cluster, timeout
@@ -73,26 +92,34 @@ struct ClusterReport: Sendable {
     var report = ClusterReport(
       cluster: cluster.configuration.cluster,
       operatorExpiresMilliseconds: cluster.certificateExpiresMilliseconds)
-    report.daemons.append(await keyControl)
+    if let (daemon, keys) = await keyControl { (report.daemons, report.keys) = ([daemon], keys) }
     report.daemons += await masters
     report.state = await state
     report.daemons += [await owner, await user].compactMap { $0 }
+    report.slaves = await (isOperator ? report.state?.slaves ?? [] : []).concurrentMap { slave in
+      var daemon = Daemon(role: .slave, address: slave.address, node: slave.node)
+      guard slave.reachable, let address = Address(slave.address) else { return daemon }
+      // Firewalls may keep this machine from the slaves.
+      await daemon.inspect(
+        cluster.channel(to: address, role: .slave, node: slave.node), min(timeout, .seconds(2)))
+      return daemon
+    }
     return report
   }
 
   private static func keyControl(
     _ cluster: ClusterConnection, _ timeout: Duration
-  ) async -> Daemon {
+  ) async -> (Daemon, ListKeysReply?) {
     var daemon = Daemon(role: .keyControl, address: "\(cluster.configuration.keyControl)")
     do {
-      _ = try await cluster.keyControl().unary(
+      let keys = try await cluster.keyControl().unary(
         KeyControlMethods.listKeys, Empty(), CallOptions(timeout: timeout))
       await daemon.inspect(cluster.keyControl(), timeout)
+      return (daemon, keys)
     } catch {
-      daemon.isReachable = false
-      daemon.problem = error.message
+      (daemon.isReachable, daemon.problem) = (false, error.message)
+      return (daemon, nil)
     }
-    return daemon
   }
 
   private static func state(
@@ -223,6 +250,7 @@ struct ClusterReport: Sendable {
     }
     output.print(
       "your certificate is valid until \(Units.time(milliseconds: operatorExpiresMilliseconds))")
+    SafetyReport(report: self).print(to: output)
     for daemon in daemons where !daemon.problem.isEmpty {
       output.print(
         output.styled("\(daemon.role) \(daemon.address): \(printable(daemon.problem))", .red))
@@ -341,10 +369,16 @@ struct ClusterReport: Sendable {
 
   private func emit(to output: Output) {
     for daemon in daemons { output.emit(Self.line(of: daemon)) }
+    for (node, alarm) in alarms {
+      var line = JSONObject("alarm", of: alarm)
+      line["node"] = .string(node)
+      output.emit(line)
+    }
     for slave in state?.slaves ?? [] { output.emit(Self.line(of: slave)) }
     var line = state.map { JSONObject("cluster", of: $0) } ?? ["type": "cluster"]
     (line["cluster"], line["node"], line["slaves"]) = (.string(cluster), nil, nil)
     line["operator_certificate_expires_milliseconds"] = JSONValue(operatorExpiresMilliseconds)
+    line["backup_at_milliseconds"] = JSONValue(keys?.backupAtMilliseconds ?? 0)
     line["healthy"] = .bool(isHealthy)
     output.emit(line)
   }

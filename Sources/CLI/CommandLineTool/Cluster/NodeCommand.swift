@@ -14,6 +14,10 @@ struct NodeCommand: AsyncParsableCommand {
       a slave lost and rebuilds its shadows from the others at once. Both decisions are stored in \
       the masters' log and survive restarts.
 
+      Officers must agree before a master or the witness is removed, and before a slave is taken \
+      out of service while another one is drained or lost and not removed yet. The command then \
+      opens a decision and exits with 75.
+
       EXAMPLE
         sfmedir admin node list
         sfmedir admin node add scs-11 --role scs --address 10.0.0.11:7431
@@ -169,7 +173,9 @@ struct NodeActivateCommand: ClusterCommand {
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let master = try await connection.remote(.master, output)
-    try await master.set(slave, .active, replacement: "")
+    _ = try await master.call(
+      MasterCloudMethods.setSlaveCondition,
+      SetSlaveConditionRequest(slave: slave, condition: .active), during: "activating \(slave)")
     let state = try await master.slave(slave)
     output.emit(ClusterReport.line(of: state))
     output.print("\(slave) is active")
@@ -224,7 +230,10 @@ struct DrainOptions: ParsableArguments, Sendable {
     _ output: Output
   ) async throws -> ExitStatus {
     let master = try await connection.remote(.master, output)
-    try await master.set(slave, condition, replacement: replacement ?? "")
+    try await TrustCalls(master.cluster, output).takeOutOfService(
+      slave, by: MasterCloudMethods.setSlaveCondition,
+      SetSlaveConditionRequest(slave: slave, condition: condition, replacement: replacement ?? ""),
+      during: "changing the condition of \(slave)")
     var state = try await master.slave(slave)
     if wait {
       state = try await waitUntilEmpty(slave, condition, master, output)

@@ -10,6 +10,9 @@ struct StatusCommand: ClusterCommand {
     commandName: "status",
     abstract: "Show the state of daemons, images and keys.",
     discussion: """
+      The cluster is healthy if all daemons work, and no key and no shadow of any image is known \
+      to be missing. The admin of a site sees its daemons, the slaves and the images.
+
       EXAMPLE
         sfmedir status
 
@@ -19,11 +22,13 @@ struct StatusCommand: ClusterCommand {
       encoder_version, images_to_embed and heads (key, classes, pictures, precision, \
       precision_without, obstacle, campaign, by_descriptors), and for masters and the \
       witness leads, leader, term, commit_index, applied_index, log_bytes; \
+      a line {"type":"alarm"} for each recent alarm with node, \(RecentAlarm.keys); \
       a line {"type":"slave"} for each slave with state (ok, full, bad shadows, \
       distrusted, read-only, draining, drained, unreachable, given up, lost), \
       \(SlaveHealth.keys); one {"type":"cluster"} with cluster, images, removed_images, \
       image_bytes, shadows, pending_uploads, pending_deletions, applied_index, level, repair \
-      {\(RepairStatus.keys)}, operator_certificate_expires_milliseconds, healthy. With --workers \
+      {\(RepairStatus.keys)}, missing_keys, backup_at_milliseconds, \
+      operator_certificate_expires_milliseconds, healthy. With --workers \
       only a line {"type":"worker"} for each job with node, \(WorkerStatus.keys).
 
       Exit codes: 0 the cluster is healthy; 1 it is not.
@@ -53,12 +58,14 @@ struct StatusCommand: ClusterCommand {
       do {
         let cluster: ClusterConnection
         if let open { cluster = open } else { cluster = try await connection.connect(output) }
-        try cluster.require(.operator)
+        if !cluster.person.roles.contains(.operator) { try cluster.require(.admin) }
         open = cluster
         let report = await ClusterReport.gather(cluster, timeout: connection.timeouts.small)
         if report.isHealthy, commitIndex == nil { commitIndex = report.newestCommitIndex }
         let isSettled = report.isHealthy && report.allVotersHave(commitIndex ?? 0)
-        if isSettled || ContinuousClock.now >= deadline {
+        // A master that has just started, or a slave, is audited within seconds.
+        let patience = report.awaitsOnlyAudits ? connection.timeouts.small : .zero
+        if isSettled || ContinuousClock.now >= deadline + patience {
           if workers {
             await printWorkers(report, cluster, output)
           } else {
@@ -78,9 +85,7 @@ struct StatusCommand: ClusterCommand {
   private func printWorkers(_ report: ClusterReport, _ cluster: ClusterConnection, _ output: Output)
     async
   {
-    var others = (report.state?.slaves ?? []).map {
-      ClusterReport.Daemon(role: .slave, address: $0.address, node: $0.node)
-    }
+    var others: [ClusterReport.Daemon] = []
     for case (let role, let address?) in [
       (Role.gateway, cluster.configuration.gateway), (.web, cluster.configuration.web),
     ] { others.append(ClusterReport.Daemon(role: role, address: "\(address)")) }
@@ -94,7 +99,7 @@ struct StatusCommand: ClusterCommand {
       .init("node"), .init("job"), .init("steps", .right), .init("failed", .right),
       .init("state", isCut: true),
     ])
-    for daemon in report.daemons + others {
+    for daemon in report.daemons + report.slaves + others {
       if daemon.workers.isEmpty { table.add([daemon.name, "-", "-", "-", "does not answer"]) }
       for worker in daemon.workers {
         var line = JSONObject("worker", of: worker)

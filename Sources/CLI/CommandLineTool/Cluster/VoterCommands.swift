@@ -74,8 +74,8 @@ enum VoterReport {
     _ request: ChangeVotersRequest, during action: String, _ cluster: ClusterConnection,
     _ output: Output
   ) async throws {
-    _ = try await cluster.remote(.master).call(
-      ConsensusMethods.changeVoters, request, during: action)
+    try await TrustCalls(cluster, output).takeOutOfService(
+      request.oldNode, by: ConsensusMethods.changeVoters, request, during: action)
     // The change is done, even if the masters cannot be queried right now.
     if let after = try? await Leader.find(in: cluster) { show(after.status, to: output) }
   }

@@ -38,17 +38,20 @@ struct RemoveCommand: ClusterCommand {
     help: ArgumentHelp(
       "With --erase: revoke this owner and erase all its images and keys.", valueName: "name"))
   var owner: MemberName?
+  @Flag(help: "With --erase: delete the shadows that no image has. 'sfmedir status' counts them.")
+  var unknownShadows = false
   @OptionGroup var receipt: ReceiptOptions
 
   var waitsForEvents: Bool { receipt.waits }
 
   func validate() throws {
     guard !(undo && erase) else { throw ValidationError("--undo and --erase exclude each other") }
-    guard erase || (owner == nil && !receipt.waits) else {
-      throw ValidationError("--owner, --wait and --receipt require --erase")
+    guard erase || (owner == nil && !unknownShadows && !receipt.waits) else {
+      throw ValidationError("--owner, --unknown-shadows, --wait and --receipt require --erase")
     }
-    guard ids.isEmpty != (owner == nil) else {
-      throw ValidationError(erase ? "give either ids or --owner" : "give at least one id")
+    guard [!ids.isEmpty, owner != nil, unknownShadows].count(where: { $0 }) == 1 else {
+      throw ValidationError(
+        erase ? "give either ids, --owner or --unknown-shadows" : "give at least one id")
     }
     guard !erase || ids.allSatisfy({ $0.whole != nil }) else {
       throw ValidationError("--erase needs whole ids, which 'sfmedir ls --full-ids' shows")
@@ -59,7 +62,8 @@ struct RemoveCommand: ClusterCommand {
     if erase {
       let calls = try await connection.trustCalls(output)
       let request = ErasureOrder(
-        imageIDs: ids.compactMap(\.whole?.bytes), owner: owner?.resolved(calls) ?? "")
+        imageIDs: ids.compactMap(\.whole?.bytes), owner: owner?.resolved(calls) ?? "",
+        unknownShadows: unknownShadows)
       let order = try await calls.call(
         TrustMethods.orderErasure, request, during: "ordering the erasure")
       if receipt.waits {

@@ -41,6 +41,10 @@ struct AuditVerifyCommand: ClusterCommand {
     try cluster.require(.auditor)
     await AuditCommand.remarkOnGaps(cluster, person: nil, output)
     var (daemons, failures) = await cluster.auditedDaemons(timeout: connection.timeouts.small)
+    if cluster.person.site != Identity.mainSite {
+      daemons.removeAll { !$0.role.servesOneSite }
+      output.remark("auditors of the site 'main' verify the journals that cover all sites")
+    }
     try PrivateFile.makeDirectory(cluster.auditHeadsFolder)
     var areIntact = true
     for daemon in daemons {

@@ -130,8 +130,10 @@ struct ErasureListCommand: ClusterCommand {
       let order = erasure.order ?? ErasureOrder()
       output.emit(erasure.line)
       table.add([
-        "\(order.number)", Units.time(milliseconds: order.number), order.site,
-        order.owner.isEmpty ? Units.count(order.imageIDs.count, "image") : order.owner,
+        "\(order.number)", Units.time(milliseconds: order.orderedAtMilliseconds), order.site,
+        order.unknownShadows
+          ? "unknown shadows"
+          : order.owner.isEmpty ? Units.count(order.imageIDs.count, "image") : order.owner,
         erasure.decision?.signers ?? "", erasure.state, erasure.awaited.joined(separator: ", "),
       ])
     }

@@ -12,13 +12,17 @@ struct GrantCommand: AsyncParsableCommand {
     abstract: "Open collections to other sites.",
     discussion: """
       A site always opens its own collections. Other sites search and open only what is granted \
-      to them.
+      to them, and only after one of their officers has accepted it.
 
       EXAMPLE
         sfmedir admin collection add research
         sfmedir admin grant add research north
+        sfmedir admin grant accept mo-1:research
       """,
-    subcommands: [GrantListCommand.self, GrantAddCommand.self, GrantWithdrawCommand.self],
+    subcommands: [
+      GrantListCommand.self, GrantAddCommand.self, GrantWithdrawCommand.self,
+      GrantAcceptCommand.self, GrantDeclineCommand.self,
+    ],
     defaultSubcommand: GrantListCommand.self)
 }
 
@@ -44,16 +48,19 @@ struct GrantListCommand: ClusterCommand {
     let calls = try await connection.trustCalls(output)
     let reply = try await calls.call(
       KeyControlMethods.listGrants, Empty(), during: "listing the grants")
-    var table = Table([.init("collection"), .init("granted to"), .init("by"), .init("since")])
+    var table = Table([
+      .init("collection"), .init("granted to"), .init("by"), .init("since"), .init("accepted by"),
+    ])
     for collection in reply.collections {
       output.emit(["type": "collection", "collection": .string(collection)])
       let grants = reply.grants.filter { $0.collection == collection }
-      if grants.isEmpty { table.add([collection, "no other site", "-", "-"]) }
+      if grants.isEmpty { table.add([collection, "no other site", "-", "-", "-"]) }
       for grant in grants {
         output.emit("grant", grant)
         table.add([
           collection, grant.receiver, grant.grantedBy,
           Units.time(milliseconds: grant.grantedAtMilliseconds),
+          grant.acceptedBy.isEmpty ? "not accepted" : grant.acceptedBy,
         ])
       }
     }
@@ -65,7 +72,7 @@ struct GrantListCommand: ClusterCommand {
 struct GrantAddCommand: ClusterCommand {
   static let configuration = CommandConfiguration(
     commandName: "add",
-    abstract: "Let another site search and open a collection.",
+    abstract: "Offer a collection to another site.",
     discussion: """
       EXAMPLE
         sfmedir admin grant add research north
@@ -87,7 +94,12 @@ struct GrantAddCommand: ClusterCommand {
       KeyControlMethods.addGrant, request, during: "granting \(printable(collection))")
     try await calls.waitForDaemons()
     output.emit("grant", grant)
-    output.print(printable("\(grant.collection) is open to \(grant.receiver)"))
+    output.print(
+      printable(
+        grant.acceptedBy.isEmpty
+          ? "\(grant.collection) is offered to \(grant.receiver); an officer there runs"
+            + " 'sfmedir admin grant accept \(grant.collection)'"
+          : "\(grant.collection) is open to \(grant.receiver)"))
     return .success
   }
 }
@@ -123,5 +135,60 @@ struct GrantWithdrawCommand: ClusterCommand {
       printable("\(grant.collection) is closed to \(receiver) and has a new key; make a backup now")
     )
     return .success
+  }
+}
+
+struct GrantAcceptCommand: ClusterCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "accept",
+    abstract: "Let your site search and open a collection that another site offers.",
+    discussion: """
+      Its files then appear in your results, and your daemons decode them.
+
+      EXAMPLE
+        sfmedir admin grant accept mo-1:research
+
+      JSON: one line {"type":"grant"} with \(Grant.keys).
+      """)
+
+  @OptionGroup var connection: ConnectionOptions
+  @Argument(help: "The collection: OWNER:NAME.") var collection: String
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    try await Self.answer(collection, accepts: true, connection, output)
+  }
+
+  fileprivate static func answer(
+    _ collection: String, accepts: Bool, _ connection: ConnectionOptions, _ output: Output
+  ) async throws -> ExitStatus {
+    let calls = try await connection.trustCalls(output)
+    let grant = try await calls.call(
+      KeyControlMethods.answerGrant, AnswerGrantRequest(collection: collection, accepts: accepts),
+      during: "answering the offer of \(printable(collection))")
+    try await calls.waitForDaemons()
+    output.emit("grant", grant)
+    output.print(printable("\(grant.collection) is \(accepts ? "open" : "closed") to your site"))
+    return .success
+  }
+}
+
+struct GrantDeclineCommand: ClusterCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "decline",
+    abstract: "Stop using a collection of another site.",
+    discussion: """
+      Its files leave your results at once. You can accept it again while it is offered.
+
+      EXAMPLE
+        sfmedir admin grant decline mo-1:research
+
+      JSON: one line {"type":"grant"} with \(Grant.keys).
+      """)
+
+  @OptionGroup var connection: ConnectionOptions
+  @Argument(help: "The collection: OWNER:NAME.") var collection: String
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    try await GrantAcceptCommand.answer(collection, accepts: false, connection, output)
   }
 }

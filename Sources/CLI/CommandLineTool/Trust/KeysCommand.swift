@@ -194,8 +194,8 @@ struct KeysRewrapCommand: ClusterCommand {
     output.emit(["type": "summary", "seconds": JSONValue(began.secondsAgo)])
     if !keys.isEmpty {
       output.print(
-        "done after \(Units.duration(seconds: began.secondsAgo)); 'sfmedir admin keys retire' "
-          + "destroys the older versions"
+        "done after \(Units.duration(seconds: began.secondsAgo)); after the next backup, "
+          + "'sfmedir admin keys retire' destroys the older versions"
       )
     }
     return .success
@@ -207,8 +207,9 @@ struct KeysRetireCommand: ClusterCommand {
     commandName: "retire",
     abstract: "Destroy a version of a key that no record needs.",
     discussion: """
-      Takes several officers. Returns when the daemons have purged everything under this version \
-      from their files. Older backups still have the version.
+      Takes several officers, and a backup that was made after the rewrap. Returns when the \
+      daemons have purged everything under this version from their files. Backups that exist \
+      already still have the version.
 
       EXAMPLE
         sfmedir admin keys retire image 1

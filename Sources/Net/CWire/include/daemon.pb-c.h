@@ -17,6 +17,7 @@ PROTOBUF_C__BEGIN_DECLS
 #include "common.pb-c.h"
 
 typedef struct Sfmedir__V1__WorkerStatus Sfmedir__V1__WorkerStatus;
+typedef struct Sfmedir__V1__RecentAlarm Sfmedir__V1__RecentAlarm;
 typedef struct Sfmedir__V1__DaemonStatusReply Sfmedir__V1__DaemonStatusReply;
 
 
@@ -55,6 +56,18 @@ struct  Sfmedir__V1__WorkerStatus
     , (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, 0 }
 
 
+struct  Sfmedir__V1__RecentAlarm
+{
+  ProtobufCMessage base;
+  char *action;
+  char *detail;
+  uint64_t at_milliseconds;
+};
+#define SFMEDIR__V1__RECENT_ALARM__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__recent_alarm__descriptor) \
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0 }
+
+
 struct  Sfmedir__V1__DaemonStatusReply
 {
   ProtobufCMessage base;
@@ -67,10 +80,15 @@ struct  Sfmedir__V1__DaemonStatusReply
    */
   size_t n_workers;
   Sfmedir__V1__WorkerStatus **workers;
+  /*
+   * The last audit alarm of each kind, within a day and since the daemon's start.
+   */
+  size_t n_alarms;
+  Sfmedir__V1__RecentAlarm **alarms;
 };
 #define SFMEDIR__V1__DAEMON_STATUS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__daemon_status_reply__descriptor) \
-    , (char *)protobuf_c_empty_string, 0,NULL }
+    , (char *)protobuf_c_empty_string, 0,NULL, 0,NULL }
 
 
 /* Sfmedir__V1__WorkerStatus methods */
@@ -91,6 +109,25 @@ Sfmedir__V1__WorkerStatus *
                       const uint8_t       *data);
 void   sfmedir__v1__worker_status__free_unpacked
                      (Sfmedir__V1__WorkerStatus *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__RecentAlarm methods */
+void   sfmedir__v1__recent_alarm__init
+                     (Sfmedir__V1__RecentAlarm         *message);
+size_t sfmedir__v1__recent_alarm__get_packed_size
+                     (const Sfmedir__V1__RecentAlarm   *message);
+size_t sfmedir__v1__recent_alarm__pack
+                     (const Sfmedir__V1__RecentAlarm   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__recent_alarm__pack_to_buffer
+                     (const Sfmedir__V1__RecentAlarm   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__RecentAlarm *
+       sfmedir__v1__recent_alarm__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__recent_alarm__free_unpacked
+                     (Sfmedir__V1__RecentAlarm *message,
                       ProtobufCAllocator *allocator);
 /* Sfmedir__V1__DaemonStatusReply methods */
 void   sfmedir__v1__daemon_status_reply__init
@@ -115,6 +152,9 @@ void   sfmedir__v1__daemon_status_reply__free_unpacked
 
 typedef void (*Sfmedir__V1__WorkerStatus_Closure)
                  (const Sfmedir__V1__WorkerStatus *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__RecentAlarm_Closure)
+                 (const Sfmedir__V1__RecentAlarm *message,
                   void *closure_data);
 typedef void (*Sfmedir__V1__DaemonStatusReply_Closure)
                  (const Sfmedir__V1__DaemonStatusReply *message,
@@ -147,6 +187,7 @@ void sfmedir__v1__daemon__daemon_status(ProtobufCService *service,
 /* --- descriptors --- */
 
 extern const ProtobufCMessageDescriptor sfmedir__v1__worker_status__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__recent_alarm__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__daemon_status_reply__descriptor;
 extern const ProtobufCServiceDescriptor sfmedir__v1__daemon__descriptor;
 

@@ -32,6 +32,8 @@ typedef struct Sfmedir__V1__ChangedKeys Sfmedir__V1__ChangedKeys;
 typedef struct Sfmedir__V1__GrantRequest Sfmedir__V1__GrantRequest;
 typedef struct Sfmedir__V1__ListGrantsReply Sfmedir__V1__ListGrantsReply;
 typedef struct Sfmedir__V1__KeyStoreHeader Sfmedir__V1__KeyStoreHeader;
+typedef struct Sfmedir__V1__BackupRecord Sfmedir__V1__BackupRecord;
+typedef struct Sfmedir__V1__AnswerGrantRequest Sfmedir__V1__AnswerGrantRequest;
 typedef struct Sfmedir__V1__StoredAuthority Sfmedir__V1__StoredAuthority;
 typedef struct Sfmedir__V1__KeyStoreState Sfmedir__V1__KeyStoreState;
 
@@ -139,7 +141,7 @@ struct  Sfmedir__V1__FetchKeysReply
    */
   ProtobufCBinaryData return_key;
   /*
-   * Only for masters, which refuse users without a grant.
+   * The accepted ones. Only for masters, which refuse users without a grant.
    */
   size_t n_grants;
   Sfmedir__V1__Grant **grants;
@@ -168,10 +170,18 @@ struct  Sfmedir__V1__ListKeysReply
   ProtobufCMessage base;
   size_t n_keys;
   Sfmedir__V1__KeySummary **keys;
+  /*
+   * When the last backup was made, or 0.
+   */
+  uint64_t backup_at_milliseconds;
+  /*
+   * The last change that a backup must have.
+   */
+  uint64_t changed_at_milliseconds;
 };
 #define SFMEDIR__V1__LIST_KEYS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_keys_reply__descriptor) \
-    , 0,NULL }
+    , 0,NULL, 0, 0 }
 
 
 /*
@@ -255,6 +265,41 @@ struct  Sfmedir__V1__KeyStoreHeader
     , 0 }
 
 
+/*
+ * A backup that is complete.
+ */
+struct  Sfmedir__V1__BackupRecord
+{
+  ProtobufCMessage base;
+  /*
+   * Set by the key control entity.
+   */
+  uint64_t at_milliseconds;
+  /*
+   * The closed keys that no record in the backup needs.
+   */
+  size_t n_unneeded_keys;
+  Sfmedir__V1__KnownKey **unneeded_keys;
+};
+#define SFMEDIR__V1__BACKUP_RECORD__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__backup_record__descriptor) \
+    , 0, 0,NULL }
+
+
+struct  Sfmedir__V1__AnswerGrantRequest
+{
+  ProtobufCMessage base;
+  /*
+   * OWNER:COLLECTION
+   */
+  char *collection;
+  protobuf_c_boolean accepts;
+};
+#define SFMEDIR__V1__ANSWER_GRANT_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__answer_grant_request__descriptor) \
+    , (char *)protobuf_c_empty_string, 0 }
+
+
 struct  Sfmedir__V1__StoredAuthority
 {
   ProtobufCMessage base;
@@ -306,6 +351,9 @@ struct  Sfmedir__V1__KeyStoreState
   size_t n_erasures;
   Sfmedir__V1__Erasure **erasures;
   Sfmedir__V1__PurgeRound *purge;
+  Sfmedir__V1__BackupRecord *last_backup;
+  size_t n_releases;
+  Sfmedir__V1__Release **releases;
   Sfmedir__V1__ModelCatalog *catalog;
   /*
    * In the order of the catalog's models. Each is JSON.
@@ -315,7 +363,7 @@ struct  Sfmedir__V1__KeyStoreState
 };
 #define SFMEDIR__V1__KEY_STORE_STATE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__key_store_state__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, NULL, 0,NULL }
+    , (char *)protobuf_c_empty_string, 0, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, NULL, 0,NULL, NULL, 0,NULL }
 
 
 /* Sfmedir__V1__JoinRequest methods */
@@ -565,6 +613,44 @@ Sfmedir__V1__KeyStoreHeader *
 void   sfmedir__v1__key_store_header__free_unpacked
                      (Sfmedir__V1__KeyStoreHeader *message,
                       ProtobufCAllocator *allocator);
+/* Sfmedir__V1__BackupRecord methods */
+void   sfmedir__v1__backup_record__init
+                     (Sfmedir__V1__BackupRecord         *message);
+size_t sfmedir__v1__backup_record__get_packed_size
+                     (const Sfmedir__V1__BackupRecord   *message);
+size_t sfmedir__v1__backup_record__pack
+                     (const Sfmedir__V1__BackupRecord   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__backup_record__pack_to_buffer
+                     (const Sfmedir__V1__BackupRecord   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__BackupRecord *
+       sfmedir__v1__backup_record__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__backup_record__free_unpacked
+                     (Sfmedir__V1__BackupRecord *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__AnswerGrantRequest methods */
+void   sfmedir__v1__answer_grant_request__init
+                     (Sfmedir__V1__AnswerGrantRequest         *message);
+size_t sfmedir__v1__answer_grant_request__get_packed_size
+                     (const Sfmedir__V1__AnswerGrantRequest   *message);
+size_t sfmedir__v1__answer_grant_request__pack
+                     (const Sfmedir__V1__AnswerGrantRequest   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__answer_grant_request__pack_to_buffer
+                     (const Sfmedir__V1__AnswerGrantRequest   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__AnswerGrantRequest *
+       sfmedir__v1__answer_grant_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__answer_grant_request__free_unpacked
+                     (Sfmedir__V1__AnswerGrantRequest *message,
+                      ProtobufCAllocator *allocator);
 /* Sfmedir__V1__StoredAuthority methods */
 void   sfmedir__v1__stored_authority__init
                      (Sfmedir__V1__StoredAuthority         *message);
@@ -644,6 +730,12 @@ typedef void (*Sfmedir__V1__ListGrantsReply_Closure)
 typedef void (*Sfmedir__V1__KeyStoreHeader_Closure)
                  (const Sfmedir__V1__KeyStoreHeader *message,
                   void *closure_data);
+typedef void (*Sfmedir__V1__BackupRecord_Closure)
+                 (const Sfmedir__V1__BackupRecord *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__AnswerGrantRequest_Closure)
+                 (const Sfmedir__V1__AnswerGrantRequest *message,
+                  void *closure_data);
 typedef void (*Sfmedir__V1__StoredAuthority_Closure)
                  (const Sfmedir__V1__StoredAuthority *message,
                   void *closure_data);
@@ -681,6 +773,10 @@ struct Sfmedir__V1__KeyControl_Service
                          const Sfmedir__V1__Empty *input,
                          Sfmedir__V1__KeyStoreHeader_Closure closure,
                          void *closure_data);
+  void (*record_backup)(Sfmedir__V1__KeyControl_Service *service,
+                        const Sfmedir__V1__BackupRecord *input,
+                        Sfmedir__V1__Empty_Closure closure,
+                        void *closure_data);
   void (*rotate_keys)(Sfmedir__V1__KeyControl_Service *service,
                       const Sfmedir__V1__KeysRequest *input,
                       Sfmedir__V1__ChangedKeys_Closure closure,
@@ -701,6 +797,10 @@ struct Sfmedir__V1__KeyControl_Service
                     const Sfmedir__V1__GrantRequest *input,
                     Sfmedir__V1__Grant_Closure closure,
                     void *closure_data);
+  void (*answer_grant)(Sfmedir__V1__KeyControl_Service *service,
+                       const Sfmedir__V1__AnswerGrantRequest *input,
+                       Sfmedir__V1__Grant_Closure closure,
+                       void *closure_data);
   void (*withdraw_grant)(Sfmedir__V1__KeyControl_Service *service,
                          const Sfmedir__V1__GrantRequest *input,
                          Sfmedir__V1__Grant_Closure closure,
@@ -723,11 +823,13 @@ void sfmedir__v1__key_control__init (Sfmedir__V1__KeyControl_Service *service,
       function_prefix__ ## return_keys,\
       function_prefix__ ## list_keys,\
       function_prefix__ ## copy_key_store,\
+      function_prefix__ ## record_backup,\
       function_prefix__ ## rotate_keys,\
       function_prefix__ ## rewrap_keys,\
       function_prefix__ ## retire_keys,\
       function_prefix__ ## add_collection,\
       function_prefix__ ## add_grant,\
+      function_prefix__ ## answer_grant,\
       function_prefix__ ## withdraw_grant,\
       function_prefix__ ## list_grants  }
 void sfmedir__v1__key_control__join(ProtobufCService *service,
@@ -754,6 +856,10 @@ void sfmedir__v1__key_control__copy_key_store(ProtobufCService *service,
                                               const Sfmedir__V1__Empty *input,
                                               Sfmedir__V1__KeyStoreHeader_Closure closure,
                                               void *closure_data);
+void sfmedir__v1__key_control__record_backup(ProtobufCService *service,
+                                             const Sfmedir__V1__BackupRecord *input,
+                                             Sfmedir__V1__Empty_Closure closure,
+                                             void *closure_data);
 void sfmedir__v1__key_control__rotate_keys(ProtobufCService *service,
                                            const Sfmedir__V1__KeysRequest *input,
                                            Sfmedir__V1__ChangedKeys_Closure closure,
@@ -774,6 +880,10 @@ void sfmedir__v1__key_control__add_grant(ProtobufCService *service,
                                          const Sfmedir__V1__GrantRequest *input,
                                          Sfmedir__V1__Grant_Closure closure,
                                          void *closure_data);
+void sfmedir__v1__key_control__answer_grant(ProtobufCService *service,
+                                            const Sfmedir__V1__AnswerGrantRequest *input,
+                                            Sfmedir__V1__Grant_Closure closure,
+                                            void *closure_data);
 void sfmedir__v1__key_control__withdraw_grant(ProtobufCService *service,
                                               const Sfmedir__V1__GrantRequest *input,
                                               Sfmedir__V1__Grant_Closure closure,
@@ -798,6 +908,8 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__changed_keys__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__grant_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_grants_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__key_store_header__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__backup_record__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__answer_grant_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__stored_authority__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__key_store_state__descriptor;
 extern const ProtobufCServiceDescriptor sfmedir__v1__key_control__descriptor;

@@ -84,10 +84,14 @@ struct  Sfmedir__V1__KnownKey
   char *scope;
   Sfmedir__V1__KeyState state;
   uint64_t created_at_milliseconds;
+  /*
+   * How often an older copy of the key store has brought the version back after its retirement.
+   */
+  uint32_t revivals;
 };
 #define SFMEDIR__V1__KNOWN_KEY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__known_key__descriptor) \
-    , SFMEDIR__V1__KEY_KIND__KEY_KIND_UNSPECIFIED, 0, {0,NULL}, (char *)protobuf_c_empty_string, SFMEDIR__V1__KEY_STATE__KEY_STATE_OPEN, 0 }
+    , SFMEDIR__V1__KEY_KIND__KEY_KIND_UNSPECIFIED, 0, {0,NULL}, (char *)protobuf_c_empty_string, SFMEDIR__V1__KEY_STATE__KEY_STATE_OPEN, 0, 0 }
 
 
 /*
@@ -139,14 +143,18 @@ struct  Sfmedir__V1__Grant
   char *node;
   char *granted_by;
   uint64_t granted_at_milliseconds;
+  /*
+   * An officer of the receiving site. While it is empty, the grant has no effect.
+   */
+  char *accepted_by;
 };
 #define SFMEDIR__V1__GRANT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__grant__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0 }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string }
 
 
 /*
- * The records that still need a closed version of a key.
+ * The records that need a version of a key.
  */
 struct  Sfmedir__V1__KeyUsage
 {

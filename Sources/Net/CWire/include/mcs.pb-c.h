@@ -15,6 +15,7 @@ PROTOBUF_C__BEGIN_DECLS
 #endif
 
 #include "common.pb-c.h"
+#include "keys.pb-c.h"
 
 typedef struct Sfmedir__V1__PutImageHeader Sfmedir__V1__PutImageHeader;
 typedef struct Sfmedir__V1__PutImageReply Sfmedir__V1__PutImageReply;
@@ -696,10 +697,18 @@ struct  Sfmedir__V1__SlaveHealth
    * The version of its program.
    */
   char *version;
+  /*
+   * As in SlaveStatusReply.
+   */
+  uint64_t deleted_shadows;
+  /*
+   * Its shadows were not compared with the placements since it, or this master, has started.
+   */
+  protobuf_c_boolean awaits_audit;
 };
 #define SFMEDIR__V1__SLAVE_HEALTH__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__slave_health__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, SFMEDIR__V1__SLAVE_CONDITION__SLAVE_CONDITION_UNSPECIFIED, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, SFMEDIR__V1__SLAVE_CONDITION__SLAVE_CONDITION_UNSPECIFIED, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0 }
 
 
 /*
@@ -795,10 +804,15 @@ struct  Sfmedir__V1__ClusterStatusReply
    * Images that can still be restored. They do not count as `images`.
    */
   uint64_t removed_images;
+  /*
+   * Keys that records need, and that the cluster has lost or destroyed. At most 100.
+   */
+  size_t n_missing_keys;
+  Sfmedir__V1__KeyUsage **missing_keys;
 };
 #define SFMEDIR__V1__CLUSTER_STATUS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__cluster_status_reply__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0,NULL, NULL, 0, 0 }
+    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0,NULL, NULL, 0, 0, 0,NULL }
 
 
 struct  Sfmedir__V1__UpgradeClusterReply
@@ -1068,10 +1082,15 @@ struct  Sfmedir__V1__StateCopyHeader
    */
   uint64_t applied_index;
   uint64_t images;
+  /*
+   * As in BackupRecord.
+   */
+  size_t n_unneeded_keys;
+  Sfmedir__V1__KnownKey **unneeded_keys;
 };
 #define SFMEDIR__V1__STATE_COPY_HEADER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__state_copy_header__descriptor) \
-    , 0, {0,NULL}, 0, 0 }
+    , 0, {0,NULL}, 0, 0, 0,NULL }
 
 
 /* Sfmedir__V1__PutImageHeader methods */

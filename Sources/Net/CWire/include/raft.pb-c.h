@@ -16,6 +16,7 @@ PROTOBUF_C__BEGIN_DECLS
 
 #include "common.pb-c.h"
 #include "keys.pb-c.h"
+#include "trust.pb-c.h"
 
 typedef struct Sfmedir__V1__ShadowPlacement Sfmedir__V1__ShadowPlacement;
 typedef struct Sfmedir__V1__BeginUpload Sfmedir__V1__BeginUpload;
@@ -23,7 +24,7 @@ typedef struct Sfmedir__V1__CommitUpload Sfmedir__V1__CommitUpload;
 typedef struct Sfmedir__V1__AbortUpload Sfmedir__V1__AbortUpload;
 typedef struct Sfmedir__V1__DeleteImage Sfmedir__V1__DeleteImage;
 typedef struct Sfmedir__V1__RestoreImage Sfmedir__V1__RestoreImage;
-typedef struct Sfmedir__V1__EraseImage Sfmedir__V1__EraseImage;
+typedef struct Sfmedir__V1__EraseImages Sfmedir__V1__EraseImages;
 typedef struct Sfmedir__V1__ResealImage Sfmedir__V1__ResealImage;
 typedef struct Sfmedir__V1__SetCodes Sfmedir__V1__SetCodes;
 typedef struct Sfmedir__V1__ResealThreshold Sfmedir__V1__ResealThreshold;
@@ -80,7 +81,7 @@ struct  Sfmedir__V1__ShadowPlacement
    */
   char *slave;
   /*
-   * The name of the shadow on that slave, 16 random bytes.
+   * The name of the shadow on that slave, 16 bytes (docs/formats/segment.md).
    */
   ProtobufCBinaryData name;
   /*
@@ -113,10 +114,14 @@ struct  Sfmedir__V1__BeginUpload
    * The length of the encrypted image. It counts against the owner's quota.
    */
   uint64_t sealed_bytes;
+  /*
+   * As in CommitUpload.
+   */
+  uint32_t lost_epoch;
 };
 #define SFMEDIR__V1__BEGIN_UPLOAD__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__begin_upload__descriptor) \
-    , {0,NULL}, 0, 0,NULL, (char *)protobuf_c_empty_string, 0 }
+    , {0,NULL}, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, 0 }
 
 
 struct  Sfmedir__V1__CommitUpload
@@ -137,10 +142,14 @@ struct  Sfmedir__V1__CommitUpload
    * The image with the same instance token that this one replaces. Any other refuses the commit.
    */
   ProtobufCBinaryData replaces;
+  /*
+   * Not 0: the record replaces the removed image with this id and epoch, which cannot be opened.
+   */
+  uint32_t lost_epoch;
 };
 #define SFMEDIR__V1__COMMIT_UPLOAD__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__commit_upload__descriptor) \
-    , NULL, 0, {0,NULL}, 0, (char *)protobuf_c_empty_string, 0,NULL, {0,NULL} }
+    , NULL, 0, {0,NULL}, 0, (char *)protobuf_c_empty_string, 0,NULL, {0,NULL}, 0 }
 
 
 /*
@@ -194,28 +203,32 @@ struct  Sfmedir__V1__RestoreImage
 
 
 /*
- * Deletes a record for good. Its shadows become garbage. Conditions that are not set do not apply.
+ * Deletes records for good. Their shadows become garbage.
  */
-struct  Sfmedir__V1__EraseImage
+struct  Sfmedir__V1__EraseImages
 {
   ProtobufCMessage base;
-  ProtobufCBinaryData image_id;
   /*
-   * Only an image of this owner.
+   * At most 1000.
    */
-  char *owner;
+  size_t n_image_ids;
+  ProtobufCBinaryData *image_ids;
   /*
-   * Only an image that was removed up to this time, in milliseconds since 1970.
+   * Without an order: only images that were removed up to this time, in milliseconds since 1970.
    */
   uint64_t removed_until_milliseconds;
   /*
-   * The officers' order. Each order erases an id once, even if the file is stored again.
+   * Only images that it covers. Each order erases an id once, even if the file is stored again.
    */
-  uint64_t erasure;
+  Sfmedir__V1__ErasureOrder *order;
+  /*
+   * Later commands with this order have no effect.
+   */
+  protobuf_c_boolean completes_order;
 };
-#define SFMEDIR__V1__ERASE_IMAGE__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__erase_image__descriptor) \
-    , {0,NULL}, (char *)protobuf_c_empty_string, 0, 0 }
+#define SFMEDIR__V1__ERASE_IMAGES__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__erase_images__descriptor) \
+    , 0,NULL, 0, NULL, 0 }
 
 
 /*
@@ -496,12 +509,13 @@ typedef enum {
   SFMEDIR__V1__LOG_COMMAND__COMMAND_ADD_SLAVE = 17,
   SFMEDIR__V1__LOG_COMMAND__COMMAND_RAISE_LEVEL = 18,
   SFMEDIR__V1__LOG_COMMAND__COMMAND_RESTORE_IMAGE = 19,
-  SFMEDIR__V1__LOG_COMMAND__COMMAND_ERASE_IMAGE = 20,
+  SFMEDIR__V1__LOG_COMMAND__COMMAND_ERASE_IMAGES = 20,
   SFMEDIR__V1__LOG_COMMAND__COMMAND_RESEAL_IMAGE = 21,
   SFMEDIR__V1__LOG_COMMAND__COMMAND_RESEAL_THRESHOLD = 22,
   SFMEDIR__V1__LOG_COMMAND__COMMAND_SET_WITHHELD = 23,
   SFMEDIR__V1__LOG_COMMAND__COMMAND_FORGET_SUPERSEDED = 24,
-  SFMEDIR__V1__LOG_COMMAND__COMMAND_SET_CODES = 25
+  SFMEDIR__V1__LOG_COMMAND__COMMAND_SET_CODES = 25,
+  SFMEDIR__V1__LOG_COMMAND__COMMAND_TICK = 26
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__LOG_COMMAND__COMMAND__CASE)
 } Sfmedir__V1__LogCommand__CommandCase;
 
@@ -536,12 +550,16 @@ struct  Sfmedir__V1__LogCommand
     Sfmedir__V1__AddSlave *add_slave;
     Sfmedir__V1__RaiseLevel *raise_level;
     Sfmedir__V1__RestoreImage *restore_image;
-    Sfmedir__V1__EraseImage *erase_image;
+    Sfmedir__V1__EraseImages *erase_images;
     Sfmedir__V1__ResealImage *reseal_image;
     Sfmedir__V1__ResealThreshold *reseal_threshold;
     Sfmedir__V1__SetWithheld *set_withheld;
     Sfmedir__V1__ForgetSuperseded *forget_superseded;
     Sfmedir__V1__SetCodes *set_codes;
+    /*
+     * Only advances the state's clock, which bounds how far a removal can be backdated.
+     */
+    Sfmedir__V1__Empty *tick;
   };
 };
 #define SFMEDIR__V1__LOG_COMMAND__INIT \
@@ -1064,24 +1082,24 @@ Sfmedir__V1__RestoreImage *
 void   sfmedir__v1__restore_image__free_unpacked
                      (Sfmedir__V1__RestoreImage *message,
                       ProtobufCAllocator *allocator);
-/* Sfmedir__V1__EraseImage methods */
-void   sfmedir__v1__erase_image__init
-                     (Sfmedir__V1__EraseImage         *message);
-size_t sfmedir__v1__erase_image__get_packed_size
-                     (const Sfmedir__V1__EraseImage   *message);
-size_t sfmedir__v1__erase_image__pack
-                     (const Sfmedir__V1__EraseImage   *message,
+/* Sfmedir__V1__EraseImages methods */
+void   sfmedir__v1__erase_images__init
+                     (Sfmedir__V1__EraseImages         *message);
+size_t sfmedir__v1__erase_images__get_packed_size
+                     (const Sfmedir__V1__EraseImages   *message);
+size_t sfmedir__v1__erase_images__pack
+                     (const Sfmedir__V1__EraseImages   *message,
                       uint8_t             *out);
-size_t sfmedir__v1__erase_image__pack_to_buffer
-                     (const Sfmedir__V1__EraseImage   *message,
+size_t sfmedir__v1__erase_images__pack_to_buffer
+                     (const Sfmedir__V1__EraseImages   *message,
                       ProtobufCBuffer     *buffer);
-Sfmedir__V1__EraseImage *
-       sfmedir__v1__erase_image__unpack
+Sfmedir__V1__EraseImages *
+       sfmedir__v1__erase_images__unpack
                      (ProtobufCAllocator  *allocator,
                       size_t               len,
                       const uint8_t       *data);
-void   sfmedir__v1__erase_image__free_unpacked
-                     (Sfmedir__V1__EraseImage *message,
+void   sfmedir__v1__erase_images__free_unpacked
+                     (Sfmedir__V1__EraseImages *message,
                       ProtobufCAllocator *allocator);
 /* Sfmedir__V1__ResealImage methods */
 void   sfmedir__v1__reseal_image__init
@@ -1806,8 +1824,8 @@ typedef void (*Sfmedir__V1__DeleteImage_Closure)
 typedef void (*Sfmedir__V1__RestoreImage_Closure)
                  (const Sfmedir__V1__RestoreImage *message,
                   void *closure_data);
-typedef void (*Sfmedir__V1__EraseImage_Closure)
-                 (const Sfmedir__V1__EraseImage *message,
+typedef void (*Sfmedir__V1__EraseImages_Closure)
+                 (const Sfmedir__V1__EraseImages *message,
                   void *closure_data);
 typedef void (*Sfmedir__V1__ResealImage_Closure)
                  (const Sfmedir__V1__ResealImage *message,
@@ -2007,7 +2025,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__commit_upload__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__abort_upload__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__delete_image__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__restore_image__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__erase_image__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__erase_images__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__reseal_image__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__set_codes__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__reseal_threshold__descriptor;

@@ -15,17 +15,19 @@ PROTOBUF_C__BEGIN_DECLS
 #endif
 
 #include "common.pb-c.h"
+#include "trust.pb-c.h"
 
 typedef struct Sfmedir__V1__PutShadowHeader Sfmedir__V1__PutShadowHeader;
 typedef struct Sfmedir__V1__PutShadowReply Sfmedir__V1__PutShadowReply;
 typedef struct Sfmedir__V1__GetShadowRequest Sfmedir__V1__GetShadowRequest;
 typedef struct Sfmedir__V1__GetShadowHeader Sfmedir__V1__GetShadowHeader;
+typedef struct Sfmedir__V1__ShadowNames Sfmedir__V1__ShadowNames;
 typedef struct Sfmedir__V1__DeleteShadowsRequest Sfmedir__V1__DeleteShadowsRequest;
 typedef struct Sfmedir__V1__DeleteShadowsReply Sfmedir__V1__DeleteShadowsReply;
 typedef struct Sfmedir__V1__ListShadowsRequest Sfmedir__V1__ListShadowsRequest;
 typedef struct Sfmedir__V1__ListShadowsReply Sfmedir__V1__ListShadowsReply;
 typedef struct Sfmedir__V1__MasterMark Sfmedir__V1__MasterMark;
-typedef struct Sfmedir__V1__KeepMarkRequest Sfmedir__V1__KeepMarkRequest;
+typedef struct Sfmedir__V1__StoredMark Sfmedir__V1__StoredMark;
 typedef struct Sfmedir__V1__SlaveStatusReply Sfmedir__V1__SlaveStatusReply;
 
 
@@ -38,14 +40,18 @@ struct  Sfmedir__V1__PutShadowHeader
 {
   ProtobufCMessage base;
   /*
-   * 16 random bytes chosen by the master.
+   * 16 bytes (docs/formats/segment.md).
    */
   ProtobufCBinaryData name;
   uint64_t body_bytes;
+  /*
+   * Of the state that has this name.
+   */
+  Sfmedir__V1__MasterMark *mark;
 };
 #define SFMEDIR__V1__PUT_SHADOW_HEADER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__put_shadow_header__descriptor) \
-    , {0,NULL}, 0 }
+    , {0,NULL}, 0, NULL }
 
 
 struct  Sfmedir__V1__PutShadowReply
@@ -81,25 +87,51 @@ struct  Sfmedir__V1__GetShadowHeader
     , 0 }
 
 
-struct  Sfmedir__V1__DeleteShadowsRequest
+struct  Sfmedir__V1__ShadowNames
 {
   ProtobufCMessage base;
   size_t n_names;
   ProtobufCBinaryData *names;
 };
+#define SFMEDIR__V1__SHADOW_NAMES__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__shadow_names__descriptor) \
+    , 0,NULL }
+
+
+struct  Sfmedir__V1__DeleteShadowsRequest
+{
+  ProtobufCMessage base;
+  /*
+   * At most 1000.
+   */
+  size_t n_names;
+  ProtobufCBinaryData *names;
+  /*
+   * With an order the slave destroys the shadows at once, if their names show that they belong to
+   * these images of this owner and the order covers them. It keeps all others for its undo_days.
+   */
+  Sfmedir__V1__ErasureOrder *order;
+  char *owner;
+  size_t n_image_ids;
+  ProtobufCBinaryData *image_ids;
+};
 #define SFMEDIR__V1__DELETE_SHADOWS_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__delete_shadows_request__descriptor) \
-    , 0,NULL }
+    , 0,NULL, NULL, (char *)protobuf_c_empty_string, 0,NULL }
 
 
 struct  Sfmedir__V1__DeleteShadowsReply
 {
   ProtobufCMessage base;
+  /*
+   * The shadows that the slave keeps for its undo_days.
+   */
   uint32_t deleted;
+  uint32_t destroyed;
 };
 #define SFMEDIR__V1__DELETE_SHADOWS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__delete_shadows_reply__descriptor) \
-    , 0 }
+    , 0, 0 }
 
 
 struct  Sfmedir__V1__ListShadowsRequest
@@ -155,20 +187,21 @@ struct  Sfmedir__V1__MasterMark
     , 0, 0, 0, {0,NULL} }
 
 
-struct  Sfmedir__V1__KeepMarkRequest
+/*
+ * The note in a slave's folder.
+ */
+struct  Sfmedir__V1__StoredMark
 {
   ProtobufCMessage base;
   Sfmedir__V1__MasterMark *mark;
   /*
-   * Replaced masters, at most 255. Their certificates may still be valid, but the slave refuses
-   * their calls from now on.
+   * The master that sent it.
    */
-  size_t n_replaced_masters;
-  char **replaced_masters;
+  char *sender;
 };
-#define SFMEDIR__V1__KEEP_MARK_REQUEST__INIT \
- { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__keep_mark_request__descriptor) \
-    , NULL, 0,NULL }
+#define SFMEDIR__V1__STORED_MARK__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__stored_mark__descriptor) \
+    , NULL, (char *)protobuf_c_empty_string }
 
 
 struct  Sfmedir__V1__SlaveStatusReply
@@ -218,10 +251,18 @@ struct  Sfmedir__V1__SlaveStatusReply
    * The version of its program.
    */
   char *version;
+  /*
+   * Deleted shadows that can still be restored. They do not count as `shadows` or `stored_bytes`.
+   */
+  uint64_t deleted_shadows;
+  /*
+   * The sender of the mark is no voter any more, so any other mark replaces it.
+   */
+  protobuf_c_boolean mark_is_void;
 };
 #define SFMEDIR__V1__SLAVE_STATUS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__slave_status_reply__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, NULL, (char *)protobuf_c_empty_string }
+    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, NULL, (char *)protobuf_c_empty_string, 0, 0 }
 
 
 /* Sfmedir__V1__PutShadowHeader methods */
@@ -299,6 +340,25 @@ Sfmedir__V1__GetShadowHeader *
                       const uint8_t       *data);
 void   sfmedir__v1__get_shadow_header__free_unpacked
                      (Sfmedir__V1__GetShadowHeader *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__ShadowNames methods */
+void   sfmedir__v1__shadow_names__init
+                     (Sfmedir__V1__ShadowNames         *message);
+size_t sfmedir__v1__shadow_names__get_packed_size
+                     (const Sfmedir__V1__ShadowNames   *message);
+size_t sfmedir__v1__shadow_names__pack
+                     (const Sfmedir__V1__ShadowNames   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__shadow_names__pack_to_buffer
+                     (const Sfmedir__V1__ShadowNames   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__ShadowNames *
+       sfmedir__v1__shadow_names__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__shadow_names__free_unpacked
+                     (Sfmedir__V1__ShadowNames *message,
                       ProtobufCAllocator *allocator);
 /* Sfmedir__V1__DeleteShadowsRequest methods */
 void   sfmedir__v1__delete_shadows_request__init
@@ -395,24 +455,24 @@ Sfmedir__V1__MasterMark *
 void   sfmedir__v1__master_mark__free_unpacked
                      (Sfmedir__V1__MasterMark *message,
                       ProtobufCAllocator *allocator);
-/* Sfmedir__V1__KeepMarkRequest methods */
-void   sfmedir__v1__keep_mark_request__init
-                     (Sfmedir__V1__KeepMarkRequest         *message);
-size_t sfmedir__v1__keep_mark_request__get_packed_size
-                     (const Sfmedir__V1__KeepMarkRequest   *message);
-size_t sfmedir__v1__keep_mark_request__pack
-                     (const Sfmedir__V1__KeepMarkRequest   *message,
+/* Sfmedir__V1__StoredMark methods */
+void   sfmedir__v1__stored_mark__init
+                     (Sfmedir__V1__StoredMark         *message);
+size_t sfmedir__v1__stored_mark__get_packed_size
+                     (const Sfmedir__V1__StoredMark   *message);
+size_t sfmedir__v1__stored_mark__pack
+                     (const Sfmedir__V1__StoredMark   *message,
                       uint8_t             *out);
-size_t sfmedir__v1__keep_mark_request__pack_to_buffer
-                     (const Sfmedir__V1__KeepMarkRequest   *message,
+size_t sfmedir__v1__stored_mark__pack_to_buffer
+                     (const Sfmedir__V1__StoredMark   *message,
                       ProtobufCBuffer     *buffer);
-Sfmedir__V1__KeepMarkRequest *
-       sfmedir__v1__keep_mark_request__unpack
+Sfmedir__V1__StoredMark *
+       sfmedir__v1__stored_mark__unpack
                      (ProtobufCAllocator  *allocator,
                       size_t               len,
                       const uint8_t       *data);
-void   sfmedir__v1__keep_mark_request__free_unpacked
-                     (Sfmedir__V1__KeepMarkRequest *message,
+void   sfmedir__v1__stored_mark__free_unpacked
+                     (Sfmedir__V1__StoredMark *message,
                       ProtobufCAllocator *allocator);
 /* Sfmedir__V1__SlaveStatusReply methods */
 void   sfmedir__v1__slave_status_reply__init
@@ -447,6 +507,9 @@ typedef void (*Sfmedir__V1__GetShadowRequest_Closure)
 typedef void (*Sfmedir__V1__GetShadowHeader_Closure)
                  (const Sfmedir__V1__GetShadowHeader *message,
                   void *closure_data);
+typedef void (*Sfmedir__V1__ShadowNames_Closure)
+                 (const Sfmedir__V1__ShadowNames *message,
+                  void *closure_data);
 typedef void (*Sfmedir__V1__DeleteShadowsRequest_Closure)
                  (const Sfmedir__V1__DeleteShadowsRequest *message,
                   void *closure_data);
@@ -462,8 +525,8 @@ typedef void (*Sfmedir__V1__ListShadowsReply_Closure)
 typedef void (*Sfmedir__V1__MasterMark_Closure)
                  (const Sfmedir__V1__MasterMark *message,
                   void *closure_data);
-typedef void (*Sfmedir__V1__KeepMarkRequest_Closure)
-                 (const Sfmedir__V1__KeepMarkRequest *message,
+typedef void (*Sfmedir__V1__StoredMark_Closure)
+                 (const Sfmedir__V1__StoredMark *message,
                   void *closure_data);
 typedef void (*Sfmedir__V1__SlaveStatusReply_Closure)
                  (const Sfmedir__V1__SlaveStatusReply *message,
@@ -487,6 +550,14 @@ struct Sfmedir__V1__SlaveCloud_Service
                          const Sfmedir__V1__DeleteShadowsRequest *input,
                          Sfmedir__V1__DeleteShadowsReply_Closure closure,
                          void *closure_data);
+  void (*restore_shadows)(Sfmedir__V1__SlaveCloud_Service *service,
+                          const Sfmedir__V1__ShadowNames *input,
+                          Sfmedir__V1__ShadowNames_Closure closure,
+                          void *closure_data);
+  void (*find_shadows)(Sfmedir__V1__SlaveCloud_Service *service,
+                       const Sfmedir__V1__ShadowNames *input,
+                       Sfmedir__V1__ShadowNames_Closure closure,
+                       void *closure_data);
   void (*list_shadows)(Sfmedir__V1__SlaveCloud_Service *service,
                        const Sfmedir__V1__ListShadowsRequest *input,
                        Sfmedir__V1__ListShadowsReply_Closure closure,
@@ -504,7 +575,7 @@ struct Sfmedir__V1__SlaveCloud_Service
                        Sfmedir__V1__SlaveStatusReply_Closure closure,
                        void *closure_data);
   void (*keep_mark)(Sfmedir__V1__SlaveCloud_Service *service,
-                    const Sfmedir__V1__KeepMarkRequest *input,
+                    const Sfmedir__V1__MasterMark *input,
                     Sfmedir__V1__Empty_Closure closure,
                     void *closure_data);
 };
@@ -518,6 +589,8 @@ void sfmedir__v1__slave_cloud__init (Sfmedir__V1__SlaveCloud_Service *service,
       function_prefix__ ## put_shadow,\
       function_prefix__ ## get_shadow,\
       function_prefix__ ## delete_shadows,\
+      function_prefix__ ## restore_shadows,\
+      function_prefix__ ## find_shadows,\
       function_prefix__ ## list_shadows,\
       function_prefix__ ## list_bad_shadows,\
       function_prefix__ ## start_scrub,\
@@ -535,6 +608,14 @@ void sfmedir__v1__slave_cloud__delete_shadows(ProtobufCService *service,
                                               const Sfmedir__V1__DeleteShadowsRequest *input,
                                               Sfmedir__V1__DeleteShadowsReply_Closure closure,
                                               void *closure_data);
+void sfmedir__v1__slave_cloud__restore_shadows(ProtobufCService *service,
+                                               const Sfmedir__V1__ShadowNames *input,
+                                               Sfmedir__V1__ShadowNames_Closure closure,
+                                               void *closure_data);
+void sfmedir__v1__slave_cloud__find_shadows(ProtobufCService *service,
+                                            const Sfmedir__V1__ShadowNames *input,
+                                            Sfmedir__V1__ShadowNames_Closure closure,
+                                            void *closure_data);
 void sfmedir__v1__slave_cloud__list_shadows(ProtobufCService *service,
                                             const Sfmedir__V1__ListShadowsRequest *input,
                                             Sfmedir__V1__ListShadowsReply_Closure closure,
@@ -552,7 +633,7 @@ void sfmedir__v1__slave_cloud__slave_status(ProtobufCService *service,
                                             Sfmedir__V1__SlaveStatusReply_Closure closure,
                                             void *closure_data);
 void sfmedir__v1__slave_cloud__keep_mark(ProtobufCService *service,
-                                         const Sfmedir__V1__KeepMarkRequest *input,
+                                         const Sfmedir__V1__MasterMark *input,
                                          Sfmedir__V1__Empty_Closure closure,
                                          void *closure_data);
 
@@ -562,12 +643,13 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__put_shadow_header__descript
 extern const ProtobufCMessageDescriptor sfmedir__v1__put_shadow_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__get_shadow_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__get_shadow_header__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__shadow_names__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__delete_shadows_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__delete_shadows_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_shadows_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_shadows_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__master_mark__descriptor;
-extern const ProtobufCMessageDescriptor sfmedir__v1__keep_mark_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__stored_mark__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__slave_status_reply__descriptor;
 extern const ProtobufCServiceDescriptor sfmedir__v1__slave_cloud__descriptor;
 

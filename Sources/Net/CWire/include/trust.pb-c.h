@@ -30,6 +30,7 @@ typedef struct Sfmedir__V1__EmergencyReply Sfmedir__V1__EmergencyReply;
 typedef struct Sfmedir__V1__Revocation Sfmedir__V1__Revocation;
 typedef struct Sfmedir__V1__Alarm Sfmedir__V1__Alarm;
 typedef struct Sfmedir__V1__PurgeRound Sfmedir__V1__PurgeRound;
+typedef struct Sfmedir__V1__Release Sfmedir__V1__Release;
 typedef struct Sfmedir__V1__PurgeResult Sfmedir__V1__PurgeResult;
 typedef struct Sfmedir__V1__Bulletin Sfmedir__V1__Bulletin;
 typedef struct Sfmedir__V1__OwnerKey Sfmedir__V1__OwnerKey;
@@ -287,6 +288,17 @@ struct  Sfmedir__V1__PurgeRound
     , 0, 0 }
 
 
+struct  Sfmedir__V1__Release
+{
+  ProtobufCMessage base;
+  char *node;
+  uint64_t at_milliseconds;
+};
+#define SFMEDIR__V1__RELEASE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__release__descriptor) \
+    , (char *)protobuf_c_empty_string, 0 }
+
+
 struct  Sfmedir__V1__PurgeResult
 {
   ProtobufCMessage base;
@@ -330,11 +342,16 @@ struct  Sfmedir__V1__Bulletin
   size_t n_alarms;
   Sfmedir__V1__Alarm **alarms;
   /*
-   * The members of the masters' log.
+   * The members of the masters' log that have a valid key.
    */
   size_t n_voters;
   char **voters;
   Sfmedir__V1__PurgeRound *purge;
+  /*
+   * The voters and slaves that officers permit an operator to remove.
+   */
+  size_t n_released;
+  char **released;
   /*
    * The host:port of the coordinator of campaigns. Empty until it has reported.
    */
@@ -347,7 +364,7 @@ struct  Sfmedir__V1__Bulletin
 };
 #define SFMEDIR__V1__BULLETIN__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__bulletin__descriptor) \
-    , 0, 0, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, (char *)protobuf_c_empty_string, 0,NULL }
+    , 0, 0, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, (char *)protobuf_c_empty_string, 0,NULL }
 
 
 struct  Sfmedir__V1__OwnerKey
@@ -365,7 +382,7 @@ struct  Sfmedir__V1__OwnerKey
 
 
 /*
- * Either images of a site, or everything of an owner.
+ * Either images of a site, or everything of an owner, or the shadows that no image has.
  */
 struct  Sfmedir__V1__ErasureOrder
 {
@@ -381,10 +398,23 @@ struct  Sfmedir__V1__ErasureOrder
   size_t n_image_ids;
   ProtobufCBinaryData *image_ids;
   char *owner;
+  protobuf_c_boolean unknown_shadows;
+  /*
+   * The order does not cover the shadows of images that are stored later.
+   */
+  uint64_t ordered_at_milliseconds;
+  /*
+   * The officers who have signed its decision.
+   */
+  char *signers;
+  /*
+   * Of the authority, over all other fields. It confirms the officers' signatures.
+   */
+  ProtobufCBinaryData signature;
 };
 #define SFMEDIR__V1__ERASURE_ORDER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__erasure_order__descriptor) \
-    , 0, (char *)protobuf_c_empty_string, 0,NULL, (char *)protobuf_c_empty_string }
+    , 0, (char *)protobuf_c_empty_string, 0,NULL, (char *)protobuf_c_empty_string, 0, 0, (char *)protobuf_c_empty_string, {0,NULL} }
 
 
 /*
@@ -401,14 +431,22 @@ struct  Sfmedir__V1__ErasureOutcome
   size_t n_unknown_ids;
   ProtobufCBinaryData *unknown_ids;
   /*
-   * Slaves that have not deleted their shadows yet.
+   * Slaves that have not destroyed their shadows yet.
    */
   size_t n_awaited_slaves;
   char **awaited_slaves;
+  /*
+   * Shadows that the slaves keep for their undo_days, because the order does not cover them.
+   */
+  uint64_t kept_shadows;
+  /*
+   * Shadows on the slaves that no image has.
+   */
+  uint64_t unknown_shadows;
 };
 #define SFMEDIR__V1__ERASURE_OUTCOME__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__erasure_outcome__descriptor) \
-    , 0, 0, 0,NULL, 0,NULL }
+    , 0, 0, 0,NULL, 0,NULL, 0, 0 }
 
 
 struct  Sfmedir__V1__Receipt
@@ -481,11 +519,6 @@ struct  Sfmedir__V1__LeaderReport
   size_t n_voters;
   char **voters;
   /*
-   * Replaced or removed voters.
-   */
-  size_t n_former_voters;
-  char **former_voters;
-  /*
    * All slaves that are not declared lost.
    */
   size_t n_slaves;
@@ -494,10 +527,15 @@ struct  Sfmedir__V1__LeaderReport
   size_t n_usage;
   Sfmedir__V1__KeyUsage **usage;
   Sfmedir__V1__ErasureOutcome *erasure;
+  /*
+   * The numbers of the last orders whose records are erased in the masters' state.
+   */
+  size_t n_completed_orders;
+  uint64_t *completed_orders;
 };
 #define SFMEDIR__V1__LEADER_REPORT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__leader_report__descriptor) \
-    , 0,NULL, 0,NULL, 0,NULL, 0, 0,NULL, NULL }
+    , 0,NULL, 0,NULL, 0, 0,NULL, NULL, 0,NULL }
 
 
 struct  Sfmedir__V1__NodeReport
@@ -542,7 +580,7 @@ struct  Sfmedir__V1__ReportReply
    */
   Sfmedir__V1__Bulletin *bulletin;
   /*
-   * For the leading master: an erasure whose records still exist.
+   * For the leading master: an erasure that is open, or that a restored state lacks.
    */
   Sfmedir__V1__ErasureOrder *erasure;
 };
@@ -842,6 +880,25 @@ Sfmedir__V1__PurgeRound *
 void   sfmedir__v1__purge_round__free_unpacked
                      (Sfmedir__V1__PurgeRound *message,
                       ProtobufCAllocator *allocator);
+/* Sfmedir__V1__Release methods */
+void   sfmedir__v1__release__init
+                     (Sfmedir__V1__Release         *message);
+size_t sfmedir__v1__release__get_packed_size
+                     (const Sfmedir__V1__Release   *message);
+size_t sfmedir__v1__release__pack
+                     (const Sfmedir__V1__Release   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__release__pack_to_buffer
+                     (const Sfmedir__V1__Release   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__Release *
+       sfmedir__v1__release__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__release__free_unpacked
+                     (Sfmedir__V1__Release *message,
+                      ProtobufCAllocator *allocator);
 /* Sfmedir__V1__PurgeResult methods */
 void   sfmedir__v1__purge_result__init
                      (Sfmedir__V1__PurgeResult         *message);
@@ -1130,6 +1187,9 @@ typedef void (*Sfmedir__V1__Alarm_Closure)
 typedef void (*Sfmedir__V1__PurgeRound_Closure)
                  (const Sfmedir__V1__PurgeRound *message,
                   void *closure_data);
+typedef void (*Sfmedir__V1__Release_Closure)
+                 (const Sfmedir__V1__Release *message,
+                  void *closure_data);
 typedef void (*Sfmedir__V1__PurgeResult_Closure)
                  (const Sfmedir__V1__PurgeResult *message,
                   void *closure_data);
@@ -1200,6 +1260,10 @@ struct Sfmedir__V1__Trust_Service
                         const Sfmedir__V1__RenameMemberRequest *input,
                         Sfmedir__V1__MemberRecord_Closure closure,
                         void *closure_data);
+  void (*release_node)(Sfmedir__V1__Trust_Service *service,
+                       const Sfmedir__V1__MemberRequest *input,
+                       Sfmedir__V1__Empty_Closure closure,
+                       void *closure_data);
   void (*list_decisions)(Sfmedir__V1__Trust_Service *service,
                          const Sfmedir__V1__Empty *input,
                          Sfmedir__V1__Decision_Closure closure,
@@ -1234,6 +1298,7 @@ void sfmedir__v1__trust__init (Sfmedir__V1__Trust_Service *service,
       function_prefix__ ## list_members,\
       function_prefix__ ## revoke_member,\
       function_prefix__ ## rename_member,\
+      function_prefix__ ## release_node,\
       function_prefix__ ## list_decisions,\
       function_prefix__ ## sign_decision,\
       function_prefix__ ## take_emergency_access,\
@@ -1263,6 +1328,10 @@ void sfmedir__v1__trust__rename_member(ProtobufCService *service,
                                        const Sfmedir__V1__RenameMemberRequest *input,
                                        Sfmedir__V1__MemberRecord_Closure closure,
                                        void *closure_data);
+void sfmedir__v1__trust__release_node(ProtobufCService *service,
+                                      const Sfmedir__V1__MemberRequest *input,
+                                      Sfmedir__V1__Empty_Closure closure,
+                                      void *closure_data);
 void sfmedir__v1__trust__list_decisions(ProtobufCService *service,
                                         const Sfmedir__V1__Empty *input,
                                         Sfmedir__V1__Decision_Closure closure,
@@ -1299,6 +1368,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__emergency_reply__descriptor
 extern const ProtobufCMessageDescriptor sfmedir__v1__revocation__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__alarm__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__purge_round__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__release__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__purge_result__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__bulletin__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__owner_key__descriptor;

@@ -34,22 +34,47 @@ public struct WorkerStatus: WireMessage, Equatable {
   }
 }
 
-public struct DaemonStatusReply: WireMessage, Equatable {
-  public var version: String = ""
-  public var workers: [WorkerStatus] = []
+public struct RecentAlarm: WireMessage, Equatable {
+  public var action: String = ""
+  public var detail: String = ""
+  public var atMilliseconds: UInt64 = 0
 
   public init() {}
   public init(
-    version: String = "", workers: [WorkerStatus] = []
+    action: String = "", detail: String = "", atMilliseconds: UInt64 = 0
+  ) {
+    self.action = action
+    self.detail = detail
+    self.atMilliseconds = atMilliseconds
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RecentAlarm>) { sfmedir__v1__recent_alarm__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__RecentAlarm, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&action, &c.action)
+    try a.copy(&detail, &c.detail)
+    try a.copy(&atMilliseconds, &c.at_milliseconds)
+  }
+}
+
+public struct DaemonStatusReply: WireMessage, Equatable {
+  public var version: String = ""
+  public var workers: [WorkerStatus] = []
+  public var alarms: [RecentAlarm] = []
+
+  public init() {}
+  public init(
+    version: String = "", workers: [WorkerStatus] = [], alarms: [RecentAlarm] = []
   ) {
     self.version = version
     self.workers = workers
+    self.alarms = alarms
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DaemonStatusReply>) { sfmedir__v1__daemon_status_reply__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__DaemonStatusReply, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&version, &c.version)
     try a.copy(&workers, &c.workers, &c.n_workers)
+    try a.copy(&alarms, &c.alarms, &c.n_alarms)
   }
 }
 

@@ -144,17 +144,23 @@ public struct KeySummary: WireMessage, Equatable {
 
 public struct ListKeysReply: WireMessage, Equatable {
   public var keys: [KeySummary] = []
+  public var backupAtMilliseconds: UInt64 = 0
+  public var changedAtMilliseconds: UInt64 = 0
 
   public init() {}
   public init(
-    keys: [KeySummary] = []
+    keys: [KeySummary] = [], backupAtMilliseconds: UInt64 = 0, changedAtMilliseconds: UInt64 = 0
   ) {
     self.keys = keys
+    self.backupAtMilliseconds = backupAtMilliseconds
+    self.changedAtMilliseconds = changedAtMilliseconds
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListKeysReply>) { sfmedir__v1__list_keys_reply__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__ListKeysReply, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&keys, &c.keys, &c.n_keys)
+    try a.copy(&backupAtMilliseconds, &c.backup_at_milliseconds)
+    try a.copy(&changedAtMilliseconds, &c.changed_at_milliseconds)
   }
 }
 
@@ -250,6 +256,44 @@ public struct KeyStoreHeader: WireMessage, Equatable {
   }
 }
 
+public struct BackupRecord: WireMessage, Equatable {
+  public var atMilliseconds: UInt64 = 0
+  public var unneededKeys: [KnownKey] = []
+
+  public init() {}
+  public init(
+    atMilliseconds: UInt64 = 0, unneededKeys: [KnownKey] = []
+  ) {
+    self.atMilliseconds = atMilliseconds
+    self.unneededKeys = unneededKeys
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__BackupRecord>) { sfmedir__v1__backup_record__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__BackupRecord, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&atMilliseconds, &c.at_milliseconds)
+    try a.copy(&unneededKeys, &c.unneeded_keys, &c.n_unneeded_keys)
+  }
+}
+
+public struct AnswerGrantRequest: WireMessage, Equatable {
+  public var collection: String = ""
+  public var accepts: Bool = false
+
+  public init() {}
+  public init(
+    collection: String = "", accepts: Bool = false
+  ) {
+    self.collection = collection
+    self.accepts = accepts
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__AnswerGrantRequest>) { sfmedir__v1__answer_grant_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__AnswerGrantRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&collection, &c.collection)
+    try a.copy(&accepts, &c.accepts)
+  }
+}
+
 public struct StoredAuthority: WireMessage, Equatable {
   public var certificate: [UInt8] = []
   public var endorsement: [UInt8] = []
@@ -287,6 +331,8 @@ public struct KeyStoreState: WireMessage, Equatable {
   public var purge: PurgeRound?
   public var catalog: ModelCatalog?
   public var modelRecords: [[UInt8]] = []
+  public var lastBackup: BackupRecord?
+  public var releases: [Release] = []
 
   public init() {}
   public init(
@@ -294,7 +340,8 @@ public struct KeyStoreState: WireMessage, Equatable {
     keys: [KnownKey] = [], grants: [Grant] = [], members: [MemberRecord] = [],
     revocations: [Revocation] = [], decisions: [Decision] = [], alarms: [Alarm] = [],
     voters: [String] = [], erasures: [Erasure] = [], purge: PurgeRound? = nil,
-    catalog: ModelCatalog? = nil, modelRecords: [[UInt8]] = []
+    catalog: ModelCatalog? = nil, modelRecords: [[UInt8]] = [], lastBackup: BackupRecord? = nil,
+    releases: [Release] = []
   ) {
     self.cluster = cluster
     self.changedAtMilliseconds = changedAtMilliseconds
@@ -310,6 +357,8 @@ public struct KeyStoreState: WireMessage, Equatable {
     self.purge = purge
     self.catalog = catalog
     self.modelRecords = modelRecords
+    self.lastBackup = lastBackup
+    self.releases = releases
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__KeyStoreState>) { sfmedir__v1__key_store_state__init(c) }
@@ -328,6 +377,8 @@ public struct KeyStoreState: WireMessage, Equatable {
     try a.copy(&purge, &c.purge)
     try a.copy(&catalog, &c.catalog)
     try a.copy(&modelRecords, &c.model_records, &c.n_model_records)
+    try a.copy(&lastBackup, &c.last_backup)
+    try a.copy(&releases, &c.releases, &c.n_releases)
   }
 }
 
@@ -345,6 +396,8 @@ public enum KeyControlMethods {
     "sfmedir.v1.KeyControl/ListKeys", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let copyKeyStore = Method<Empty, KeyStoreHeader>(
     "sfmedir.v1.KeyControl/CopyKeyStore", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
+  public static let recordBackup = Method<BackupRecord, Empty>(
+    "sfmedir.v1.KeyControl/RecordBackup", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let rotateKeys = Method<KeysRequest, ChangedKeys>(
     "sfmedir.v1.KeyControl/RotateKeys", clientStreams: false, serverStreams: false, idempotency: .unknown)
   public static let rewrapKeys = Method<KeysRequest, ChangedKeys>(
@@ -355,6 +408,8 @@ public enum KeyControlMethods {
     "sfmedir.v1.KeyControl/AddCollection", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let addGrant = Method<GrantRequest, Grant>(
     "sfmedir.v1.KeyControl/AddGrant", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let answerGrant = Method<AnswerGrantRequest, Grant>(
+    "sfmedir.v1.KeyControl/AnswerGrant", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let withdrawGrant = Method<GrantRequest, Grant>(
     "sfmedir.v1.KeyControl/WithdrawGrant", clientStreams: false, serverStreams: false, idempotency: .unknown)
   public static let listGrants = Method<Empty, ListGrantsReply>(

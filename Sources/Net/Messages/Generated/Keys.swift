@@ -30,11 +30,13 @@ public struct KnownKey: WireMessage, Equatable {
   public var scope: String = ""
   public var state: KeyState = KeyState(rawValue: 0)
   public var createdAtMilliseconds: UInt64 = 0
+  public var revivals: UInt32 = 0
 
   public init() {}
   public init(
     kind: KeyKind = KeyKind(rawValue: 0), version: UInt32 = 0, fingerprint: [UInt8] = [],
-    scope: String = "", state: KeyState = KeyState(rawValue: 0), createdAtMilliseconds: UInt64 = 0
+    scope: String = "", state: KeyState = KeyState(rawValue: 0), createdAtMilliseconds: UInt64 = 0,
+    revivals: UInt32 = 0
   ) {
     self.kind = kind
     self.version = version
@@ -42,6 +44,7 @@ public struct KnownKey: WireMessage, Equatable {
     self.scope = scope
     self.state = state
     self.createdAtMilliseconds = createdAtMilliseconds
+    self.revivals = revivals
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__KnownKey>) { sfmedir__v1__known_key__init(c) }
@@ -52,6 +55,7 @@ public struct KnownKey: WireMessage, Equatable {
     try a.copy(&scope, &c.scope)
     try a.copy(&state, &c.state)
     try a.copy(&createdAtMilliseconds, &c.created_at_milliseconds)
+    try a.copy(&revivals, &c.revivals)
   }
 }
 
@@ -99,17 +103,19 @@ public struct Grant: WireMessage, Equatable {
   public var node: String = ""
   public var grantedBy: String = ""
   public var grantedAtMilliseconds: UInt64 = 0
+  public var acceptedBy: String = ""
 
   public init() {}
   public init(
     collection: String = "", site: String = "", node: String = "", grantedBy: String = "",
-    grantedAtMilliseconds: UInt64 = 0
+    grantedAtMilliseconds: UInt64 = 0, acceptedBy: String = ""
   ) {
     self.collection = collection
     self.site = site
     self.node = node
     self.grantedBy = grantedBy
     self.grantedAtMilliseconds = grantedAtMilliseconds
+    self.acceptedBy = acceptedBy
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__Grant>) { sfmedir__v1__grant__init(c) }
@@ -119,6 +125,7 @@ public struct Grant: WireMessage, Equatable {
     try a.copy(&node, &c.node)
     try a.copy(&grantedBy, &c.granted_by)
     try a.copy(&grantedAtMilliseconds, &c.granted_at_milliseconds)
+    try a.copy(&acceptedBy, &c.accepted_by)
   }
 }
 

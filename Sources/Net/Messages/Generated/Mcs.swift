@@ -693,6 +693,8 @@ public struct SlaveHealth: WireMessage, Equatable {
   public var distrusted: Bool = false
   public var lastAuditMilliseconds: UInt64 = 0
   public var version: String = ""
+  public var deletedShadows: UInt64 = 0
+  public var awaitsAudit: Bool = false
 
   public init() {}
   public init(
@@ -704,7 +706,8 @@ public struct SlaveHealth: WireMessage, Equatable {
     lastFullScrubMilliseconds: UInt64 = 0, scrubbedBytes: UInt64 = 0, scrubFindings: UInt64 = 0,
     badShadows: UInt64 = 0, placedShadows: UInt64 = 0, unknownShadows: UInt64 = 0,
     givenUp: Bool = false, garbageShadows: UInt64 = 0, distrusted: Bool = false,
-    lastAuditMilliseconds: UInt64 = 0, version: String = ""
+    lastAuditMilliseconds: UInt64 = 0, version: String = "", deletedShadows: UInt64 = 0,
+    awaitsAudit: Bool = false
   ) {
     self.node = node
     self.address = address
@@ -733,6 +736,8 @@ public struct SlaveHealth: WireMessage, Equatable {
     self.distrusted = distrusted
     self.lastAuditMilliseconds = lastAuditMilliseconds
     self.version = version
+    self.deletedShadows = deletedShadows
+    self.awaitsAudit = awaitsAudit
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SlaveHealth>) { sfmedir__v1__slave_health__init(c) }
@@ -764,6 +769,8 @@ public struct SlaveHealth: WireMessage, Equatable {
     try a.copy(&distrusted, &c.distrusted)
     try a.copy(&lastAuditMilliseconds, &c.last_audit_milliseconds)
     try a.copy(&version, &c.version)
+    try a.copy(&deletedShadows, &c.deleted_shadows)
+    try a.copy(&awaitsAudit, &c.awaits_audit)
   }
 }
 
@@ -851,13 +858,14 @@ public struct ClusterStatusReply: WireMessage, Equatable {
   public var repair: RepairStatus?
   public var level: UInt32 = 0
   public var removedImages: UInt64 = 0
+  public var missingKeys: [KeyUsage] = []
 
   public init() {}
   public init(
     node: String = "", images: UInt64 = 0, imageBytes: UInt64 = 0, shadows: UInt64 = 0,
     pendingUploads: UInt64 = 0, pendingDeletions: UInt64 = 0, appliedIndex: UInt64 = 0,
     slaves: [SlaveHealth] = [], repair: RepairStatus? = nil, level: UInt32 = 0,
-    removedImages: UInt64 = 0
+    removedImages: UInt64 = 0, missingKeys: [KeyUsage] = []
   ) {
     self.node = node
     self.images = images
@@ -870,6 +878,7 @@ public struct ClusterStatusReply: WireMessage, Equatable {
     self.repair = repair
     self.level = level
     self.removedImages = removedImages
+    self.missingKeys = missingKeys
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ClusterStatusReply>) { sfmedir__v1__cluster_status_reply__init(c) }
@@ -885,6 +894,7 @@ public struct ClusterStatusReply: WireMessage, Equatable {
     try a.copy(&repair, &c.repair)
     try a.copy(&level, &c.level)
     try a.copy(&removedImages, &c.removed_images)
+    try a.copy(&missingKeys, &c.missing_keys, &c.n_missing_keys)
   }
 }
 
@@ -1263,15 +1273,18 @@ public struct StateCopyHeader: WireMessage, Equatable {
   public var digest: [UInt8] = []
   public var appliedIndex: UInt64 = 0
   public var images: UInt64 = 0
+  public var unneededKeys: [KnownKey] = []
 
   public init() {}
   public init(
-    sizeBytes: UInt64 = 0, digest: [UInt8] = [], appliedIndex: UInt64 = 0, images: UInt64 = 0
+    sizeBytes: UInt64 = 0, digest: [UInt8] = [], appliedIndex: UInt64 = 0, images: UInt64 = 0,
+    unneededKeys: [KnownKey] = []
   ) {
     self.sizeBytes = sizeBytes
     self.digest = digest
     self.appliedIndex = appliedIndex
     self.images = images
+    self.unneededKeys = unneededKeys
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__StateCopyHeader>) { sfmedir__v1__state_copy_header__init(c) }
@@ -1280,6 +1293,7 @@ public struct StateCopyHeader: WireMessage, Equatable {
     try a.copy(&digest, &c.digest)
     try a.copy(&appliedIndex, &c.applied_index)
     try a.copy(&images, &c.images)
+    try a.copy(&unneededKeys, &c.unneeded_keys, &c.n_unneeded_keys)
   }
 }
 

@@ -33,17 +33,19 @@ public struct BeginUpload: WireMessage, Equatable {
   public var placements: [ShadowPlacement] = []
   public var owner: String = ""
   public var sealedBytes: UInt64 = 0
+  public var lostEpoch: UInt32 = 0
 
   public init() {}
   public init(
     imageID: [UInt8] = [], epoch: UInt32 = 0, placements: [ShadowPlacement] = [],
-    owner: String = "", sealedBytes: UInt64 = 0
+    owner: String = "", sealedBytes: UInt64 = 0, lostEpoch: UInt32 = 0
   ) {
     self.imageID = imageID
     self.epoch = epoch
     self.placements = placements
     self.owner = owner
     self.sealedBytes = sealedBytes
+    self.lostEpoch = lostEpoch
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__BeginUpload>) { sfmedir__v1__begin_upload__init(c) }
@@ -53,6 +55,7 @@ public struct BeginUpload: WireMessage, Equatable {
     try a.copy(&placements, &c.placements, &c.n_placements)
     try a.copy(&owner, &c.owner)
     try a.copy(&sealedBytes, &c.sealed_bytes)
+    try a.copy(&lostEpoch, &c.lost_epoch)
   }
 }
 
@@ -64,12 +67,13 @@ public struct CommitUpload: WireMessage, Equatable {
   public var scheme: String = ""
   public var placements: [ShadowPlacement] = []
   public var replaces: [UInt8] = []
+  public var lostEpoch: UInt32 = 0
 
   public init() {}
   public init(
     record: ImageRecord? = nil, epoch: UInt32 = 0, encryptedThreshold: [UInt8] = [],
     thresholdKeyVersion: UInt32 = 0, scheme: String = "", placements: [ShadowPlacement] = [],
-    replaces: [UInt8] = []
+    replaces: [UInt8] = [], lostEpoch: UInt32 = 0
   ) {
     self.record = record
     self.epoch = epoch
@@ -78,6 +82,7 @@ public struct CommitUpload: WireMessage, Equatable {
     self.scheme = scheme
     self.placements = placements
     self.replaces = replaces
+    self.lostEpoch = lostEpoch
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CommitUpload>) { sfmedir__v1__commit_upload__init(c) }
@@ -89,6 +94,7 @@ public struct CommitUpload: WireMessage, Equatable {
     try a.copy(&scheme, &c.scheme)
     try a.copy(&placements, &c.placements, &c.n_placements)
     try a.copy(&replaces, &c.replaces)
+    try a.copy(&lostEpoch, &c.lost_epoch)
   }
 }
 
@@ -155,29 +161,29 @@ public struct RestoreImage: WireMessage, Equatable {
   }
 }
 
-public struct EraseImage: WireMessage, Equatable {
-  public var imageID: [UInt8] = []
-  public var owner: String = ""
+public struct EraseImages: WireMessage, Equatable {
+  public var imageIDs: [[UInt8]] = []
   public var removedUntilMilliseconds: UInt64 = 0
-  public var erasure: UInt64 = 0
+  public var order: ErasureOrder?
+  public var completesOrder: Bool = false
 
   public init() {}
   public init(
-    imageID: [UInt8] = [], owner: String = "", removedUntilMilliseconds: UInt64 = 0,
-    erasure: UInt64 = 0
+    imageIDs: [[UInt8]] = [], removedUntilMilliseconds: UInt64 = 0, order: ErasureOrder? = nil,
+    completesOrder: Bool = false
   ) {
-    self.imageID = imageID
-    self.owner = owner
+    self.imageIDs = imageIDs
     self.removedUntilMilliseconds = removedUntilMilliseconds
-    self.erasure = erasure
+    self.order = order
+    self.completesOrder = completesOrder
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__EraseImage>) { sfmedir__v1__erase_image__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__EraseImage, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&imageID, &c.image_id)
-    try a.copy(&owner, &c.owner)
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__EraseImages>) { sfmedir__v1__erase_images__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__EraseImages, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&imageIDs, &c.image_ids, &c.n_image_ids)
     try a.copy(&removedUntilMilliseconds, &c.removed_until_milliseconds)
-    try a.copy(&erasure, &c.erasure)
+    try a.copy(&order, &c.order)
+    try a.copy(&completesOrder, &c.completes_order)
   }
 }
 
@@ -529,12 +535,13 @@ public struct LogCommand: WireMessage, Equatable {
     case addSlave(AddSlave)
     case raiseLevel(RaiseLevel)
     case restoreImage(RestoreImage)
-    case eraseImage(EraseImage)
+    case eraseImages(EraseImages)
     case resealImage(ResealImage)
     case resealThreshold(ResealThreshold)
     case setWithheld(SetWithheld)
     case forgetSuperseded(ForgetSuperseded)
     case setCodes(SetCodes)
+    case tick(Empty)
   }
 
   public var command: Command?
@@ -605,9 +612,9 @@ public struct LogCommand: WireMessage, Equatable {
       case .restoreImage(let v):
         c.command_case.rawValue = 19
         c.restore_image = v.wire(in: a)
-      case .eraseImage(let v):
+      case .eraseImages(let v):
         c.command_case.rawValue = 20
-        c.erase_image = v.wire(in: a)
+        c.erase_images = v.wire(in: a)
       case .resealImage(let v):
         c.command_case.rawValue = 21
         c.reseal_image = v.wire(in: a)
@@ -623,6 +630,9 @@ public struct LogCommand: WireMessage, Equatable {
       case .setCodes(let v):
         c.command_case.rawValue = 25
         c.set_codes = v.wire(in: a)
+      case .tick(let v):
+        c.command_case.rawValue = 26
+        c.tick = v.wire(in: a)
       case nil: break
       }
     } else {
@@ -643,12 +653,13 @@ public struct LogCommand: WireMessage, Equatable {
       case 17: command = .addSlave(try .init(wire: c.add_slave, in: a))
       case 18: command = .raiseLevel(try .init(wire: c.raise_level, in: a))
       case 19: command = .restoreImage(try .init(wire: c.restore_image, in: a))
-      case 20: command = .eraseImage(try .init(wire: c.erase_image, in: a))
+      case 20: command = .eraseImages(try .init(wire: c.erase_images, in: a))
       case 21: command = .resealImage(try .init(wire: c.reseal_image, in: a))
       case 22: command = .resealThreshold(try .init(wire: c.reseal_threshold, in: a))
       case 23: command = .setWithheld(try .init(wire: c.set_withheld, in: a))
       case 24: command = .forgetSuperseded(try .init(wire: c.forget_superseded, in: a))
       case 25: command = .setCodes(try .init(wire: c.set_codes, in: a))
+      case 26: command = .tick(try .init(wire: c.tick, in: a))
       default: break
       }
     }

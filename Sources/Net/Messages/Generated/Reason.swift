@@ -189,16 +189,20 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case diskNearlyFull = "DiskNearlyFull"
   /// another error of the slave's disk
   case storageFailed = "StorageFailed"
-  /// only members of the log may delete shadows
+  /// only members of the log may delete shadows and send marks
   case notAVoter = "NotAVoter"
-  /// more than `deletions_per_second`
-  case tooManyDeletions = "TooManyDeletions"
+  /// the authority has not signed the order of an erasure
+  case notOrdered = "NotOrdered"
   /// scrubbing is disabled
   case scrubOff = "ScrubOff"
-  /// slaves refuse a master that was replaced
-  case masterReplaced = "MasterReplaced"
   /// another shadow has this name
   case shadowNameTaken = "ShadowNameTaken"
+  /// officers have not permitted the removal of this node
+  case notReleased = "NotReleased"
+  /// a voter sent a log entry that no honest master writes
+  case forgedEntry = "ForgedEntry"
+  /// records need keys that the cluster does not have
+  case keysMissing = "KeysMissing"
   /// the leader is changing; nothing was done
   case leadershipChanges = "LeadershipChanges"
   /// another leader's entry has replaced the command; nothing was done
@@ -277,6 +281,8 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case keyClosed = "KeyClosed"
   /// records still need the version
   case keyInUse = "KeyInUse"
+  /// records in the last backup may need the version
+  case backupNeeded = "BackupNeeded"
   /// the current version cannot be retired
   case keyIsCurrent = "KeyIsCurrent"
   /// the last new authority is not in use yet
@@ -519,10 +525,12 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .diskNearlyFull: .resourceExhausted
     case .storageFailed: .unavailable
     case .notAVoter: .permissionDenied
-    case .tooManyDeletions: .resourceExhausted
+    case .notOrdered: .permissionDenied
     case .scrubOff: .failedPrecondition
-    case .masterReplaced: .permissionDenied
     case .shadowNameTaken: .alreadyExists
+    case .notReleased: .failedPrecondition
+    case .forgedEntry: .permissionDenied
+    case .keysMissing: .failedPrecondition
     case .leadershipChanges: .unavailable
     case .superseded: .unavailable
     case .outcomeUnknown: .unavailable
@@ -562,6 +570,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .tooManyKeys: .failedPrecondition
     case .keyClosed: .failedPrecondition
     case .keyInUse: .failedPrecondition
+    case .backupNeeded: .failedPrecondition
     case .keyIsCurrent: .failedPrecondition
     case .successionPending: .failedPrecondition
     case .noSuchKey: .notFound
@@ -689,6 +698,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .neverRotated: ""
     case .tooManyKeys: ""
     case .keyInUse: "run 'sfmedir admin keys rewrap --wait' first"
+    case .backupNeeded: "an operator runs 'sfmedir admin backup' first, or wait for the hourly backup"
     case .keyIsCurrent: "run 'sfmedir admin keys rotate' and 'sfmedir admin keys rewrap --wait' first"
     case .successionPending: "'sfmedir admin keys list' shows the authorities"
     case .noSuchKey: "'sfmedir admin keys list' lists the keys"

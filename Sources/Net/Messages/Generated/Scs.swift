@@ -5,19 +5,22 @@ public import CWire
 public struct PutShadowHeader: WireMessage, Equatable {
   public var name: [UInt8] = []
   public var bodyBytes: UInt64 = 0
+  public var mark: MasterMark?
 
   public init() {}
   public init(
-    name: [UInt8] = [], bodyBytes: UInt64 = 0
+    name: [UInt8] = [], bodyBytes: UInt64 = 0, mark: MasterMark? = nil
   ) {
     self.name = name
     self.bodyBytes = bodyBytes
+    self.mark = mark
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PutShadowHeader>) { sfmedir__v1__put_shadow_header__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__PutShadowHeader, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&name, &c.name)
     try a.copy(&bodyBytes, &c.body_bytes)
+    try a.copy(&mark, &c.mark)
   }
 }
 
@@ -69,7 +72,7 @@ public struct GetShadowHeader: WireMessage, Equatable {
   }
 }
 
-public struct DeleteShadowsRequest: WireMessage, Equatable {
+public struct ShadowNames: WireMessage, Equatable {
   public var names: [[UInt8]] = []
 
   public init() {}
@@ -79,25 +82,53 @@ public struct DeleteShadowsRequest: WireMessage, Equatable {
     self.names = names
   }
 
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ShadowNames>) { sfmedir__v1__shadow_names__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ShadowNames, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&names, &c.names, &c.n_names)
+  }
+}
+
+public struct DeleteShadowsRequest: WireMessage, Equatable {
+  public var names: [[UInt8]] = []
+  public var order: ErasureOrder?
+  public var owner: String = ""
+  public var imageIDs: [[UInt8]] = []
+
+  public init() {}
+  public init(
+    names: [[UInt8]] = [], order: ErasureOrder? = nil, owner: String = "", imageIDs: [[UInt8]] = []
+  ) {
+    self.names = names
+    self.order = order
+    self.owner = owner
+    self.imageIDs = imageIDs
+  }
+
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DeleteShadowsRequest>) { sfmedir__v1__delete_shadows_request__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__DeleteShadowsRequest, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&names, &c.names, &c.n_names)
+    try a.copy(&order, &c.order)
+    try a.copy(&owner, &c.owner)
+    try a.copy(&imageIDs, &c.image_ids, &c.n_image_ids)
   }
 }
 
 public struct DeleteShadowsReply: WireMessage, Equatable {
   public var deleted: UInt32 = 0
+  public var destroyed: UInt32 = 0
 
   public init() {}
   public init(
-    deleted: UInt32 = 0
+    deleted: UInt32 = 0, destroyed: UInt32 = 0
   ) {
     self.deleted = deleted
+    self.destroyed = destroyed
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DeleteShadowsReply>) { sfmedir__v1__delete_shadows_reply__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__DeleteShadowsReply, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&deleted, &c.deleted)
+    try a.copy(&destroyed, &c.destroyed)
   }
 }
 
@@ -165,22 +196,22 @@ public struct MasterMark: WireMessage, Equatable {
   }
 }
 
-public struct KeepMarkRequest: WireMessage, Equatable {
+public struct StoredMark: WireMessage, Equatable {
   public var mark: MasterMark?
-  public var replacedMasters: [String] = []
+  public var sender: String = ""
 
   public init() {}
   public init(
-    mark: MasterMark? = nil, replacedMasters: [String] = []
+    mark: MasterMark? = nil, sender: String = ""
   ) {
     self.mark = mark
-    self.replacedMasters = replacedMasters
+    self.sender = sender
   }
 
-  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__KeepMarkRequest>) { sfmedir__v1__keep_mark_request__init(c) }
-  public mutating func copyFields(_ c: inout Sfmedir__V1__KeepMarkRequest, _ a: borrowing Arena) throws(WireError) {
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__StoredMark>) { sfmedir__v1__stored_mark__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__StoredMark, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&mark, &c.mark)
-    try a.copy(&replacedMasters, &c.replaced_masters, &c.n_replaced_masters)
+    try a.copy(&sender, &c.sender)
   }
 }
 
@@ -201,6 +232,8 @@ public struct SlaveStatusReply: WireMessage, Equatable {
   public var instance: UInt64 = 0
   public var mark: MasterMark?
   public var version: String = ""
+  public var deletedShadows: UInt64 = 0
+  public var markIsVoid: Bool = false
 
   public init() {}
   public init(
@@ -208,7 +241,7 @@ public struct SlaveStatusReply: WireMessage, Equatable {
     freeBytes: UInt64 = 0, readOnly: Bool = false, readOnlyReason: String = "", damages: UInt64 = 0,
     lastFullScrubMilliseconds: UInt64 = 0, scrubbedBytes: UInt64 = 0, scrubFindings: UInt64 = 0,
     badShadows: UInt64 = 0, reserveBytes: UInt64 = 0, instance: UInt64 = 0, mark: MasterMark? = nil,
-    version: String = ""
+    version: String = "", deletedShadows: UInt64 = 0, markIsVoid: Bool = false
   ) {
     self.node = node
     self.shadows = shadows
@@ -226,6 +259,8 @@ public struct SlaveStatusReply: WireMessage, Equatable {
     self.instance = instance
     self.mark = mark
     self.version = version
+    self.deletedShadows = deletedShadows
+    self.markIsVoid = markIsVoid
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SlaveStatusReply>) { sfmedir__v1__slave_status_reply__init(c) }
@@ -246,6 +281,8 @@ public struct SlaveStatusReply: WireMessage, Equatable {
     try a.copy(&instance, &c.instance)
     try a.copy(&mark, &c.mark)
     try a.copy(&version, &c.version)
+    try a.copy(&deletedShadows, &c.deleted_shadows)
+    try a.copy(&markIsVoid, &c.mark_is_void)
   }
 }
 
@@ -257,6 +294,10 @@ public enum SlaveCloudMethods {
     "sfmedir.v1.SlaveCloud/GetShadow", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
   public static let deleteShadows = Method<DeleteShadowsRequest, DeleteShadowsReply>(
     "sfmedir.v1.SlaveCloud/DeleteShadows", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let restoreShadows = Method<ShadowNames, ShadowNames>(
+    "sfmedir.v1.SlaveCloud/RestoreShadows", clientStreams: false, serverStreams: false, idempotency: .idempotent)
+  public static let findShadows = Method<ShadowNames, ShadowNames>(
+    "sfmedir.v1.SlaveCloud/FindShadows", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let listShadows = Method<ListShadowsRequest, ListShadowsReply>(
     "sfmedir.v1.SlaveCloud/ListShadows", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let listBadShadows = Method<ListShadowsRequest, ListShadowsReply>(
@@ -265,6 +306,6 @@ public enum SlaveCloudMethods {
     "sfmedir.v1.SlaveCloud/StartScrub", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let slaveStatus = Method<Empty, SlaveStatusReply>(
     "sfmedir.v1.SlaveCloud/SlaveStatus", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
-  public static let keepMark = Method<KeepMarkRequest, Empty>(
+  public static let keepMark = Method<MasterMark, Empty>(
     "sfmedir.v1.SlaveCloud/KeepMark", clientStreams: false, serverStreams: false, idempotency: .idempotent)
 }

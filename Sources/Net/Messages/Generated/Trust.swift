@@ -301,6 +301,25 @@ public struct PurgeRound: WireMessage, Equatable {
   }
 }
 
+public struct Release: WireMessage, Equatable {
+  public var node: String = ""
+  public var atMilliseconds: UInt64 = 0
+
+  public init() {}
+  public init(
+    node: String = "", atMilliseconds: UInt64 = 0
+  ) {
+    self.node = node
+    self.atMilliseconds = atMilliseconds
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__Release>) { sfmedir__v1__release__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__Release, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&node, &c.node)
+    try a.copy(&atMilliseconds, &c.at_milliseconds)
+  }
+}
+
 public struct PurgeResult: WireMessage, Equatable {
   public var round: UInt64 = 0
   public var atMilliseconds: UInt64 = 0
@@ -331,6 +350,7 @@ public struct Bulletin: WireMessage, Equatable {
   public var alarms: [Alarm] = []
   public var voters: [String] = []
   public var purge: PurgeRound?
+  public var released: [String] = []
   public var coordinator: String = ""
   public var owners: [OwnerKey] = []
 
@@ -338,7 +358,8 @@ public struct Bulletin: WireMessage, Equatable {
   public init(
     sequence: UInt64 = 0, keysSequence: UInt64 = 0, authorities: [[UInt8]] = [],
     revocations: [Revocation] = [], alarms: [Alarm] = [], voters: [String] = [],
-    purge: PurgeRound? = nil, coordinator: String = "", owners: [OwnerKey] = []
+    purge: PurgeRound? = nil, released: [String] = [], coordinator: String = "",
+    owners: [OwnerKey] = []
   ) {
     self.sequence = sequence
     self.keysSequence = keysSequence
@@ -347,6 +368,7 @@ public struct Bulletin: WireMessage, Equatable {
     self.alarms = alarms
     self.voters = voters
     self.purge = purge
+    self.released = released
     self.coordinator = coordinator
     self.owners = owners
   }
@@ -360,6 +382,7 @@ public struct Bulletin: WireMessage, Equatable {
     try a.copy(&alarms, &c.alarms, &c.n_alarms)
     try a.copy(&voters, &c.voters, &c.n_voters)
     try a.copy(&purge, &c.purge)
+    try a.copy(&released, &c.released, &c.n_released)
     try a.copy(&coordinator, &c.coordinator)
     try a.copy(&owners, &c.owners, &c.n_owners)
   }
@@ -389,15 +412,25 @@ public struct ErasureOrder: WireMessage, Equatable {
   public var site: String = ""
   public var imageIDs: [[UInt8]] = []
   public var owner: String = ""
+  public var unknownShadows: Bool = false
+  public var orderedAtMilliseconds: UInt64 = 0
+  public var signers: String = ""
+  public var signature: [UInt8] = []
 
   public init() {}
   public init(
-    number: UInt64 = 0, site: String = "", imageIDs: [[UInt8]] = [], owner: String = ""
+    number: UInt64 = 0, site: String = "", imageIDs: [[UInt8]] = [], owner: String = "",
+    unknownShadows: Bool = false, orderedAtMilliseconds: UInt64 = 0, signers: String = "",
+    signature: [UInt8] = []
   ) {
     self.number = number
     self.site = site
     self.imageIDs = imageIDs
     self.owner = owner
+    self.unknownShadows = unknownShadows
+    self.orderedAtMilliseconds = orderedAtMilliseconds
+    self.signers = signers
+    self.signature = signature
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ErasureOrder>) { sfmedir__v1__erasure_order__init(c) }
@@ -406,6 +439,10 @@ public struct ErasureOrder: WireMessage, Equatable {
     try a.copy(&site, &c.site)
     try a.copy(&imageIDs, &c.image_ids, &c.n_image_ids)
     try a.copy(&owner, &c.owner)
+    try a.copy(&unknownShadows, &c.unknown_shadows)
+    try a.copy(&orderedAtMilliseconds, &c.ordered_at_milliseconds)
+    try a.copy(&signers, &c.signers)
+    try a.copy(&signature, &c.signature)
   }
 }
 
@@ -414,16 +451,20 @@ public struct ErasureOutcome: WireMessage, Equatable {
   public var erasedImages: UInt64 = 0
   public var unknownIDs: [[UInt8]] = []
   public var awaitedSlaves: [String] = []
+  public var keptShadows: UInt64 = 0
+  public var unknownShadows: UInt64 = 0
 
   public init() {}
   public init(
     number: UInt64 = 0, erasedImages: UInt64 = 0, unknownIDs: [[UInt8]] = [],
-    awaitedSlaves: [String] = []
+    awaitedSlaves: [String] = [], keptShadows: UInt64 = 0, unknownShadows: UInt64 = 0
   ) {
     self.number = number
     self.erasedImages = erasedImages
     self.unknownIDs = unknownIDs
     self.awaitedSlaves = awaitedSlaves
+    self.keptShadows = keptShadows
+    self.unknownShadows = unknownShadows
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ErasureOutcome>) { sfmedir__v1__erasure_outcome__init(c) }
@@ -432,6 +473,8 @@ public struct ErasureOutcome: WireMessage, Equatable {
     try a.copy(&erasedImages, &c.erased_images)
     try a.copy(&unknownIDs, &c.unknown_ids, &c.n_unknown_ids)
     try a.copy(&awaitedSlaves, &c.awaited_slaves, &c.n_awaited_slaves)
+    try a.copy(&keptShadows, &c.kept_shadows)
+    try a.copy(&unknownShadows, &c.unknown_shadows)
   }
 }
 
@@ -510,33 +553,33 @@ public struct ListErasuresRequest: WireMessage, Equatable {
 
 public struct LeaderReport: WireMessage, Equatable {
   public var voters: [String] = []
-  public var formerVoters: [String] = []
   public var slaves: [String] = []
   public var appliedIndex: UInt64 = 0
   public var usage: [KeyUsage] = []
   public var erasure: ErasureOutcome?
+  public var completedOrders: [UInt64] = []
 
   public init() {}
   public init(
-    voters: [String] = [], formerVoters: [String] = [], slaves: [String] = [],
-    appliedIndex: UInt64 = 0, usage: [KeyUsage] = [], erasure: ErasureOutcome? = nil
+    voters: [String] = [], slaves: [String] = [], appliedIndex: UInt64 = 0, usage: [KeyUsage] = [],
+    erasure: ErasureOutcome? = nil, completedOrders: [UInt64] = []
   ) {
     self.voters = voters
-    self.formerVoters = formerVoters
     self.slaves = slaves
     self.appliedIndex = appliedIndex
     self.usage = usage
     self.erasure = erasure
+    self.completedOrders = completedOrders
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__LeaderReport>) { sfmedir__v1__leader_report__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__LeaderReport, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&voters, &c.voters, &c.n_voters)
-    try a.copy(&formerVoters, &c.former_voters, &c.n_former_voters)
     try a.copy(&slaves, &c.slaves, &c.n_slaves)
     try a.copy(&appliedIndex, &c.applied_index)
     try a.copy(&usage, &c.usage, &c.n_usage)
     try a.copy(&erasure, &c.erasure)
+    try a.copy(&completedOrders, &c.completed_orders, &c.n_completed_orders)
   }
 }
 
@@ -663,6 +706,8 @@ public enum TrustMethods {
     "sfmedir.v1.Trust/RevokeMember", clientStreams: false, serverStreams: false, idempotency: .unknown)
   public static let renameMember = Method<RenameMemberRequest, MemberRecord>(
     "sfmedir.v1.Trust/RenameMember", clientStreams: false, serverStreams: false, idempotency: .unknown)
+  public static let releaseNode = Method<MemberRequest, Empty>(
+    "sfmedir.v1.Trust/ReleaseNode", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let listDecisions = Method<Empty, Decision>(
     "sfmedir.v1.Trust/ListDecisions", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
   public static let signDecision = Method<SignDecisionRequest, Decision>(

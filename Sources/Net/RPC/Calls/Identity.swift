@@ -3,7 +3,7 @@ import Messages
 /// The identity of a node or a person: the URI `sfmedir://CLUSTER/SITE/ROLE/NAME` in its
 /// certificate. A person may have several roles, which are joined by "+".
 public struct Identity: Hashable, Sendable, CustomStringConvertible {
-  /// The site of nodes whose name gives none.
+  /// The site of nodes whose name gives none. It runs the cluster.
   public static let mainSite = "main"
 
   public let cluster: String

@@ -4,11 +4,13 @@ import Messages
 public struct PermissionTable: Sendable {
   private var allowed: [String: Set<Role>]
   private var open: Set<String>
+  /// Methods that affect all sites, so that only callers of ``Identity/mainSite`` may call them.
+  public let clusterWide: Set<String>
 
   /// - Parameter open: methods that need no certificate.
-  public init(_ allowed: [String: Set<Role>], open: Set<String> = []) {
-    self.allowed = allowed
-    self.open = open
+  public init(_ allowed: [String: Set<Role>], open: Set<String> = [], clusterWide: Set<String> = [])
+  {
+    (self.allowed, self.open, self.clusterWide) = (allowed, open, clusterWide)
   }
 
   /// Whether the caller must name a person who may call the method. A method that all members may
@@ -32,7 +34,9 @@ public struct PermissionTable: Sendable {
         .permissionDenied,
         "role \(caller.roleNames) may not call \(method)\(caller.role.isPerson ? hint : "")")
     }
-    return nil
+    guard clusterWide.contains(method), caller.site != Identity.mainSite else { return nil }
+    return RPCError(
+      .otherSite, "\(method) affects all sites; it is for the site '\(Identity.mainSite)'")
   }
 
   /// - Parameter role: nil for a caller without a certificate.

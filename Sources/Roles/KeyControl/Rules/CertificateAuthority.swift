@@ -106,6 +106,7 @@ extension KeyStoreContents {
     }
     state.revocations.removeAll { $0.untilMilliseconds <= now }
     state.decisions.removeAll { $0.expiresAtMilliseconds <= now }
+    expireReleases(at: now)
   }
 
   /// Makes credentials for the KCE's own server. Their key never leaves this process.

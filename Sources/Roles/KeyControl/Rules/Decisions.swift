@@ -3,12 +3,13 @@ import Enrollment
 import Messages
 import RPC
 
-/// Something that an officer wants to do.
+/// Something that an officer or an operator wants to do.
 struct Proposal: Sendable {
   /// Names everything that the signatures permit.
   var statement: String
-  /// One of the signing officers must be of this site, if it has any.
-  var site = ""
+  /// One of the signing officers must be of this site. If it has none, one must be of the site that
+  /// runs the cluster.
+  var site = Identity.mainSite
   /// False: the officer decides alone.
   var needsSignatures = true
 
@@ -16,7 +17,14 @@ struct Proposal: Sendable {
   /// over the whole cluster.
   static let addedAlone: Set<Role> = [.reader, .uploader]
   /// A stolen key must end quickly, but one officer must not be able to stop other sites.
-  static let revokedAlone = addedAlone.union([.auditor, .imageOwner, .imageUser, .gateway, .web])
+  static let revokedAlone = addedAlone.union([
+    .admin, .auditor, .imageOwner, .imageUser, .gateway, .web,
+  ])
+
+  /// The site that must agree to a change of a member with these roles.
+  static func site(for roles: Set<Role>, at site: String) -> String {
+    roles.allSatisfy(\.servesOneSite) ? site : Identity.mainSite
+  }
 
   static func needsSignatures(
     for roles: Set<Role>, at site: String, by officer: Identity, alone: Set<Role> = addedAlone
@@ -44,7 +52,7 @@ extension KeyStoreContents {
     _ proposal: Proposal, by caller: Identity, _ policy: TrustPolicy, at now: UInt64,
     _ act: (inout KeyStoreContents, Decision) throws -> Value
   ) throws -> Verdict<Value> {
-    let requester = try officer(caller)
+    let requester = state.members[try place(ofMember: caller.node)]
     state.decisions.removeAll { $0.expiresAtMilliseconds <= now }
     var decision =
       state.decisions.first { $0.statement == proposal.statement }
@@ -56,7 +64,9 @@ extension KeyStoreContents {
     decision.signatures.removeAll { signature in
       !officers.contains { $0.keyDigest == signature.keyDigest }
     }
-    decision.site = officers.contains { $0.site == proposal.site } ? proposal.site : ""
+    decision.site =
+      [proposal.site, Identity.mainSite].first { site in officers.contains { $0.site == site } }
+      ?? ""
     decision.needed = UInt32(policy.officersNeeded)
     // Act on a copy first, so that officers do not sign an action that would fail.
     var changed = self

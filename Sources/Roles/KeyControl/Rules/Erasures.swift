@@ -11,17 +11,23 @@ extension KeyStoreContents {
   private static let maximumOpenErasures = 32
   private static let keptReceipts = 100
 
+  private func ofSite(_ site: String) -> [Erasure] {
+    state.erasures.filter { $0.order?.site == site }
+  }
+
   /// Takes an order. An owner is revoked and its keys are destroyed at once.
   mutating func order(_ request: ErasureOrder, _ decision: Decision, at now: UInt64) throws
     -> ErasureOrder
   {
-    guard state.erasures.count(where: { $0.outcome == nil }) < Self.maximumOpenErasures else {
+    guard ofSite(request.site).count(where: { $0.receipt == nil }) < Self.maximumOpenErasures else {
       throw RPCError(
-        .resourceExhausted, "\(Self.maximumOpenErasures) erasures wait for the masters already")
+        .resourceExhausted, "\(Self.maximumOpenErasures) erasures of this site are not finished")
     }
     var order = request
     // The time keeps numbers unique even if an older copy of the store is restored.
     order.number = max(now, (state.erasures.last?.order?.number ?? 0) + 1)
+    (order.orderedAtMilliseconds, order.signers) = (now, decision.signers)
+    order.signature = try authority(at: now).key.signature(for: order.signedBytes)
     if !order.owner.isEmpty {
       let keys = liveKeys.filter { $0.name.owner == order.owner }
       guard !keys.isEmpty else {
@@ -34,24 +40,19 @@ extension KeyStoreContents {
       }
     }
     state.erasures.append(Erasure(order: order, decision: decision))
-    if state.erasures.count > Self.keptReceipts, state.erasures[0].receipt != nil {
-      state.erasures.removeFirst()
+    // The site with the most receipts loses one, so that no site displaces those of another.
+    let sites = state.erasures.compactMap(\.order?.site)
+    if sites.count > Self.keptReceipts,
+      let most = Set(sites).max(by: { ofSite($0).count < ofSite($1).count }),
+      let place = state.erasures.firstIndex(where: { $0.order?.site == most && $0.receipt != nil })
+    {
+      state.erasures.remove(at: place)
     }
     return order
   }
 
   mutating func startPurge(through logIndex: UInt64, at now: UInt64) {
     state.purge = PurgeRound(number: max(now, (state.purge?.number ?? 0) + 1), logIndex: logIndex)
-  }
-
-  /// Takes the voters from the leader, and revokes those that were replaced.
-  ///
-  /// - Returns: the names of the revoked voters.
-  mutating func followVoters(of leader: LeaderReport, at now: UInt64) throws -> [String] {
-    let replaced = replacedVoters(in: leader).filter(state.voters.contains)
-    for name in replaced { try revoke(name, by: "removed from the masters' log", at: now) }
-    state.voters = leader.voters
-    return replaced
   }
 
   /// Takes the progress of an erasure from the leader.
@@ -70,9 +71,10 @@ extension KeyStoreContents {
     {
       startPurge(through: leader.appliedIndex, at: now)
       let ids = Set(outcome.unknownIDs)
-      state.erasures[place].outcome = ErasureOutcome(
-        number: outcome.number, erasedImages: outcome.erasedImages,
-        unknownIDs: state.erasures[place].order?.imageIDs.filter(ids.contains) ?? [])
+      var checked = outcome
+      checked.unknownIDs = state.erasures[place].order?.imageIDs.filter(ids.contains) ?? []
+      checked.awaitedSlaves = []
+      state.erasures[place].outcome = checked
       state.erasures[place].purgeRound = state.purge?.number ?? 0
       state.erasures[place].slaves = Set(leader.slaves).subtracting(outcome.awaitedSlaves).filter {
         member(named: $0) != nil
@@ -96,6 +98,19 @@ extension KeyStoreContents {
     return finished
   }
 
+  private static func shadowsLeft(_ order: ErasureOrder, _ outcome: ErasureOutcome) -> [String] {
+    let kept = "which the slaves keep for their undo_days"
+    return [
+      (!order.owner.isEmpty, "shadows of images that the owner had removed earlier, \(kept)"),
+      (outcome.keptShadows > 0, "\(outcome.keptShadows) deleted shadows, \(kept)"),
+      (
+        outcome.unknownShadows > 0,
+        "\(outcome.unknownShadows) shadows that no image has; 'sfmedir rm --erase"
+          + " --unknown-shadows' deletes them"
+      ),
+    ].filter(\.0).map(\.1)
+  }
+
   private func receiptText(_ erasure: Erasure, _ reports: NodeReports, at now: UInt64) -> String {
     let (order, outcome) = (erasure.order ?? ErasureOrder(), erasure.outcome ?? ErasureOutcome())
     var lines = [
@@ -103,7 +118,7 @@ extension KeyStoreContents {
       "Cluster:    \(state.cluster)",
       "Site:       \(order.site)",
       "Signed by:  \(erasure.decision?.signers ?? "")",
-      "Ordered:    \(timeText(milliseconds: order.number))",
+      "Ordered:    \(timeText(milliseconds: order.orderedAtMilliseconds))",
       "Finished:   \(timeText(milliseconds: now))",
     ]
     func add(_ title: String, _ items: [String]) {
@@ -115,6 +130,7 @@ extension KeyStoreContents {
       order.owner.isEmpty
         ? order.imageIDs.filter { !unknown.contains($0) }.map(\.hex)
         : ["all \(outcome.erasedImages) images of \(order.owner), and all its keys"])
+    if order.unknownShadows { add("Deleted:", ["all shadows that no image has"]) }
     add("No image of this site, or erased earlier:", outcome.unknownIDs.map(\.hex))
     // A slave that was lost at that time may have purged before its deletions arrived.
     let purged = reports.purgingNodes(self).filter {
@@ -134,6 +150,7 @@ extension KeyStoreContents {
         "free blocks of the nodes' file systems",
         "the ids of the images, which stay in audit journals and in the masters' history",
       ]
+        + Self.shadowsLeft(order, outcome)
         + disks.suffix(500).map {
           "the disk of \($0.name), "
             + ($0.isActive

@@ -4,7 +4,8 @@ import Keys
 import Messages
 import RPC
 
-/// Collections and grants. Only the officers of an owner's site decide about them.
+/// Collections and grants. Only the officers of an owner's site decide about them, and
+/// those of the receiving site accept a grant: shared files are its input.
 extension KeyStoreContents {
   private static let maximumCollectionsOfSite = 64
   private static let maximumGrantsOfSite = 512
@@ -13,6 +14,8 @@ extension KeyStoreContents {
   private var collections: [CollectionName] {
     currentKeys.keys.compactMap(\.collection).sorted { "\($0)" < "\($1)" }
   }
+
+  var acceptedGrants: [Grant] { state.grants.filter { !$0.acceptedBy.isEmpty } }
 
   /// Reads OWNER:NAME, or NAME if the caller's site has one owner. The collection need not exist.
   func collection(_ text: String, of caller: Identity) throws(RPCError) -> CollectionName {
@@ -101,6 +104,23 @@ extension KeyStoreContents {
         .noSuchMember, "'\(name.shortened(toBytes: 127))' is neither a site nor a user's daemon")
     }
     return Grant(site: user.site, node: user.name)
+  }
+
+  /// Accepts a collection for the caller's site, or ends that. The owner's offer stays.
+  mutating func answerGrant(_ request: AnswerGrantRequest, by caller: Identity, at now: UInt64)
+    throws -> Grant
+  {
+    let places = state.grants.indices.filter {
+      (state.grants[$0].collection, state.grants[$0].site) == (request.collection, caller.site)
+    }
+    guard let first = places.first else {
+      throw RPCError(
+        .noSuchCollection,
+        "no collection '\(request.collection.shortened(toBytes: 127))' is offered to your site")
+    }
+    for place in places { state.grants[place].acceptedBy = request.accepts ? caller.node : "" }
+    state.changedAtMilliseconds = now
+    return state.grants[first]
   }
 
   /// Ends a grant and rotates the key, so that new images stay closed. Naming a site also ends the

@@ -38,7 +38,9 @@ extension KeyStoreContents {
 
   /// The keys that a node receives.
   func keys(for node: Identity) -> [KeyID: SecretBytes] {
-    let (kinds, access) = (node.role.profile.keys, CollectionAccess(of: node, grants: state.grants))
+    let (kinds, access) = (
+      node.role.profile.keys, CollectionAccess(of: node, grants: acceptedGrants)
+    )
     return secrets.filter { id, _ in
       guard kinds.contains(id.name.kind) else { return false }
       if id.name.scope.isEmpty { return true }
@@ -102,7 +104,8 @@ extension KeyStoreContents {
     return key
   }
 
-  /// The versions that a request selects, except retired ones and those of other sites.
+  /// The versions that a request selects, except retired ones and those of other sites. The
+  /// keys of the whole cluster belong to the site that runs it.
   func selected(by request: KeysRequest, of caller: Identity) throws(RPCError) -> [KnownKey] {
     guard request.kind != .identity else {
       throw RPCError(
@@ -112,7 +115,7 @@ extension KeyStoreContents {
     var keys = liveKeys.filter {
       $0.kind != .identity && [.unspecified, $0.kind].contains(request.kind)
     }
-    keys.removeAll { $0.kind == .image && $0.name.collection?.site != caller.site }
+    keys.removeAll { ($0.name.collection?.site ?? Identity.mainSite) != caller.site }
     if !request.collection.isEmpty {
       let name = KeyName.image(try collection(request.collection, of: caller))
       keys.removeAll { $0.name != name }
@@ -149,7 +152,7 @@ extension KeyStoreContents {
     }
   }
 
-  /// Destroys versions that no record needs.
+  /// Destroys versions that no record needs, neither now nor in the last backup.
   ///
   /// - Parameter leader: a fresh report. Masters refuse new records under a closed version, so a
   ///   count of 0 stays 0.
@@ -164,18 +167,80 @@ extension KeyStoreContents {
       guard usage.records == 0 else {
         throw RPCError(.keyInUse, "\(usage.records) records still need \(key.id)")
       }
+      guard state.lastBackup?.unneededKeys.contains(key) == true else {
+        throw RPCError(.backupNeeded, "no backup was made since \(key.id) was rewrapped")
+      }
     }
     startPurge(through: leader.appliedIndex, at: now)
     return advance(keys, to: .retired)
   }
 
-  /// Repeats what a signed inventory shows and an older copy of the store has forgotten: that
-  /// versions were closed or destroyed.
-  mutating func adoptStates(of keys: [KnownKey]) {
-    let ids = Set(state.keys.map(\.id))
-    let retired = keys.filter { $0.state == .retired }
-    state.keys += retired.filter { !ids.contains($0.id) }
-    advance(retired, to: .retired)
-    advance(keys.filter { $0.state == .closed }, to: .closed)
+  /// Takes from a signed inventory what an older copy of the store has forgotten. It destroys no
+  /// value: the masters may be as old as the store, and need it.
+  ///
+  /// - Returns: the versions that were retired and are back.
+  mutating func adoptStates(of keys: [KnownKey]) -> [KnownKey] {
+    var places = Dictionary(zip(state.keys.map(\.id), 0...)) { first, _ in first }
+    var (revived, lost) = ([KnownKey](), Set<KeyID>())
+    for var key in keys {
+      guard let place = places[key.id] else {
+        if key.state == .retired {
+          places[key.id] = state.keys.count
+          state.keys.append(key)
+        }
+        continue
+      }
+      let own = state.keys[place]
+      guard own.fingerprint == key.fingerprint, key.stage > own.stage else { continue }
+      if key.state == .retired, own.state != .retired {
+        (key.state, key.revivals) = (.closed, key.revivals + 1)
+        revived.append(key)
+      }
+      // This copy was made between a retirement and a revival, so nodes must return the value.
+      if own.state == .retired, key.state != .retired { lost.insert(key.id) }
+      state.keys[place] = key
+    }
+    state.keys.removeAll { lost.contains($0.id) }
+    return revived
+  }
+
+  /// Takes the versions that another copy has and this store lacks or has retired, except those of
+  /// owners whom officers have erased. Retired ones come back closed.
+  mutating func takeKeys(of copy: KeyStoreContents, at now: UInt64) -> [KnownKey] {
+    let orders = state.erasures.compactMap(\.order)
+    return copy.liveKeys.compactMap { key in
+      if orders.contains(where: {
+        $0.owner == key.name.owner && key.createdAtMilliseconds <= $0.orderedAtMilliseconds
+      }) {
+        return nil
+      }
+      var taken = key
+      if let place = state.keys.firstIndex(where: { $0.id == key.id }) {
+        let own = state.keys[place]
+        guard own.state == .retired, own.fingerprint == key.fingerprint else { return nil }
+        (taken.state, taken.revivals) = (.closed, own.revivals + 1)
+        state.keys[place] = taken
+      } else {
+        // The version may have ended a grant, which this older copy has again.
+        state.grants.removeAll { $0.collection == key.scope }
+        state.keys.append(taken)
+      }
+      (secrets[key.id], state.changedAtMilliseconds) = (copy.secrets[key.id], now)
+      return taken
+    }
+  }
+
+  /// Lists lost versions as destroyed, so that no new key gets their numbers and the masters report
+  /// their records.
+  mutating func giveUp(_ keys: [KnownKey], at now: UInt64) throws {
+    for var key in keys where !state.keys.contains(where: { $0.id == key.id }) {
+      key.state = .retired
+      state.keys.append(key)
+    }
+    for name in Set(keys.map(\.name))
+    where currentKey(name)?.state != .open && name.owner.map({ member(named: $0) != nil }) != false
+    {
+      try addKey(name, isUrgent: true, at: now)
+    }
   }
 }

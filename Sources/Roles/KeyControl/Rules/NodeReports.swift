@@ -10,7 +10,7 @@ struct NodeReports: Sendable {
     var address: String
     var purge: PurgeResult
     var purgeProblem: String
-    var voters: [UInt8]
+
     var atNanoseconds: UInt64
   }
 
@@ -35,7 +35,7 @@ struct NodeReports: Sendable {
       + (purge.remarks.count > 8 ? ["and more; see its log"] : [])
     entries[node] = Entry(
       sequence: report.sequence, address: tamed(report.address), purge: purge,
-      purgeProblem: tamed(report.purgeProblem), voters: Self.digest(of: report.voters),
+      purgeProblem: tamed(report.purgeProblem),
       atNanoseconds: nowNanoseconds)
   }
 
@@ -44,33 +44,16 @@ struct NodeReports: Sendable {
     lastOutcome = leader.erasure ?? lastOutcome
   }
 
-  private static func digest(of voters: [String]) -> [UInt8] {
-    sha256(Array(voters.joined(separator: " ").utf8))
-  }
-
-  /// Whether half of the known voters with a valid key name the same voters as the leader. One
-  /// stolen master's key must not have the other two revoked.
-  func confirmVoters(of leader: LeaderReport, by caller: Identity, _ contents: KeyStoreContents)
-    -> Bool
-  {
-    let known = contents.state.voters.filter { contents.member(named: $0) != nil }
-    return 2
-      * known.count { $0 == caller.node || entries[$0]?.voters == Self.digest(of: leader.voters) }
-      >= known.count
-  }
-
-  /// Whether the caller's report as leader counts. A new master can be elected before its
-  /// predecessor has reported it, so the known voters may confirm it instead.
-  func believes(_ leader: LeaderReport, from caller: Identity, _ contents: KeyStoreContents) -> Bool
-  {
-    if contents.mayLead(caller) { return true }
-    return caller.role == .master && leader.voters.contains(caller.node)
-      && confirmVoters(of: leader, by: caller, contents)
-  }
-
   /// The open orders take turns, so that one that waits for a slave does not hold up the others.
+  /// Masters that were restored from a backup get finished orders again, except those for unknown
+  /// shadows: these may belong to a newer backup.
   func nextErasure(_ contents: KeyStoreContents) -> ErasureOrder? {
-    let open = contents.state.erasures.filter { $0.outcome == nil }.compactMap(\.order)
+    let completed = Set(leader?.completedOrders ?? [])
+    let open = contents.state.erasures.compactMap { erasure in
+      erasure.order.flatMap {
+        erasure.outcome == nil || !(completed.contains($0.number) || $0.unknownShadows) ? $0 : nil
+      }
+    }
     return open.first { $0.number > lastOutcome?.number ?? 0 } ?? open.first
   }
 

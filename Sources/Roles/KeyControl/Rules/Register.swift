@@ -78,7 +78,7 @@ extension KeyStoreContents {
     if identity.role == .imageOwner {
       for name in [
         KeyName.identity(of: identity.node), .image(CollectionName(owner: identity.node)),
-      ] where currentKey(name) == nil {
+      ] where currentKey(name)?.state != .open {
         try addKey(name, at: now)
       }
     }
@@ -105,6 +105,7 @@ extension KeyStoreContents {
         "the register takes \(Self.maximumMembersOfSite) keys of a site "
           + "and \(Self.maximumMembers) in all")
     }
+    state.releases.removeAll { $0.node == identity.node }
     state.members.append(
       MemberRecord(
         name: identity.node, roles: identity.roleNames, keyDigest: digest,
@@ -182,6 +183,7 @@ extension KeyStoreContents {
     else { return }
     let member = state.members[place]
     state.decisions.removeAll { member.answers(to: $0.requestedBy) }
+    state.voters.removeAll { $0 == member.name }
     state.members[place].revokedAtMilliseconds = now
     state.members[place].revokedBy = by
     state.members[place].certificate = []
@@ -265,20 +267,5 @@ extension KeyStoreContents {
     try register(caller, certificate.publicKey, addedBy: "restored from its certificate", at: now)
     state.members[state.members.count - 1].certificate = certificate.der
     record(certificate, of: state.members.count - 1)
-  }
-
-  /// Whether a master may report for the log: it is a voter, or no voting master has a valid key.
-  func mayLead(_ caller: Identity) -> Bool {
-    caller.role == .master
-      && (state.voters.contains(caller.node)
-        || !state.voters.contains { member(named: $0)?.roleSet == [.master] })
-  }
-
-  /// The former voters that still have a valid key.
-  func replacedVoters(in report: LeaderReport) -> [String] {
-    let names = Set(report.formerVoters).subtracting(report.voters)
-    return state.members.filter {
-      $0.isActive && names.contains($0.name) && $0.roleSet.isSubset(of: [.master, .witness])
-    }.map(\.name)
   }
 }

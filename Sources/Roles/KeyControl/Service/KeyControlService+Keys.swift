@@ -9,9 +9,21 @@ extension KeyControlService {
     router.unary(KeyControlMethods.fetchKeys) { [self] in try await fetchKeys($0, $1) }
     router.unary(KeyControlMethods.returnKeys) { [self] in try await returnKeys($0, $1) }
     router.unary(KeyControlMethods.listKeys) { [self] _, _ in
-      ListKeysReply(keys: store.contents.summary(at: now))
+      let contents = store.contents
+      return ListKeysReply(
+        keys: contents.summary(at: now),
+        backupAtMilliseconds: contents.state.lastBackup?.atMilliseconds ?? 0,
+        changedAtMilliseconds: contents.state.changedAtMilliseconds)
     }
     router.streaming(KeyControlMethods.copyKeyStore) { [self] in try await copyKeyStore($0) }
+    router.unary(KeyControlMethods.recordBackup) { [self] record, context in
+      try await change(context) { contents, now in
+        let unneeded = Set(record.unneededKeys.map(\.id))
+        contents.state.lastBackup = BackupRecord(
+          atMilliseconds: now, unneededKeys: contents.liveKeys.filter { unneeded.contains($0.id) })
+      }
+      return Empty()
+    }
     router.unary(KeyControlMethods.rotateKeys) { [self] in try await rotate($0, $1) }
     router.unary(KeyControlMethods.rewrapKeys) { [self] request, context in
       let keys = try await change(context) { contents, _ in
@@ -31,6 +43,10 @@ extension KeyControlService {
     router.unary(KeyControlMethods.addGrant) { [self] request, context in
       context.audit(detail: "\(request.collection) to \(request.receiver)")
       return try await change(context) { try $0.addGrant(request, by: context.identity, at: $1) }
+    }
+    router.unary(KeyControlMethods.answerGrant) { [self] request, context in
+      context.audit(detail: "\(request.accepts ? "accepts" : "declines") \(request.collection)")
+      return try await change(context) { try $0.answerGrant(request, by: context.identity, at: $1) }
     }
     router.unary(KeyControlMethods.withdrawGrant) { [self] request, context in
       try checkMayAddKeys()
@@ -58,11 +74,7 @@ extension KeyControlService {
   private func copyKeyStore(_ call: ServerCall<Empty, KeyStoreHeader>) async throws {
     _ = try await call.receiveMessage()
     try checkNoKeyIsLost()
-    let sealed = try await offload { [self] in
-      let sealed = try store.sealedCopy()
-      try PrivateFile.write([], to: configuration.backupMarkPath)
-      return sealed
-    }
+    let sealed = try await offload { [store] in try store.sealedCopy() }
     try await call.send(KeyStoreHeader(sizeBytes: UInt64(sealed.count)))
     try await call.send(bulk: sealed)
   }
@@ -104,7 +116,9 @@ extension KeyControlService {
     guard let leader = reports.leader else {
       throw RPCError(.unavailable, "no leading master has reported which keys its records need")
     }
-    let proposal = Proposal(statement: "destroy " + keys.map { "\($0.id)" }.joined(separator: ", "))
+    let proposal = Proposal(
+      statement: "destroy " + keys.map { "\($0.id)" }.joined(separator: ", "),
+      site: context.identity.site)
     return try await decide(proposal, context) { contents, _, now in
       ChangedKeys(keys: try contents.retire(keys, leader: leader, at: now))
     }

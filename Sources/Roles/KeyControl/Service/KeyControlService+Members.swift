@@ -12,6 +12,7 @@ extension KeyControlService {
     router.unary(TrustMethods.createToken) { [self] in try await createToken($0, $1) }
     router.unary(TrustMethods.revokeMember) { [self] in try await revoke($0, $1) }
     router.unary(TrustMethods.renameMember) { [self] in try await rename($0, $1) }
+    router.unary(TrustMethods.releaseNode) { [self] in try await release($0.name, $1) }
     router.streaming(TrustMethods.listMembers) { [self] call in
       let name = try await call.receiveMessage().name
       for member in store.contents.state.members
@@ -47,11 +48,6 @@ extension KeyControlService {
   private func issuing(_ context: CallContext, _ issue: () async throws -> Certificate) async throws
     -> JoinReply
   {
-    let source = context.caller?.uri ?? context.network
-    guard limiter.isOpen(to: source) else {
-      throw RPCError(
-        .tooManyFailedJoins, "too many failed joins from this network; try again in a few seconds")
-    }
     do {
       let certificate = try await issue()
       context.audit(detail: "\(certificate.uri ?? ""), serial \(certificate.serial.hex)")
@@ -60,6 +56,13 @@ extension KeyControlService {
       bulletin.alarms = []
       return JoinReply(certificate: certificate.der, bulletin: bulletin)
     } catch {
+      // Only failures meet the limit, so strangers cannot lock out a member with a token or a key.
+      let source = context.caller?.uri ?? context.network
+      guard limiter.isOpen(to: source) else {
+        throw RPCError(
+          .tooManyFailedJoins, "too many failed joins from this network; try again in a few seconds"
+        )
+      }
       limiter.recordFailure(from: source)
       context.audit(detail: "\(error)")
       throw error
@@ -101,12 +104,15 @@ extension KeyControlService {
       let key = try await offload {
         try CertificateRequest(der: request.certificateRequest).publicKey
       }
+      let digest = key.digest
       // Callers without a certificate have no budget in the audit journal.
-      if context.caller == nil {
-        guard limiter.isOpen(to: key.digest.hex) else {
+      if context.caller == nil,
+        store.contents.state.members.contains(where: { $0.keyDigest == digest })
+      {
+        guard limiter.isOpen(to: digest.hex) else {
           throw RPCError(.resourceExhausted, "this key renews too often")
         }
-        limiter.recordFailure(from: key.digest.hex)
+        limiter.recordFailure(from: digest.hex)
       }
       return try await change(context) { [policy] in try $0.renew(key, policy, at: $1) }
     }
@@ -119,7 +125,7 @@ extension KeyControlService {
     // The statement names the receiver of the token. Otherwise one thief could sign and take it.
     let proposal = Proposal(
       statement: "let \(caller.node) add \(identity.node) as \(identity.roleNames)",
-      site: identity.site,
+      site: Proposal.site(for: Set(identity.roles), at: identity.site),
       needsSignatures: Proposal.needsSignatures(
         for: Set(identity.roles), at: identity.site, by: caller))
     let officer = try await decide(proposal, context) { contents, _, _ in
@@ -150,6 +156,9 @@ extension KeyControlService {
     let member = contents.state.members[try contents.place(ofMember: request.name)]
     let proposal = Proposal(
       statement: "revoke \(member.name) (\(member.roles), key \(member.keyDigest.hex.prefix(16)))",
+      // Not the member's site, or its stolen officer could refuse.
+      site: member.site == caller.site
+        ? Proposal.site(for: member.roleSet, at: member.site) : Identity.mainSite,
       needsSignatures: !member.answers(to: caller.node)
         && Proposal.needsSignatures(
           for: member.roleSet, at: member.site, by: caller, alone: Proposal.revokedAlone)
@@ -161,6 +170,16 @@ extension KeyControlService {
       return try contents.revoke(
         member.name, by: proposal.needsSignatures ? decision.signers : caller.node, at: now)
     }
+  }
+
+  private func release(_ node: String, _ context: CallContext) async throws -> Empty {
+    guard Identity.isNodeName(node) else { throw RPCError(.invalidArgument, Identity.nodeNameRule) }
+    let proposal = Proposal(
+      statement: "let operators take \(node) out of service",
+      needsSignatures: store.contents.member(named: node) != nil
+        && !bulletin.released.contains(node))
+    try await decide(proposal, context) { contents, _, now in contents.release(node, at: now) }
+    return Empty()
   }
 
   /// Deletes the unused tokens for a name, if they are of the officer's site or the officer's own.

@@ -18,7 +18,9 @@ extension KeyControlService {
       let number = try await call.receiveMessage().number
       let (contents, reports) = (store.contents, reports)
       for var erasure in contents.state.erasures
-      where number == 0 || erasure.order?.number == number {
+      where [0, erasure.order?.number].contains(number)
+        && [Identity.mainSite, erasure.order?.site].contains(call.context.identity.site)
+      {
         erasure.awaited = reports.awaited(for: erasure, contents)
         try await call.send(erasure)
       }
@@ -34,7 +36,13 @@ extension KeyControlService {
       if store.contents.member(named: caller.node) == nil || !report.lostRevocations.isEmpty {
         try await restore(from: report, context)
       }
-      if let leader = report.leader, reports.believes(leader, from: caller, store.contents) {
+      if !store.contents.newVoters(in: report, of: caller).isEmpty {
+        try await change(context) { contents, _ in
+          contents.state.voters = contents.newVoters(in: report, of: caller)
+            .union(contents.state.voters).sorted()
+        }
+      }
+      if let leader = report.leader, store.contents.mayLead(caller) {
         try await follow(leader, context)
         reply.erasure = reports.nextErasure(store.contents)
       }
@@ -75,8 +83,7 @@ extension KeyControlService {
     else { throw RPCError(.invalidArgument, "the leader's report has invalid names") }
     withReports { $0.record(leader) }
     let (revoked, finished) = try await change(context) { [reports] contents, now in
-      let isConfirmed = reports.confirmVoters(of: leader, by: context.identity, contents)
-      let revoked = isConfirmed ? try contents.followVoters(of: leader, at: now) : []
+      let revoked = try contents.revokeFormerVoters(of: leader, at: now)
       contents.follow(leader, at: now)
       return (revoked, try contents.finishErasures(reports, at: now))
     }
@@ -96,19 +103,28 @@ extension KeyControlService {
     -> ErasureOrder
   {
     let ids = Set(request.imageIDs).sorted { $0.lexicographicallyPrecedes($1) }
-    guard ids.isEmpty ? Identity.isNodeName(request.owner) : request.owner.isEmpty,
+    let kinds = [!ids.isEmpty, !request.owner.isEmpty, request.unknownShadows]
+    guard kinds.count(where: { $0 }) == 1,
+      request.owner.isEmpty || Identity.isNodeName(request.owner),
       ids.count <= KeyStoreContents.maximumErasedIDs, ids.allSatisfy({ ImageID($0) != nil })
     else {
       throw RPCError(
         .invalidArgument,
-        "an erasure names an owner, or 1 to \(KeyStoreContents.maximumErasedIDs) image ids")
+        "an erasure names an owner, unknown shadows,"
+          + " or 1 to \(KeyStoreContents.maximumErasedIDs) image ids"
+      )
     }
+    // Without an owner and without ids this is the site that runs the cluster.
     let site = ids.isEmpty ? Identity.site(of: request.owner) : context.identity.site
-    let order = ErasureOrder(site: site, imageIDs: ids, owner: request.owner)
+    let order = ErasureOrder(
+      site: site, imageIDs: ids, owner: request.owner, unknownShadows: request.unknownShadows)
     let statement =
-      ids.isEmpty
-      ? "erase the owner \(order.owner) with ALL its images and keys"
-      : "erase \(ids.count) of the images of site \(site): \(ids.map(\.hex).joined(separator: " "))"
+      order.unknownShadows
+      ? "delete all shadows that no image has, also those that only another backup knows"
+      : ids.isEmpty
+        ? "erase the owner \(order.owner) with ALL its images and keys"
+        : "erase \(ids.count) of the images of site \(site): "
+          + ids.map(\.hex).joined(separator: " ")
     context.audit(images: ids)
     // The command was interrupted, and continues to wait.
     let running = store.contents.state.erasures.filter { $0.receipt == nil }.compactMap(\.order)

@@ -7,7 +7,7 @@ import RPC
 /// The services of the KCE: certificates and keys (Protos/kce.proto); members, decisions and
 /// erasures (Protos/trust.proto). `PermissionTable.cluster` has the roles that may call a method.
 final class KeyControlService: Sendable {
-  /// The burst and the rate of failed joins and renewals that one network may make.
+  /// The burst and the rate of failed joins and renewals of one network that are audited.
   static let failedJoins = 20
   static let failedJoinsPerSecond = 1.0
   /// The newest ones. More do not fit a message.
@@ -113,7 +113,7 @@ final class KeyControlService: Sendable {
         sequence: old.sequence, keysSequence: old.keysSequence,
         authorities: contents.trustedAuthorities,
         revocations: state.revocations.suffix(Self.publishedRevocations), alarms: state.alarms,
-        voters: state.voters, purge: state.purge)
+        voters: state.voters, purge: state.purge, released: state.releases.map(\.node))
       new.coordinator = reports.coordinatorAddress(contents)
       new.owners = contents.ownerKeys(reusing: old.owners)
       let spaces = contents.codeSpaces(beside: configuration.codeSpaces)

@@ -57,7 +57,7 @@ extension KeyControlService {
       return FetchKeysReply(
         keys: sealed, codeSpaces: contents.codeSpaces(beside: configuration.codeSpaces),
         inventory: try contents.signedInventory(at: now),
-        grants: identity.role == .master ? contents.state.grants : [])
+        grants: identity.role == .master ? contents.acceptedGrants : [])
     }
   }
 
@@ -66,12 +66,19 @@ extension KeyControlService {
       throw RPCError(.invalidArgument, "this cluster's authority did not sign the inventory")
     }
     let keys = signed.keys.filter { !givenUpFingerprints.contains($0.fingerprint) }
-    let own = try await change(context) { contents, _ in
-      // This destroys keys, so the stolen key of a former authority must not be enough.
-      if contents.hasSigned(signed, by: contents.trustedAuthorities) {
-        contents.adoptStates(of: keys)
-      }
-      return Dictionary(contents.state.keys.map { ($0.id, $0.fingerprint) }) { first, _ in first }
+    let (own, revived) = try await change(context) { contents, _ in
+      // This closes keys, so the stolen key of a former authority must not be enough.
+      let isTrusted = contents.hasSigned(signed, by: contents.trustedAuthorities)
+      let revived = isTrusted ? contents.adoptStates(of: keys) : []
+      let own = contents.state.keys.map { ($0.id, $0.fingerprint) }
+      return (Dictionary(own) { first, _ in first }, revived)
+    }
+    if !revived.isEmpty {
+      try await audit.record(
+        AuditEvent(
+          action: "retired keys are back",
+          detail: "the key store is an older copy with \(revived.names); retire them again",
+          isAlarm: true))
     }
     // Only a person can decide which key is right. Continue to serve nodes without such keys.
     let contradictions = keys.filter { own[$0.id] != nil && own[$0.id] != $0.fingerprint }

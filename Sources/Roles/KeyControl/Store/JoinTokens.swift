@@ -34,7 +34,7 @@ enum JoinTokenError: Error, Equatable, Sendable, CustomStringConvertible,
     case .file(let error): "\(error)"
     case .wrongRoles(let roles):
       "'\(roles.shortened(toBytes: 80))' is neither one of mo, mu, mcs, witness and scs, "
-        + "nor a list of reader, uploader, operator, officer and auditor"
+        + "nor a list of reader, uploader, admin, operator, officer and auditor"
     case .orphaned: "the officer who made the token was revoked"
     case .wrongLifetime(let seconds):
       "a token is valid for 1 minute to \(JoinTokens.maximumLifetimeSeconds / 86_400) days, "
@@ -114,6 +114,13 @@ struct JoinTokens: Sendable {
     guard let roles = Role.parse(request.roles), roles.isSubset(of: Role.joining),
       let identity = Identity(cluster: cluster, roles: roles, node: request.name)
     else { throw JoinTokenError.wrongRoles(request.roles) }
+    guard !roles.contains(.operator) || identity.site == Identity.mainSite else {
+      throw RPCError(
+        .invalidArgument,
+        "operators run the whole cluster and belong to the site 'main';"
+          + " other sites have the role admin"
+      )
+    }
     guard
       (Self.minimumLifetimeSeconds...Self.maximumLifetimeSeconds).contains(request.lifetimeSeconds)
     else { throw JoinTokenError.wrongLifetime(seconds: request.lifetimeSeconds) }

@@ -51,20 +51,21 @@ final class KeyStore: Sendable {
     for caller: Identity? = nil,
     _ body: @escaping @Sendable (inout KeyStoreContents) throws -> Value
   ) async throws -> Value {
-    try await changes.run(for: caller) {
-      try await offload { [self] in
-        let before = contents
-        var changed = before
-        let value = try body(&changed)
-        guard changed != before else { return value }
-        // A destroyed key must not live on in the previous file.
-        try write(
-          changed, sealKey,
-          keepsPrevious: before.secrets.keys.allSatisfy { changed.secrets[$0] != nil })
-        current.withLock { [changed] in $0 = changed }
-        return value
-      }
-    }
+    try await changes.run(for: caller) { try await offload { [self] in try changeAlone(body) } }
+  }
+
+  /// The same while no other change can run. Blocks.
+  func changeAlone<Value>(_ body: (inout KeyStoreContents) throws -> Value) throws -> Value {
+    let before = contents
+    var changed = before
+    let value = try body(&changed)
+    guard changed != before else { return value }
+    // A destroyed key must not live on in the previous file.
+    try write(
+      changed, sealKey, keepsPrevious: before.secrets.keys.allSatisfy { changed.secrets[$0] != nil }
+    )
+    current.withLock { [changed] in $0 = changed }
+    return value
   }
 
   /// Seals the file with another key. This object must not be used afterwards.

@@ -17,6 +17,14 @@ enum CallLimits {
   }
 }
 
+extension Bulletin {
+  /// Throws unless officers have permitted the removal of the node.
+  func requireRelease(of node: String) throws(RPCError) {
+    guard !released.contains(node) else { return }
+    throw RPCError(.notReleased, "taking \(node) out of service needs a decision of officers")
+  }
+}
+
 extension RPCError {
   static func cannotJoin(_ node: String, _ reason: String) -> RPCError {
     RPCError(.cannotJoin, "\(node) cannot join: \(reason.shortened(toBytes: 400))")

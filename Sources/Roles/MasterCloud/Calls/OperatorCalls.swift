@@ -1,4 +1,5 @@
 import Base
+import Keys
 import Logging
 import MasterState
 import Messages
@@ -12,6 +13,7 @@ struct OperatorCalls: Sendable {
   let log: any ReplicatedLog
   let slaves: SlaveDirectory
   let restores: RestoreGuard
+  let keys: KeySource
   let survey: RepairSurvey
   let repair: ClusterRepair
   let logger: Logger
@@ -53,6 +55,8 @@ struct OperatorCalls: Sendable {
       )
     }
     reply.slaves = slaves.summary(onSlaves)
+    let missing = try await state.read { [keys] in try $0.keyTable.missing(in: keys.ring) }
+    reply.missingKeys = Array(missing.prefix(100))
     var progress = repair.progress.status
     progress.off = !configuration.repair.isOn
     reply.repair = progress

@@ -17,12 +17,15 @@ struct RecordCalls: Sendable {
 
   func register(on router: inout Router) {
     router.unary(MasterCloudMethods.deleteImage) { request, context in
-      let (id, owner) = (request.imageID, context.identity.node)
-      return try await change(
-        request, context,
-        by: configuration.undoDays > 0
-          ? .deleteImage(DeleteImage(imageID: id, owner: owner))
-          : .eraseImage(EraseImage(imageID: id, owner: owner)))
+      let removal = DeleteImage(imageID: request.imageID, owner: context.identity.node)
+      let reply = try await change(request, context, by: .deleteImage(removal))
+      if reply.existed, configuration.undoDays == 0 {
+        let erase = EraseImages(
+          imageIDs: [request.imageID],
+          removedUntilMilliseconds: SystemClock().wallMilliseconds() + 60_000)
+        try await log.propose(.eraseImages(erase)).check()
+      }
+      return reply
     }
     router.unary(MasterCloudMethods.restoreImage) { request, context in
       if !request.replaces.isEmpty { _ = try RecordRules.imageID(request.replaces) }

@@ -10,12 +10,15 @@ struct RosterCalls: Sendable {
   let log: any ReplicatedLog
   let slaves: SlaveDirectory
   let bad: BadShadows
+  let bulletin: Locked<Bulletin?>
   let logger: Logger
+  /// Concurrent calls must not each count as the only one.
+  let conditions = AdmissionGate(name: "conditions of slaves", places: 1, bytes: 1, queueLimit: 64)
 
   func register(on router: inout Router) {
     router.unary(MasterCloudMethods.addSlave) { try await addSlave($0, $1) }
     router.unary(MasterCloudMethods.setSlaveCondition) { request, _ in
-      try await setSlaveCondition(request)
+      try await conditions.run(for: nil) { try await setSlaveCondition(request) }
     }
     router.unary(MasterCloudMethods.removeSlave) { request, _ in
       try await removeSlave(request.slave)
@@ -55,6 +58,11 @@ struct RosterCalls: Sendable {
     for slave in named where slaves.slaves[slave] == nil { throw Self.noSuchSlave(slave) }
     guard request.replacement != request.slave else {
       throw RPCError(.invalidArgument, "slave '\(request.slave)' cannot replace itself")
+    }
+    // An operator alone takes one slave out of service at a time.
+    let others = try await state.decisions().keys.filter { $0 != request.slave }
+    if request.condition != .active, !others.isEmpty {
+      try bulletin.withLock { $0 }?.requireRelease(of: request.slave)
     }
     let set = SetSlaveCondition(
       slave: request.slave, condition: request.condition, replacement: request.replacement)

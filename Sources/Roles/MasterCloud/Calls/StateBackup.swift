@@ -1,6 +1,7 @@
 import Base
 import Consensus
 import Glibc
+import Keys
 import Logging
 import MasterState
 import Messages
@@ -11,6 +12,7 @@ struct StateBackup: Sendable {
   let directory: String
   let state: ClusterState
   let log: any ReplicatedLog
+  let keys: KeySource
   let logger: Logger
   let isCopying = Locked(false)
 
@@ -31,16 +33,17 @@ struct StateBackup: Sendable {
     let path = "\(directory)/\(Self.backupFile)"
     defer { for suffix in ["", "-wal", "-shm"] { unlink(path + suffix) } }
     let base = try await state.writeSnapshot(to: path)
-    let images = try await offload {
+    let (images, usage) = try await offload { [closed = keys.ring.closed] in
       let copy = try StateMachine(path: path)
       try copy.database.checkIntegrity()
-      return try copy.counts().images
+      return try (copy.counts().images, copy.keyTable.usage(of: closed))
     }
     // Opening the copy may have left a write-ahead log, which is not sent.
     let (size, digest) = try await offload { try SnapshotFile.digest(of: path) }
     try await call.send(
       StateCopyHeader(
-        sizeBytes: size, digest: digest, appliedIndex: base.position.index, images: images))
+        sizeBytes: size, digest: digest, appliedIndex: base.position.index, images: images,
+        unneededKeys: usage.filter { $0.records == 0 }.compactMap(\.key)))
     let file = try SystemDisk().open(path, mode: .readOnly)
     var offset: UInt64 = 0
     while offset < size {

@@ -12,6 +12,7 @@ struct UploadCalls: Sendable {
   let log: any ReplicatedLog
   let keys: KeySource
   let survey: RepairSurvey
+  let progress: RepairProgress
   let uploads: UploadPipeline
   let fetches: FetchPipeline
   let uploadsInMemory: AdmissionGate
@@ -40,7 +41,8 @@ struct UploadCalls: Sendable {
     try await RecordRules.check(RecordRules.needs(of: record), against: keys)
     try RecordRules.checkFingerprint(record, against: keys.ring)
     // Answer before the bytes arrive if the image is stored: the owner does not ask first.
-    if try await isStored(record, replacing: header.replaces, call.context) {
+    guard let lostEpoch = try await lostEpoch(record, replacing: header.replaces, call.context)
+    else {
       return try await call.send(PutImageReply(existed: true))
     }
     let (sealed, memory) = try await call.receiveBulk(
@@ -51,13 +53,17 @@ struct UploadCalls: Sendable {
       throw RPCError(.sealMismatch, "the image's seal differs from the one in its record")
     }
     let reply = try await uploads.store(
-      record, id: id, sealed: sealed, replacing: header.replaces, within: call.context)
+      record, id: id, sealed: sealed, replacing: header.replaces, lostEpoch: lostEpoch,
+      within: call.context)
     try await call.send(reply)
   }
 
+  /// The epoch of the lost image that the upload replaces; 0 if there is none. Nil if the image is
+  /// stored.
+  ///
   /// Throws if the owner must seal the record differently, or must restore a removed image instead.
-  private func isStored(_ record: ImageRecord, replacing replaced: [UInt8], _ context: CallContext)
-    async throws -> Bool
+  private func lostEpoch(_ record: ImageRecord, replacing replaced: [UInt8], _ context: CallContext)
+    async throws -> UInt32?
   {
     let (found, refusal) = try await queries.run(for: context.caller) {
       try await state.read {
@@ -69,23 +75,34 @@ struct UploadCalls: Sendable {
       }
     }
     let image = found?.record.owner == record.owner ? found : nil
-    if image?.record.isRemoved == false { return true }
+    if let image, !image.record.isRemoved {
+      guard try await seemsLost(image), try await !isIntact(image, context) else { return nil }
+      let removal = DeleteImage(imageID: record.imageID, owner: record.owner)
+      try await log.propose(.deleteImage(removal)).check()
+      return image.epoch
+    }
     try refusal?.check()
-    guard let image else { return false }
+    guard let image else { return 0 }
     // An upload must not replace what can be restored, or a thief could destroy an archive with it.
     if try await isIntact(image, context) { try LogOutcome.imageRemoved.check() }
-    let erase = EraseImage(imageID: record.imageID, removedUntilMilliseconds: .max)
-    try await log.propose(.eraseImage(erase)).check()
-    context.audit(detail: "replaces a removed image that was lost")
-    return false
+    return image.epoch
+  }
+
+  /// Whether a key or too many shadows are known to be missing. It calls no slave.
+  private func seemsLost(_ image: StoredImage) async throws -> Bool {
+    let threshold = KeyID(.threshold, UInt32(bigEndian: image.encryptedThreshold, at: 0) ?? 0)
+    if image.record.keys.union([threshold]).contains(where: keys.ring.lacks) { return true }
+    guard progress.status.lostImages > 0,
+      let sharing = try await state.sharings(of: [image.record.imageID]).first
+    else { return false }
+    return (try? await survey.check(sharing).0.isLostForGood) ?? true
   }
 
   private func isIntact(_ image: StoredImage, _ context: CallContext) async throws -> Bool {
     let record = image.record
-    let needs = Set(record.keys.map { KeyNeed.version($0.name, $0.version) })
     // A key that this master has not heard of yet must not count as lost.
-    let ring = try await keys.ring(meeting: needs)
-    guard needs.allSatisfy(ring.meets),
+    let ring = try await keys.ring(meeting: Set(record.keys.map { .version($0.name, $0.version) }))
+    guard !record.keys.contains(where: ring.lacks),
       (try? RecordRules.checkFingerprint(record, against: ring)) != nil
     else { return false }
     let memory = try await fetchesInMemory.enter(
@@ -117,6 +134,13 @@ struct UploadCalls: Sendable {
     let stored = try await queries.run(for: context.caller) {
       let owner = context.identity.node
       var stored = try await state.contains(request.imageIDs, owner: owner)
+      // An owner that still has the file of a lost image must send it again.
+      let missing = try await state.read { [keys] in try $0.keyTable.missing(in: keys.ring) }
+      if !missing.isEmpty || progress.status.lostImages > 0 {
+        for (place, id) in request.imageIDs.enumerated() where stored[place] {
+          if let image = try await state.image(id) { stored[place] = try await !seemsLost(image) }
+        }
+      }
       for token in request.instanceTokens {
         stored.append(
           try await state.read {

@@ -14,6 +14,7 @@ struct VoterCalls: Sendable {
   let state: ClusterState
   let log: any ReplicatedLog
   let voter: ConsensusNode<ClusterState>
+  let bulletin: Locked<Bulletin?>
   let logger: Logger
   /// Whether the voters or the level are being changed.
   let isChangingVoters = Locked(false)
@@ -55,6 +56,7 @@ struct VoterCalls: Sendable {
 
   private func changeVoters(_ request: ChangeVotersRequest, _ context: CallContext) async throws {
     guard var change = try change(for: request, in: try await membership()) else { return }
+    if let old = change.old { try bulletin.withLock { $0 }?.requireRelease(of: old.name) }
     if let new = change.new {
       let address = try await checkJoin(of: new, context)
       if try await membership().member(NodeID(node))?.address == "" {

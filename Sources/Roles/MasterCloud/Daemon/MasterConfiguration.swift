@@ -1,4 +1,5 @@
 import Base
+import Keys
 import MasterState
 import Messages
 import RPC
@@ -34,6 +35,12 @@ public struct MasterConfiguration: Sendable {
   var highestLevel = ClusterLevel.highest
 
   public init(slaves: [SlaveAddress]) { self.slaves = slaves }
+
+  func consensus(tagging keys: KeySource) -> RaftConfiguration {
+    var tagging = consensus
+    tagging.tag = { EntryScreen.tag($0, at: $1, keys.ring) }
+    return tagging
+  }
 
   func check(_ record: ImageRecord) throws(RPCError) -> ImageID {
     try RecordRules.check(

@@ -1,6 +1,7 @@
 import Base
 import DaemonSupport
 import Enrollment
+import Keys
 import Logging
 import MasterState
 import Messages
@@ -14,7 +15,10 @@ extension MasterSettings {
   /// - Parameters:
   ///   - state: a copy of a master's state.
   ///   - log: the folder of another voter's log.
-  package func recover(from state: String?, log: String?, isConfirmed: Bool) async throws {
+  ///   - needsKeys: refuse a state with images that the key control entity has no key for.
+  package func recover(from state: String?, log: String?, needsKeys: Bool, isConfirmed: Bool)
+    async throws
+  {
     if !master.members.isEmpty {
       try checkFirstVoters(advice: "list all voters of the recovered cluster")
     }
@@ -26,11 +30,12 @@ extension MasterSettings {
     do {
       let plan = try await recovery.prepare(
         from: state, log: log, members: members)
-      let others = RecoverySurvey(dialer: try await dialer(), cluster: common.cluster)
+      let (dialer, identity) = try await dialer()
+      let others = RecoverySurvey(dialer: dialer, cluster: common.cluster)
       let silent = try await others.refuseIfQuorumAnswers(
         plan, node: common.node, members: members)
       let slaves = plan.slaves(with: master.slaves)
-      mark = try await others.commonMark(of: slaves)
+      mark = await others.commonMark(of: slaves)
       for line in plan.lines(node: common.node, mark: mark) { print(line) }
       for line in plan.lines(voters: members, slaves: slaves) { print(line) }
       if !silent.isEmpty {
@@ -38,6 +43,7 @@ extension MasterSettings {
           "\(silent.joined(separator: ", ")): no answer; never start them again with their present"
             + " state folders")
       }
+      if needsKeys { try await checkKeys(of: plan, others, as: identity) }
       guard isConfirmed else {
         try await recovery.discard()
         print("nothing was changed; add --yes to recover")
@@ -56,15 +62,31 @@ extension MasterSettings {
           + " state folders and --initialize --join")
   }
 
+  private func checkKeys(of plan: MasterRecovery.Plan, _ others: RecoverySurvey, as node: Identity)
+    async throws
+  {
+    guard let address = common.keyControl else { return }
+    let problem: String
+    do {
+      let missing = try await others.missingKeys(of: plan, as: node, at: address)
+      if missing.isEmpty { return print("the key control entity has the keys of all images") }
+      problem = missing.missingKeysText
+    } catch { problem = "the keys cannot be checked: \(error)" }
+    throw RPCError(
+      .keysMissing,
+      "\(problem); see the runbook keys-missing, or add --without-keys to recover anyway")
+  }
+
   /// Connects with this node's certificate. A new node joins first.
-  private func dialer() async throws -> Dialer {
+  private func dialer() async throws -> (Dialer, Identity) {
     let group = EventLoopGroup(count: 1)
     let logger = Logger(label: "sfmedir-mcs") { _ in LineLogHandler(logLevel: .error) }
     let identity = try await common.enrollment(as: .master, group, logger).loadOrJoin(
       joinFile: common.joinFile)
-    return Dialer(
+    let dialer = Dialer(
       tls: try TLSContext.client(identity.credentials), group: group, logger: logger,
       limits: common.rpc.limits)
+    return (dialer, identity.identity)
   }
 }
 

@@ -19,8 +19,11 @@ struct LeaderDuties: Sendable {
   let sweeper: Sweeper
   let repair: ClusterRepair
   let upkeep: RecordUpkeep
+  let erasures: OrderedErasure
   /// A group that only this type starts and stops.
   let workers: Workers
+  /// The end of the log when this master first saw each closed threshold key.
+  let closedAt: Locked<[KeyID: UInt64]>
 
   /// Starts the jobs whenever this master becomes the leader, and stops them when it no longer
   /// leads. Stop `supervisor` before ``workers``.
@@ -47,7 +50,7 @@ struct LeaderDuties: Sendable {
 
   private func start() async {
     startWhileSound("sweep", every: .seconds(5)) { try await sweeper.sweep() }
-    startWhileSound("erasure") { try await upkeep.carryOutOrder() }
+    startWhileSound("erasure") { try await erasures.carryOut() }
     startWhileSound("expiry") {
       try await upkeep.eraseExpired(at: workers.clock.wallMilliseconds())
     }
@@ -55,8 +58,12 @@ struct LeaderDuties: Sendable {
     workers.start(Worker("configured slaves", every: .milliseconds(100))) {
       try await recordConfiguredSlaves() ? .done : .idle
     }
+    workers.start(Worker("clock", every: .seconds(3600), after: .seconds(3600))) {
+      if restores.isSound { try await log.propose(.tick(Empty())).check() }
+      return .idle
+    }
     startStoringInventory()
-    if configuration.repair.isOn { await repair.start(on: workers) }
+    await repair.start(on: workers)
   }
 
   private func startComparingStates() {
@@ -106,20 +113,29 @@ struct LeaderDuties: Sendable {
 
   /// Nil unless this master leads with a sound state.
   func report(erasure order: ErasureOrder?) async -> LeaderReport? {
-    let outcome = upkeep.follow(order)
+    let outcome = erasures.follow(order)
     let status = await voter.driver.status()
     guard status.leadership.role == .leader, restores.isSound, (try? await log.readBarrier()) != nil
     else { return nil }
-    let (closed, configured) = (keys.ring.closed, configuration.slaves)
+    // A master needs the threshold key for the tags of the entries that it lacks.
+    let shared = status.peers.filter { $0.member.role == .data }.map(\.match).min() ?? .max
+    let closed = keys.ring.closed.filter { key in
+      key.kind != .threshold
+        || closedAt.withLock {
+          $0[key.id] = $0[key.id] ?? status.last.index
+          return $0[key.id]!
+        } <= shared
+    }
+    let configured = configuration.slaves
     return try? await state.read { machine in
       // Only committed changes of the voters may revoke anybody.
       let (base, roster) = (try machine.base(), try machine.slaveTable.roster())
       return LeaderReport(
         voters: base.membership.everyone.map(\.id.name).sorted(),
-        formerVoters: base.membership.removed.map(\.name),
+
         slaves: roster.inUse + roster.unrecorded(of: configured).map(\.node),
         appliedIndex: base.position.index, usage: try machine.keyTable.usage(of: closed),
-        erasure: outcome)
+        erasure: outcome, completedOrders: try machine.erasureTable.numbers(limit: 1000))
     }
   }
 }

@@ -6,31 +6,14 @@ import Messages
 import RPC
 import Shadows
 
-/// The officers' order that the leader works on.
-struct ErasureWork: Sendable {
-  var order: ErasureOrder?
-  /// Set once the order's records are erased.
-  var outcome: ErasureOutcome?
-}
-
-/// The leader's part in erasures and in the retirement of keys (docs/design/trust.md).
+/// The leader's part in the expiry of images and the retirement of keys (docs/design/trust.md).
 struct RecordUpkeep: Sendable {
   let configuration: MasterConfiguration
   let state: ClusterState
   let log: any ReplicatedLog
   let keys: KeySource
-  let audit: (any AuditTrail)?
-  let erasing = Locked(ErasureWork())
 
   private static let commandsAtOnce = 64
-
-  /// Takes the order that the key control entity has sent. Returns its outcome, if it has one yet.
-  func follow(_ order: ErasureOrder?) -> ErasureOutcome? {
-    erasing.withLock { work in
-      if work.order != order { (work.order, work.outcome) = (order, nil) }
-      return work.outcome
-    }
-  }
 
   /// Erases the images whose removal can no longer be undone, and superseded records likewise.
   func eraseExpired(at now: UInt64) async throws {
@@ -38,9 +21,7 @@ struct RecordUpkeep: Sendable {
     while case let ids = try await state.read({
       try $0.imageTable.removedImages(until: until, limit: Self.commandsAtOnce)
     }), !ids.isEmpty {
-      try await erase(
-        ids.map { EraseImage(imageID: $0, removedUntilMilliseconds: until) },
-        because: "removed more than \(configuration.undoDays) days ago")
+      try await propose([.eraseImages(EraseImages(imageIDs: ids, removedUntilMilliseconds: until))])
     }
     let retired = keys.ring.retired
     while case let ids = try await state.read({
@@ -48,49 +29,6 @@ struct RecordUpkeep: Sendable {
     }), !ids.isEmpty {
       try await propose([.forgetSuperseded(ForgetSuperseded(imageIDs: ids))])
     }
-  }
-
-  func carryOutOrder() async throws {
-    let work = erasing.withLock { $0 }
-    guard let order = work.order else { return }
-    if work.outcome == nil { try await eraseRecords(of: order) }
-    let outcome = try await state.read { try $0.records.outcome(of: order) }
-    erasing.withLock { if $0.order == order { $0.outcome = outcome } }
-  }
-
-  private func eraseRecords(of order: ErasureOrder) async throws {
-    try await log.readBarrier()
-    let reason = "order \(order.number)"
-    var commands: [EraseImage] = []
-    for id in order.imageIDs {
-      guard let owner = try await state.read({ try $0.imageTable.owner(of: id) }),
-        Identity.site(of: owner) == order.site
-      else { continue }
-      commands.append(EraseImage(imageID: id, owner: owner, erasure: order.number))
-    }
-    try await erase(commands, because: reason)
-    guard !order.owner.isEmpty else { return }
-    // Close the owner's keys first, so that no upload in progress commits behind the listing.
-    try await keys.refresh()
-    try await storeInventory()
-    var (after, more): ([UInt8], Bool) = ([], true)
-    while more {
-      let page = try await state.records(
-        after: after, limit: CallLimits.maximumListed,
-        RecordSelection(owner: order.owner) { _ in true })
-      try await erase(
-        page.records.map {
-          EraseImage(imageID: $0.imageID, owner: order.owner, erasure: order.number)
-        }, because: reason)
-      (after, more) = (page.records.last?.imageID ?? [], page.more)
-    }
-  }
-
-  private func erase(_ commands: [EraseImage], because reason: String) async throws {
-    if commands.isEmpty { return }
-    try await audit?.record(
-      AuditEvent(action: "erased", images: commands.map(\.imageID), detail: reason))
-    try await propose(commands.map { .eraseImage($0) })
   }
 
   /// Proposes commands concurrently, so that they share their flushes.

@@ -26,6 +26,9 @@ public final class MasterRecovery: Sendable {
     /// Whether this node has a log, so that it can still vote with the others.
     public var hasOwnLog: Bool
     var roster: SlaveRoster
+    /// The keys that the records need, and the cluster's keys as the state knows them.
+    var neededKeys: [KeyUsage]
+    var inventory: SignedInventory?
 
     /// The slaves of the recovered state and those in this master's file.
     public func slaves(with configured: [SlaveAddress]) -> [SlaveAddress] {
@@ -81,11 +84,11 @@ public final class MasterRecovery: Sendable {
       acknowledged: logs.flatMap { [$0.log.base.position.index] + $0.log.acknowledged.values }
         .max() ?? 0,
       before: base.membership, hasOwnLog: logs.contains { $0.isOwn },
-      roster: try await state.roster())
+      roster: try await state.roster(),
+      neededKeys: try await state.read { try $0.keyTable.needed() },
+      inventory: try await state.inventory())
     if let replaced = members.first(where: { base.membership.removed.contains($0.id) }) {
-      throw RPCError(
-        .invalidArgument, "\(replaced.id) was replaced, so slaves refuse it: use another name",
-        reason: .masterReplaced)
+      throw RPCError(.badChange, "\(replaced.id) was removed before: use another name")
     }
     base.membership = base.membership.recovered(with: members, logIdentity: Self.newIdentity())
     try await state.finish { [base] (state) throws(DatabaseError) in

@@ -1,4 +1,5 @@
 import Base
+import Keys
 import MasterState
 import Messages
 import RPC
@@ -66,12 +67,10 @@ public struct RecoverySurvey: Sendable {
 
   /// Returns the mark that more than half of the answering slaves reach, because a single slave may
   /// lie; nil unless more than half of all answer.
-  ///
-  /// Throws if a slave refuses this master, because a master with its name was replaced.
-  public func commonMark(of slaves: [SlaveAddress]) async throws -> MasterMark? {
-    let marks = try await withThrowingTaskGroup(of: MasterMark?.self) { group in
-      for slave in slaves { group.addTask { try await mark(of: slave) } }
-      return try await group.reduce(into: [MasterMark]()) { if let mark = $1 { $0.append(mark) } }
+  public func commonMark(of slaves: [SlaveAddress]) async -> MasterMark? {
+    let marks = await withTaskGroup(of: MasterMark?.self) { group in
+      for slave in slaves { group.addTask { await mark(of: slave) } }
+      return await group.reduce(into: [MasterMark]()) { if let mark = $1 { $0.append(mark) } }
     }
     guard 2 * marks.count > slaves.count else { return nil }
     func common(_ value: (MasterMark) -> UInt64) -> UInt64 {
@@ -80,17 +79,36 @@ public struct RecoverySurvey: Sendable {
     return MasterMark(generation: common(\.generation), appliedIndex: common(\.appliedIndex))
   }
 
-  private func mark(of slave: SlaveAddress) async throws -> MasterMark? {
+  private func mark(of slave: SlaveAddress) async -> MasterMark? {
     let channel = dialer.channel(
       to: slave.address,
       expecting: PeerExpectation(cluster: cluster, role: .slave, node: slave.node))
     defer { channel.close() }
-    do throws(RPCError) {
-      return try await channel.unary(SlaveCloudMethods.slaveStatus, Empty(), Self.options).mark
-        ?? MasterMark()
-    } catch {
-      if error.reason == .masterReplaced { throw error }
-      return nil
+    let status = try? await channel.unary(SlaveCloudMethods.slaveStatus, Empty(), Self.options)
+    var mark = status.map { $0.mark ?? MasterMark() }
+    // A thief may have chosen it, and the slave takes any other one.
+    if status?.markIsVoid == true { mark?.generation = 0 }
+    return mark
+  }
+
+  /// The keys that records of the plan need, and that the key control entity does not have.
+  func missingKeys(of plan: MasterRecovery.Plan, as node: Identity, at address: Address)
+    async throws -> [KeyUsage]
+  {
+    let channel = dialer.channel(
+      to: address, expecting: PeerExpectation(cluster: cluster, role: .keyControl))
+    defer { channel.close() }
+    let ring = try await KeyDelivery.fetch(
+      channel: channel, identity: node, inventory: plan.inventory, timeout: .seconds(10))
+    let keys = ring.inventory?.keys ?? []
+    return plan.neededKeys.filter { usage in
+      guard let id = usage.key?.id, ring.lacks(id) else { return false }
+      // If officers have erased the owner, the leader repeats their order. Its name may be in use
+      // again.
+      let identities = keys.filter { $0.name == .identity(of: usage.owner) }
+      let since = identities.first { $0.state != .retired }?.createdAtMilliseconds ?? .max
+      return !identities.contains { $0.state == .retired }
+        || !keys.contains { $0.id == id && $0.createdAtMilliseconds < since }
     }
   }
 }

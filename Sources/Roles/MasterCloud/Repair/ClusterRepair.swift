@@ -42,11 +42,8 @@ actor ClusterRepair {
   private var nextBalance: UInt64 = 0
   private var audits: [String: (arrivals: UInt64, at: UInt64)] = [:]
   private var listedBad: [String: (count: UInt64, at: UInt64)] = [:]
-  private var unknown = UnknownShadows()
 
   private static let pause = Duration.seconds(1)
-  /// Unknown shadows that are compared before the next repairs.
-  private static let comparedAtOnce = 200
   private static let balanceBatch = 64
   /// Pages of 256 shadows that are searched for one batch.
   private static let balancePages = 16
@@ -76,12 +73,14 @@ actor ClusterRepair {
   func start(on workers: Workers) {
     // Forget earlier audits: another leader may have found missing shadows and not repaired them.
     audits = [:]
-    workers.start(Worker("repair", every: Self.pause, priority: .utility)) {
-      try await self.round()
-      return .idle
-    }
+    // Also without repair, or deleted shadows that images need would expire.
     workers.start(Worker("slave audit", every: Self.pause, priority: .utility)) {
       await self.inspectSlaves(on: workers)
+      return .idle
+    }
+    guard configuration.isOn else { return }
+    workers.start(Worker("repair", every: Self.pause, priority: .utility)) {
+      try await self.round()
       return .idle
     }
   }
@@ -103,11 +102,14 @@ actor ClusterRepair {
   /// - Parameter isForced: Survey even if nothing changed.
   func round(isForced: Bool = false) async throws {
     do {
-      try await adoptUnknown()
       let situation = situation
       let began = clock.monotonicNanoseconds()
       if isForced || isStale(surveyed) || began >= nextSurvey {
-        let findings = try await survey.run()
+        var findings = try await survey.run()
+        // Rebuilding a shadow that has only moved would cost more, and may be impossible.
+        if try await adoption.adopt(for: findings.items.filter(\.hasLosses).map(\.id)) {
+          findings = try await survey.run()
+        }
         surveyed = situation
         let ended = clock.monotonicNanoseconds()
         let pause = max(configuration.retryAfter.wholeNanoseconds, 20 * (ended - began))
@@ -229,39 +231,12 @@ actor ClusterRepair {
       // There is no room for the findings of another audit until repair makes some.
       guard !bad.isFull(for: slave) else { return }
       let result = try await audit.run(slave)
-      unknown.replace(on: slave, with: result.unknownNames)
+
       if result.isWhole { audits[slave] = (arrivals, now) }
     } catch is CancellationError {
     } catch {
       logger.warning(
         "slave audit failed", metadata: ["slave": "\(slave)", "reason": "\(error)"])
-    }
-  }
-
-  /// Looks for missing shadows among the unknown ones: rebuilding them would cost more, and may be
-  /// impossible.
-  private func adoptUnknown() async throws {
-    unknown.update(badInsertions: bad.insertions, at: clock.monotonicNanoseconds())
-    guard unknown.hasWaiting, !bad.all.isEmpty else { return }
-    let candidates = try await adoption.candidates()
-    guard !candidates.isEmpty else { return }
-    for _ in 0..<Self.comparedAtOnce {
-      guard !Task.isCancelled, let shadow = unknown.next() else { return }
-      let outcome = await pace.work { [adoption] in
-        (await adoption.adopt(shadow, from: candidates), 0)
-      }
-      let (now, pause) = (
-        clock.monotonicNanoseconds(), configuration.retryAfter.wholeNanoseconds
-      )
-      switch outcome {
-      case .adopted: break
-      case .different: unknown.setCompared(shadow)
-      case .refused: unknown.postpone(shadow, until: now + pause)
-      case .unread:
-        // Repairs wait meanwhile, so a slow slave may delay them only rarely.
-        unknown.postpone(shadow, until: now + 60 * pause)
-        unknown.postponeAll(on: shadow.slave, until: now + 60 * pause)
-      }
     }
   }
 

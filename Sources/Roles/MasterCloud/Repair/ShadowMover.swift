@@ -116,7 +116,9 @@ struct ShadowMover: Sendable {
           placement: placement,
           pending: PendingMove(
             imageID: image.record.imageID, epoch: image.epoch, index: placement.index,
-            slave: slave, name: entropy.bytes(16)),
+            slave: slave,
+            name: ShadowName(imageID: image.record.imageID, owner: image.record.owner, slave: slave)
+              .make(storedAt: image.record.storedAtMilliseconds)),
           mustRebuild: rebuilding(placement.index))
       }
     }

@@ -7,33 +7,41 @@ import RPC
 /// Compares the shadows on a slave with the placements.
 ///
 /// This finds what a slave lost if it came back with an empty or an older disk, which the slave
-/// itself cannot know. Unknown shadows are adopted if they are missing elsewhere
-/// (``ShadowAdoption``). Others are counted but not deleted: the masters delete only names that are
-/// in the replicated log.
+/// itself cannot know. It takes back deleted shadows that images need. Unknown shadows are counted,
+/// and only officers can have them deleted.
 struct SlaveAudit: Sendable {
   let state: ClusterState
+  let log: any ReplicatedLog
   let slaves: SlaveDirectory
   let bad: BadShadows
+  let trail: (any AuditTrail)?
   let logger: Logger
+  /// A follower's state may be behind, so it only reports what is missing.
+  var isReadOnly = false
 
   struct Result: Sendable, Equatable {
     var compared = 0
     var missing = 0
     var unknown = 0
-    /// The first of the unknown shadows.
-    var unknownNames: [[UInt8]] = []
+    /// Missing shadows that were not known to be bad.
+    var lost = 0
+    var restored = 0
     /// False if more shadows are missing than ``BadShadows`` can hold. The audit has to run again
     /// after repair.
     var isWhole = true
   }
 
-  private static let page = 2000
+  private static let page = 1000
   private static let slice = 250
-  private static let maximumUnknownNames = 10_000
+
   private static let timeout = Duration.seconds(1800)
 
-  func run(_ slave: String) async throws -> Result {
+  /// - Parameter found: gets the names of unknown shadows.
+  func run(_ slave: String, found: ([[UInt8]]) async throws -> Void = { _ in }) async throws
+    -> Result
+  {
     var result = Result()
+    let arrivals = slaves.arrivals(of: slave)
     var listing = Listing(
       method: SlaveCloudMethods.listShadows, slave: slave, slaves: slaves, page: Self.page,
       timeout: Self.timeout)
@@ -44,30 +52,26 @@ struct SlaveAudit: Sendable {
       // the slave's later listing must have it.
       let expected = try await state.shadows(on: slave, after: after, limit: Self.page)
       let end = expected.count == Self.page ? expected.last?.name : nil
-      var missing = Dictionary(uniqueKeysWithValues: expected.map { ($0.name, $0) })
+      var missing = Set(expected.map(\.name))
       while let names = try await listing.next(through: end) {
         var unexpected: [[UInt8]] = []
-        for name in names where missing.removeValue(forKey: name) == nil { unexpected.append(name) }
+        for name in names where missing.remove(name) == nil { unexpected.append(name) }
         // Query the state in small slices, because everything else waits during a query.
         for start in stride(from: 0, to: unexpected.count, by: Self.slice) {
           let part = Array(unexpected[start..<min(start + Self.slice, unexpected.count)])
           let unknown = try await state.unknown(part, on: slave)
           result.unknown += unknown.count
-          result.unknownNames += unknown.prefix(
-            Self.maximumUnknownNames - result.unknownNames.count)
+          if !unknown.isEmpty { try await found(unknown) }
         }
       }
       result.compared += expected.count
-      for name in missing.keys {
-        // A shadow that was deleted or moved since the first query is not missing.
-        guard try await state.shadow(named: name, on: slave) != nil else { continue }
-        result.missing += 1
-        if !bad.insert(name, on: slave), bad.isFull(for: slave) { result.isWhole = false }
-      }
+      try await restore(missing, on: slave, &result)
       guard let end, result.isWhole else { break }
       after = end
     }
-    if result.isWhole { slaves.setAudited(slave, unknownShadows: UInt64(result.unknown)) }
+    if result.isWhole, !isReadOnly {
+      slaves.setAudited(slave, arrivals: arrivals, unknownShadows: UInt64(result.unknown))
+    }
     if result.missing > 0 || result.unknown > 0 {
       logger.error(
         "shadows on a slave differ from the placements",
@@ -76,7 +80,46 @@ struct SlaveAudit: Sendable {
           "compared": "\(result.compared)",
         ])
     }
+    if result.lost + result.restored > 0 {
+      try? await trail?.record(
+        AuditEvent(
+          action: "shadows missing",
+          detail: "\(slave) has lost \(result.lost) of \(result.compared) shadows;"
+            + " \(result.restored) were deleted, and are restored", isAlarm: true))
+    }
     return result
+  }
+
+  /// Takes back the missing shadows that are only deleted, and records the others for repair.
+  private func restore(_ names: Set<[UInt8]>, on slave: String, _ result: inout Result)
+    async throws
+  {
+    if names.isEmpty { return }
+    try await log.readBarrier(maximumAgeMilliseconds: isReadOnly ? 200 : 0)
+    var missing: Set<[UInt8]> = []
+    // A shadow that was deleted or moved since the first query is not missing.
+    for name in names where try await state.shadow(named: name, on: slave) != nil {
+      missing.insert(name)
+    }
+    if missing.isEmpty || isReadOnly {
+      result.lost += missing.count
+      return
+    }
+    // A read-only slave refuses, and its shadows are rebuilt elsewhere.
+    let restored = try? await slaves.channel(to: slave).unary(
+      SlaveCloudMethods.restoreShadows, ShadowNames(names: Array(missing)),
+      CallOptions(timeout: .seconds(30)))
+    let lost = missing.subtracting(restored?.names ?? [])
+    for name in missing.subtracting(lost) { bad.forgive(name, on: slave) }
+    result.restored += missing.count - lost.count
+    result.missing += lost.count
+    for name in lost {
+      if bad.insert(name, on: slave) {
+        result.lost += 1
+      } else if bad.isFull(for: slave) {
+        result.isWhole = false
+      }
+    }
   }
 
   /// Records the shadows that the slave itself reports as unreadable. Returns false if

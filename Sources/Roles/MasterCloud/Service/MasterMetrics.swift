@@ -25,6 +25,11 @@ extension MasterService {
       page.gauge(
         "sfmedir_pending_deletions", "Shadows that slaves must delete.", counts.pendingDeletions)
     }
+    if let missing = try? await state.read({ [keys] in try $0.keyTable.missing(in: keys.ring) }) {
+      page.gauge(
+        "sfmedir_missing_keys", "Keys that records need, and that are lost or destroyed.",
+        UInt64(missing.count))
+    }
     repair.progress.status.collect(into: &page)
     for slave in slaves.summary([:]) { slave.collect(into: &page) }
   }

@@ -1,3 +1,4 @@
+import Audit
 import Base
 import Consensus
 import Enrollment
@@ -21,7 +22,7 @@ public final class MasterService: Sendable {
   let log: any ReplicatedLog
   let voter: ConsensusNode<ClusterState>
   private let consensus: ConsensusService<ClusterState>
-  let leadership: LeadershipWatch
+  let leadership = LeadershipWatch()
   let comparison: StateComparison
   let slaves: SlaveDirectory
   let restores: RestoreGuard
@@ -41,6 +42,11 @@ public final class MasterService: Sendable {
   let queries = AdmissionGate(
     name: "queries of the state", places: 16, bytes: 1, queueLimit: 4096)
   let upkeep: RecordUpkeep
+  let erasures: OrderedErasure
+  private let closedAt = Locked<[KeyID: UInt64]>([:])
+  private let massRemoval: LossAlarm
+  /// Nil without a key control entity.
+  let bulletin = Locked<Bulletin?>(nil)
   /// A group that ``stop()`` stops.
   let workers: Workers
   private let leaderWorkers: Workers
@@ -56,7 +62,7 @@ public final class MasterService: Sendable {
   /// - Parameters:
   ///   - dialer: Connects to the slaves.
   ///   - peers: Connects to the other masters and the witness; nil: `dialer` does.
-  ///   - audit: Records erasures.
+  ///   - audit: Records erasures and alarms.
   ///   - onHalt: Called when this master leaves the consensus for good and must be restarted.
   public init(
     node: String, cluster: String, directory: String, configuration: MasterConfiguration,
@@ -72,21 +78,21 @@ public final class MasterService: Sendable {
       throw RPCError(.inUse, "another master uses \(directory)")
     }
     self.lock = lock
-    let state = try await Self.openState(node, cluster, directory, configuration)
+    let state = try await Self.openState(node, cluster, directory, configuration, audit)
     self.state = state
-    let leadership = LeadershipWatch()
-    self.leadership = leadership
+
     // The guard needs the voter's log, and the voter reports to the guard.
     let reported = Locked<RestoreGuard?>(nil)
     let voter = try await ConsensusNode(
       node: node, cluster: cluster, directory: directory, role: .data,
-      members: Self.members(node, configuration), configuration: configuration.consensus,
+      members: Self.members(node, configuration),
+      configuration: configuration.consensus(tagging: keys),
       machine: state, state: try await state.base(), dialer: peers ?? dialer, logger: logger,
-      onLeadership: {
+      onLeadership: { [leadership] in
         leadership.set($0)
         reported.withLock { $0 }?.leadershipChanged()
       },
-      onHalt: {
+      onHalt: { [leadership] in
         // This master never leads again: release everything that waits for that.
         leadership.end()
         onHalt($0)
@@ -103,13 +109,13 @@ public final class MasterService: Sendable {
     self.restores = restores
     reported.withLock { $0 = restores }
     log = GuardedLog(log: consensusLog, restores: restores, state: state)
+    let screen = EntryScreen(
+      keys: keys, bulletin: bulletin, undoDays: configuration.undoDays, audit: audit)
     consensus = ConsensusService(
       driver: voter.driver, links: voter.links, highestLevel: configuration.highestLevel,
       directory: directory, marks: { await state.marks() },
-      alarm: {
-        [restores.alarm, comparison.alarm, keys.alarm].filter { !$0.isEmpty }
-          .joined(separator: "; ")
-      })
+      alarms: { [screen.alarm, restores.alarm, comparison.alarm, keys.alarm] }, screen: screen.check
+    )
     let (activeUploads, activeMoves) = (ActiveSet<PendingUpload>(), ActiveSet<PendingMove>())
     reader = ShadowReader(
       slaves: slaves, state: state, bad: bad, hedgeAfter: configuration.hedgeAfter, logger: logger)
@@ -121,21 +127,24 @@ public final class MasterService: Sendable {
       state: state, log: log, slaves: slaves, active: activeUploads, activeMoves: activeMoves,
       logger: logger)
     survey = RepairSurvey(state: state, slaves: slaves, bad: bad, keys: keys, logger: logger)
+    let slaveAudit = SlaveAudit(
+      state: state, log: log, slaves: slaves, bad: bad, trail: audit, logger: logger)
     repair = Self.makeRepair(
-      configuration, log, reader, survey, active: activeMoves, foreground: foreground, clock)
-    upkeep = RecordUpkeep(
-      configuration: configuration, state: state, log: log, keys: keys, audit: audit)
+      configuration, reader, survey, slaveAudit, active: activeMoves, foreground: foreground, clock)
+    upkeep = RecordUpkeep(configuration: configuration, state: state, log: log, keys: keys)
+    erasures = OrderedErasure(upkeep: upkeep, audit: slaveAudit)
+    massRemoval = LossAlarm("mass removal", audit: audit)
   }
 
   var poller: SlavePoller {
-    SlavePoller(state: state, slaves: slaves, restores: restores, voter: voter)
+    SlavePoller(state: state, slaves: slaves, restores: restores)
   }
 
   var duties: LeaderDuties {
     LeaderDuties(
       configuration: configuration, state: state, log: log, voter: voter, restores: restores,
       keys: keys, comparison: comparison, sweeper: sweeper, repair: repair, upkeep: upkeep,
-      workers: leaderWorkers)
+      erasures: erasures, workers: leaderWorkers, closedAt: closedAt)
   }
 
   private static func gate(_ name: String, _ bytes: Int) -> AdmissionGate {
@@ -149,7 +158,8 @@ public final class MasterService: Sendable {
   }
 
   private static func openState(
-    _ node: String, _ cluster: String, _ directory: String, _ configuration: MasterConfiguration
+    _ node: String, _ cluster: String, _ directory: String, _ configuration: MasterConfiguration,
+    _ audit: (any AuditTrail)?
   ) async throws -> ClusterState {
     try await offload { try RecoveryFolder.finish(in: directory) }
     if configuration.members.isEmpty && !ConsensusFolder.exists(in: directory)
@@ -161,24 +171,24 @@ public final class MasterService: Sendable {
     return try await offload {
       try ClusterState(
         path: directory + "/state.sqlite", keptChanges: configuration.keptChanges,
-        highestLevel: configuration.highestLevel)
+        highestLevel: configuration.highestLevel, audit: audit)
     }
   }
 
   private static func makeRepair(
-    _ configuration: MasterConfiguration, _ log: any ReplicatedLog, _ reader: ShadowReader,
-    _ survey: RepairSurvey, active: ActiveSet<PendingMove>, foreground: ForegroundGauge,
+    _ configuration: MasterConfiguration, _ reader: ShadowReader, _ survey: RepairSurvey,
+    _ audit: SlaveAudit, active: ActiveSet<PendingMove>, foreground: ForegroundGauge,
     _ clock: any Clock
   ) -> ClusterRepair {
-    let (state, slaves, bad) = (survey.state, survey.slaves, survey.bad)
+    let (state, log, slaves, bad) = (survey.state, audit.log, survey.slaves, survey.bad)
     let mover = ShadowMover(
       placement: configuration.placement, state: state, log: log, slaves: slaves,
       keys: survey.keys, reader: reader, bad: bad, active: active, progress: RepairProgress())
     return ClusterRepair(
       state: state, slaves: slaves, survey: survey,
-      audit: SlaveAudit(state: state, slaves: slaves, bad: bad, logger: survey.logger),
+      audit: audit,
       adoption: ShadowAdoption(
-        state: state, log: log, slaves: slaves, keys: survey.keys, bad: bad,
+        state: state, log: log, slaves: slaves, keys: survey.keys, bad: bad, reader: reader,
         logger: survey.logger),
       mover: mover, pace: RepairPace(configuration.repair, foreground: foreground),
       configuration: configuration.repair, clock: clock, logger: survey.logger)
@@ -205,6 +215,16 @@ public final class MasterService: Sendable {
     try? await poller.poll()
     poller.start(on: workers)
     duties.follow(leadership, on: workers)
+    FollowerChecks(audit: erasures.audit, fetches: fetches, leadership: leadership).start(
+      on: workers)
+    // On followers too, because the leader may be the thief.
+    workers.start(Worker("removals", every: .seconds(10), priority: .utility)) { [self] in
+      let counts = try await state.counts()
+      try await massRemoval.check(
+        counts.removedImages, of: counts.images + counts.removedImages,
+        "images are removed, and will be erased after \(configuration.undoDays) days")
+      return .idle
+    }
   }
 
   /// Joins the consensus. A master that is alone leads when this returns.
@@ -227,6 +247,8 @@ public final class MasterService: Sendable {
     }
   }
 
+  public func follow(_ bulletin: Bulletin) { self.bulletin.withLock { $0 = bulletin } }
+
   public func voters() async -> [String] { await voter.names }
 
   /// Nil unless this master leads with a sound state.
@@ -237,6 +259,7 @@ public final class MasterService: Sendable {
   /// Transfers the leadership to another master before the server drains, so that clients need not
   /// wait for an election.
   public func handOver() async {
+    await poller.sendMark()
     guard await !voter.isAlone else { return }
     let driver = voter.driver
     guard await driver.status().leadership.role == .leader else { return }
@@ -251,6 +274,7 @@ public final class MasterService: Sendable {
   /// Stops the workers and closes all files. Call it after the server has drained: nothing
   /// can be proposed afterwards.
   public func stop() async {
+    await poller.sendMark()
     leadership.end()
     await workers.stop()
     await leaderWorkers.stop()
@@ -262,7 +286,8 @@ public final class MasterService: Sendable {
   public func register(on router: inout Router) {
     UploadCalls(
       configuration: configuration, state: state, log: log, keys: keys, survey: survey,
-      uploads: uploads, fetches: fetches, uploadsInMemory: uploadsInMemory,
+      progress: repair.progress, uploads: uploads, fetches: fetches,
+      uploadsInMemory: uploadsInMemory,
       fetchesInMemory: fetchesInMemory, queries: queries, foreground: foreground
     ).register(on: &router)
     ReadCalls(
@@ -273,16 +298,20 @@ public final class MasterService: Sendable {
       .register(on: &router)
     OperatorCalls(
       node: node, configuration: configuration, state: state, log: log, slaves: slaves,
-      restores: restores, survey: survey, repair: repair, logger: logger, poller: poller
+      restores: restores, keys: keys, survey: survey, repair: repair, logger: logger, poller: poller
     ).register(on: &router)
     ImageExplanation(
       state: state, log: log, slaves: slaves, bad: bad, keys: keys, reader: reader, repair: repair
     ).register(on: &router)
-    StateBackup(directory: directory, state: state, log: log, logger: logger).register(on: &router)
-    RosterCalls(state: state, log: log, slaves: slaves, bad: bad, logger: logger)
-      .register(on: &router)
+    StateBackup(directory: directory, state: state, log: log, keys: keys, logger: logger).register(
+      on: &router)
+    RosterCalls(
+      state: state, log: log, slaves: slaves, bad: bad, bulletin: bulletin, logger: logger
+    )
+    .register(on: &router)
     VoterCalls(
-      node: node, configuration: configuration, state: state, log: log, voter: voter, logger: logger
+      node: node, configuration: configuration, state: state, log: log, voter: voter,
+      bulletin: bulletin, logger: logger
     ).register(on: &router)
     consensus.register(on: &router)
   }

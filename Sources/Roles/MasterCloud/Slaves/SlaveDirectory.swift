@@ -1,4 +1,5 @@
 import Base
+import Enrollment
 import Logging
 import MasterState
 import Messages
@@ -31,6 +32,8 @@ final class SlaveDirectory: Sendable {
     var arrivals: UInt64 = 0
     var status: SlaveStatusReply?
     var lastAuditMilliseconds: UInt64 = 0
+    /// The value of `arrivals` at the start of the last complete audit.
+    var auditedArrivals: UInt64?
     /// Consecutive status calls that timed out.
     var misses = 0
     /// Why the slave is unreachable or read-only.
@@ -45,6 +48,8 @@ final class SlaveDirectory: Sendable {
     var writeFailure = ""
     /// Reads prefer other slaves before this time on the monotonic clock.
     var lateUntilNanoseconds: UInt64 = 0
+
+    var mark: MasterMark { status.flatMap { $0.markIsVoid ? nil : $0.mark } ?? MasterMark() }
   }
 
   private struct State {
@@ -193,11 +198,12 @@ final class SlaveDirectory: Sendable {
     state.withLock { $0.health[node]?.status?.badShadows ?? 0 }
   }
 
-  func setAudited(_ node: String, unknownShadows: UInt64) {
+  func setAudited(_ node: String, arrivals: UInt64, unknownShadows: UInt64) {
     let now = clock.wallMilliseconds()
     state.withLock { state in
       state.unknownShadows[node] = unknownShadows
       state.health[node]?.lastAuditMilliseconds = now
+      state.health[node]?.auditedArrivals = arrivals
     }
   }
 
@@ -209,41 +215,38 @@ final class SlaveDirectory: Sendable {
     }
   }
 
+  /// The names that a slave has for these images, also deleted ones.
+  func find(_ images: [ShadowName], on node: String) async throws -> [[UInt8]] {
+    let names = try await channel(to: node).unary(
+      SlaveCloudMethods.findShadows, ShadowNames(names: images.map(\.prefix)),
+      CallOptions(timeout: Self.statusTimeout)
+    ).names
+    return names.prefix(images.count * ShadowName.maximumFound).filter { $0.count == 16 }
+  }
+
   // MARK: Marks of the masters' state
 
   /// The marks that reachable slaves store, and the maximum age of their replies.
   func marks() -> (marks: [MasterMark], ageMilliseconds: UInt64) {
     let now = clock.monotonicNanoseconds()
     return state.withLock { state in
-      let marks = state.health.values.filter(\.reachable).map { $0.status?.mark ?? MasterMark() }
+      let marks = state.health.values.filter(\.reachable).map(\.mark)
       return (marks, (now - min(now, state.lastPollNanoseconds)) / 1_000_000)
     }
   }
 
-  /// Sends the mark and the replaced masters to every reachable slave that has an older mark.
-  ///
-  /// Each replacement of a master is a log entry, so the mark after it is newer.
-  func send(_ mark: MasterMark, replaced: [String], timeout: Duration) async {
-    let request = KeepMarkRequest(mark: mark, replacedMasters: replaced)
+  /// Sends the mark to every reachable slave that has an older one. The next call retries.
+  func send(_ mark: MasterMark) async {
     let behind = state.withLock { state in
-      state.health.filter { _, health in
-        health.reachable && (health.status?.mark).map { mark.isNewer(than: $0) } ?? true
-      }.keys
+      state.health.filter { $1.reachable && mark.isNewer(than: $1.mark) }.compactMap {
+        state.slaves[$0.key]?.channel
+      }
     }
+    // A slow slave must not delay the next mark for the others.
+    let options = CallOptions(timeout: .milliseconds(500))
     await withTaskGroup(of: Void.self) { group in
-      for node in behind {
-        guard let slave = slaves[node] else { continue }
-        group.addTask { [logger, request] in
-          do throws(RPCError) {
-            _ = try await slave.channel.unary(
-              SlaveCloudMethods.keepMark, request, CallOptions(timeout: timeout))
-          } catch {
-            // The next poll retries.
-            logger.debug(
-              "slave did not store the masters' mark",
-              metadata: ["slave": "\(node)", "reason": "\(error)"])
-          }
-        }
+      for channel in behind {
+        group.addTask { _ = try? await channel.unary(SlaveCloudMethods.keepMark, mark, options) }
       }
     }
   }
@@ -397,7 +400,8 @@ final class SlaveDirectory: Sendable {
         placedShadows: UInt64(counts[node]?.placed ?? 0),
         unknownShadows: state.unknownShadows[node] ?? 0, givenUp: availability[node] == .lost,
         garbageShadows: UInt64(counts[node]?.garbage ?? 0),
-        lastAuditMilliseconds: known.lastAuditMilliseconds)
+        lastAuditMilliseconds: known.lastAuditMilliseconds,
+        awaitsAudit: known.auditedArrivals != known.arrivals)
       if let status = known.status {
         summary.update(status)
         summary.distrusted = PlacementPolicy.isDistrusted(snapshot(of: node, in: state, at: now))
@@ -413,7 +417,7 @@ final class SlaveDirectory: Sendable {
 
 extension SlaveHealth {
   fileprivate mutating func update(_ status: SlaveStatusReply) {
-    shadows = status.shadows
+    (shadows, deletedShadows) = (status.shadows, status.deletedShadows)
     storedBytes = status.storedBytes
     freeBytes = status.freeBytes
     readOnly = status.readOnly

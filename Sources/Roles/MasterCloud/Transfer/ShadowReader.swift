@@ -130,14 +130,9 @@ struct ShadowReader: Sendable {
     within context: CallContext
   ) async -> Arrival {
     do {
-      let call = try await slaves.channel(to: placement.slave).open(
-        SlaveCloudMethods.getShadow, CallOptions(within: context, atMost: .seconds(30)))
-      try await call.sendLast(GetShadowRequest(name: placement.name))
-      guard let header = try await call.receiveMessage() else {
-        return .failed(placement, RPCError(.dataLoss, "the slave sent no header"))
-      }
-      let body = try await call.receiveBulk(
-        count: header.bodyBytes, maximum: Self.maximumBytes(image))
+      let body = try await body(
+        placement.name, on: placement.slave, of: image,
+        CallOptions(within: context, atMost: .seconds(30)))
       return await verify(body, placement, image, sharing)
     } catch {
       // The slave reports the loss itself: its own checksum failed, or the shadow is missing.
@@ -145,6 +140,37 @@ struct ShadowReader: Sendable {
       if error.code == .unavailable { slaves.reportFailure(of: placement.slave, error) }
       return .failed(placement, error)
     }
+  }
+
+  private func body(
+    _ name: [UInt8], on slave: String, of image: StoredImage, _ options: CallOptions
+  )
+    async throws(RPCError) -> [UInt8]
+  {
+    let call = try await slaves.channel(to: slave).open(SlaveCloudMethods.getShadow, options)
+    try await call.sendLast(GetShadowRequest(name: name))
+    guard let header = try await call.receiveMessage() else {
+      throw RPCError(.dataLoss, "the slave sent no header")
+    }
+    return try await call.receiveBulk(count: header.bodyBytes, maximum: Self.maximumBytes(image))
+  }
+
+  /// Returns the placement whose tag the shadow with this name has.
+  func identify(
+    _ name: [UInt8], on slave: String, among placements: [ShadowPlacement], of image: StoredImage,
+    _ sharing: OpenedSharing
+  ) async throws -> ShadowPlacement? {
+    let bytes: [UInt8]
+    do {
+      bytes = try await body(name, on: slave, of: image, CallOptions(timeout: .seconds(30)))
+    } catch {
+      if [.unavailable, .deadlineExceeded].contains(error.code) { throw error }
+      return nil
+    }
+    for placement in placements {
+      if case .shadow = await verify(bytes, placement, image, sharing) { return placement }
+    }
+    return nil
   }
 
   /// Bounds the size that a slave may claim. A shadow is never larger than its image and a small

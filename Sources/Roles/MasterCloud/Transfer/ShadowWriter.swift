@@ -4,6 +4,8 @@ import RPC
 /// Writes shadows to slaves.
 struct ShadowWriter: Sendable {
   let slaves: SlaveDirectory
+  /// Travels with the shadows, so that slaves notice masters that forget an upload.
+  var mark: MasterMark?
 
   /// Returns once the shadow is durable on the slave.
   func write(
@@ -12,7 +14,8 @@ struct ShadowWriter: Sendable {
     var isOwnFault = false
     do throws(RPCError) {
       let call = try await slaves.channel(to: slave).open(SlaveCloudMethods.putShadow, options)
-      try await call.send(PutShadowHeader(name: name, bodyBytes: UInt64(body.byteCount)))
+      try await call.send(
+        PutShadowHeader(name: name, bodyBytes: UInt64(body.byteCount), mark: mark))
       var sent = 0
       while sent < body.byteCount {
         let pieces: [[UInt8]]

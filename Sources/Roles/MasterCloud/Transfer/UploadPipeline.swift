@@ -18,7 +18,7 @@ struct UploadPipeline: Sendable {
   let keys: KeySource
   let active: ActiveSet<PendingUpload>
   let logger: Logger
-  private let writer: ShadowWriter
+
   private let entropy = SystemEntropy()
   private let scheme: any ShadowScheme
 
@@ -40,19 +40,21 @@ struct UploadPipeline: Sendable {
     self.keys = keys
     self.active = active
     self.logger = logger
-    writer = ShadowWriter(slaves: slaves)
+
   }
 
   /// Stores the sealed image and returns once its placement is committed.
   func store(
     _ record: ImageRecord, id: ImageID, sealed: [UInt8], replacing replaced: [UInt8],
+    lostEpoch: UInt32 = 0,
     within context: CallContext
   ) async throws -> PutImageReply {
+    let draft = CommitUpload(record: record, replaces: replaced, lostEpoch: lostEpoch)
     var failed: Set<String> = []
     var lastError = RPCError(.unavailable, "no attempt was made")
     for _ in 0..<Self.attempts {
       do {
-        return try await attempt(record, id, sealed, replaced, avoiding: failed, within: context)
+        return try await attempt(record, id, sealed, draft, avoiding: failed, within: context)
       } catch let failure as ShadowWriteFailure {
         failed.formUnion(failure.slaves)
         lastError = failure.rpcError
@@ -65,18 +67,17 @@ struct UploadPipeline: Sendable {
   }
 
   private func attempt(
-    _ record: ImageRecord, _ id: ImageID, _ sealed: [UInt8], _ replaced: [UInt8],
+    _ record: ImageRecord, _ id: ImageID, _ sealed: [UInt8], _ draft: CommitUpload,
     avoiding failed: Set<String>,
     within context: CallContext
   ) async throws -> PutImageReply {
     let (sharing, nodes) = try placement.placesForNewImage(
       on: slaves.snapshots().filter { !failed.contains($0.node) }, entropy: entropy)
     let epoch = try await state.lastEpoch(of: id.bytes) + 1
-    var placements: [ShadowPlacement] = []
-    for (offset, node) in nodes.enumerated() {
-      let placement = ShadowPlacement(
-        index: UInt32(offset + 1), slave: node, name: entropy.bytes(16))
-      placements.append(placement)
+    var placements = zip(nodes, UInt32(1)...).map { node, index in
+      let name = ShadowName(imageID: id.bytes, owner: record.owner, slave: node)
+      return ShadowPlacement(
+        index: index, slave: node, name: name.make(storedAt: SystemClock().wallMilliseconds()))
     }
     let upload = PendingUpload(imageID: id.bytes, epoch: epoch)
     active.insert(upload)
@@ -85,7 +86,7 @@ struct UploadPipeline: Sendable {
     // what was written.
     let begin = BeginUpload(
       imageID: id.bytes, epoch: epoch, placements: placements, owner: record.owner,
-      sealedBytes: record.sealedBytes)
+      sealedBytes: record.sealedBytes, lostEpoch: draft.lostEpoch)
     let begun = try await log.propose(.beginUpload(begin))
     try begun.check()
     if begun.existed { return PutImageReply(existed: true) }
@@ -101,7 +102,7 @@ struct UploadPipeline: Sendable {
       }
       for offset in placements.indices { placements[offset].tag = tags[offset] }
       let reply = try await commit(
-        record, replaced, upload, placements, sharing, tagKey,
+        draft, upload, placements, sharing, tagKey,
         bytes: feed.bodyByteCount * placements.count)
       for placement in missing { slaves.reportMissing(placement.name, on: placement.slave) }
       return reply
@@ -133,13 +134,14 @@ struct UploadPipeline: Sendable {
     _ feed: ShadowFeed, _ placements: [ShadowPlacement], _ sharing: Sharing,
     avoiding failed: Set<String>, within context: CallContext
   ) async throws -> [ShadowPlacement] {
+    let writer = ShadowWriter(slaves: slaves, mark: try await state.mark())
     let began = SystemClock().monotonicNanoseconds()
     var (stored, failures): (Set<Int>, [Int: RPCError]) = ([], [:])
     var isPatienceOver = false
     await withTaskGroup(of: WriteEvent.self) { group in
       for (offset, placement) in placements.enumerated() {
         group.addTask {
-          if let error = await write(feed.body(offset), placement, within: context) {
+          if let error = await write(feed.body(offset), placement, writer, within: context) {
             await feed.close(offset)
             return .failed(offset: offset, error)
           }
@@ -205,7 +207,8 @@ struct UploadPipeline: Sendable {
   }
 
   private func write(
-    _ body: ShadowBody, _ placement: ShadowPlacement, within context: CallContext
+    _ body: ShadowBody, _ placement: ShadowPlacement, _ writer: ShadowWriter,
+    within context: CallContext
   ) async -> RPCError? {
     do throws(RPCError) {
       try await writer.write(
@@ -220,7 +223,7 @@ struct UploadPipeline: Sendable {
   // MARK: Ending the upload
 
   private func commit(
-    _ record: ImageRecord, _ replaced: [UInt8], _ upload: PendingUpload,
+    _ draft: CommitUpload, _ upload: PendingUpload,
     _ placements: [ShadowPlacement],
     _ sharing: Sharing, _ tagKey: SecretBytes, bytes: Int
   ) async throws -> PutImageReply {
@@ -231,9 +234,9 @@ struct UploadPipeline: Sendable {
     let encrypted = EncryptedThreshold(
       threshold: sharing.threshold, tagKey: tagKey, key: key, keyVersion: version, imageID: id,
       epoch: upload.epoch, entropy: entropy)
-    let commit = CommitUpload(
-      record: record, epoch: upload.epoch, encryptedThreshold: encrypted.bytes,
-      thresholdKeyVersion: version, scheme: scheme.name, placements: placements, replaces: replaced)
+    var commit = draft
+    (commit.epoch, commit.scheme, commit.placements) = (upload.epoch, scheme.name, placements)
+    (commit.encryptedThreshold, commit.thresholdKeyVersion) = (encrypted.bytes, version)
     let outcome = try await log.propose(.commitUpload(commit))
     try outcome.check()
     if outcome.existed { return PutImageReply(existed: true) }

@@ -45,19 +45,28 @@ package struct KeyTable: StateTable {
     return usage
   }
 
+  /// The keys that the records of each owner need.
+  package func needed() throws(DatabaseError) -> [KeyUsage] {
+    try database.all(
+      "SELECT kind, scope, version, records, owner FROM key_usage WHERE records > 0", []
+    ) { row in
+      KeyUsage(
+        key: KnownKey(
+          kind: KeyKind(rawValue: UInt32(row.integer(0))), version: UInt32(row.integer(2)),
+          scope: row.text(1)), records: UInt64(row.integer(3)), owner: row.text(4))
+    }
+  }
+
+  /// Those of them that the cluster has lost or destroyed.
+  package func missing(in ring: KeyRing) throws(DatabaseError) -> [KeyUsage] {
+    try needed().filter { $0.key.map { ring.lacks($0.id) } ?? false }
+  }
+
   /// The closed keys that records of this owner, or of any owner, still need.
   package func outdatedKeys(of owner: String?) throws(DatabaseError) -> Set<KeyID> {
     var keys: Set<KeyID> = []
-    try database.query(
-      """
-      SELECT kind, scope, version FROM closed_keys JOIN key_usage USING (kind, scope, version)
-      WHERE records > 0 AND ?1 IN ('', owner)
-      """, [.text(owner ?? "")]
-    ) { (row) throws(DatabaseError) in
-      keys.insert(
-        KeyID(
-          KeyName(KeyKind(rawValue: UInt32(row.integer(0))), scope: row.text(1)),
-          UInt32(row.integer(2))))
+    for usage in try needed() where owner ?? usage.owner == usage.owner {
+      if let id = usage.key?.id, try isClosed(id) { keys.insert(id) }
     }
     return keys
   }

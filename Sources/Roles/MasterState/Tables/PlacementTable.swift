@@ -57,16 +57,17 @@ struct PlacementTable: StateTable {
     ) { PlacedShadow(imageID: $0.blob(0), index: UInt32($0.integer(1)), name: name) }
   }
 
-  /// Whether the state has this name on this slave: as a placement, as garbage or as a pending
-  /// move.
-  func knows(_ name: [UInt8], on slave: String) throws(DatabaseError) -> Bool {
-    var found = false
-    for table in ["placements", "garbage", "moves"] {
-      try database.query(
-        "SELECT 1 FROM \(table) WHERE slave = ? AND name = ?", [.text(slave), .blob(name)]
-      ) { (_) throws(DatabaseError) in found = true }
+  /// Whether the state has this name on this slave: as a placement, as a pending move or as
+  /// garbage.
+  func knows(_ name: [UInt8], on slave: String, countsGarbage: Bool = true) throws(DatabaseError)
+    -> Bool
+  {
+    for table in ["placements", "moves"] + (countsGarbage ? ["garbage"] : [])
+    where try database.hasRow("\(table) WHERE slave = ? AND name = ?", [.text(slave), .blob(name)])
+    {
+      return true
     }
-    return found
+    return false
   }
 
   /// Returns the slaves that have placements. It needs one step through the index for each slave.

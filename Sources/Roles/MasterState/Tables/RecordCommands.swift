@@ -11,7 +11,7 @@ extension LogOutcome {
   static let notOwner = LogOutcome(.notOwner, "the image belongs to another owner")
 }
 
-/// The life of a record after its upload: removal, restoration, resealing, re-coding and erasure.
+/// The life of a record after its upload: removal, restoration, resealing and re-coding.
 package struct RecordCommands: StateTable {
   package let database: Database
 
@@ -68,29 +68,13 @@ package struct RecordCommands: StateTable {
       outcome: LogOutcome(existed: true), changes: [time > 0 ? .deleted(id) : .stored(row.record)])
   }
 
-  func apply(_ erase: EraseImage) throws(DatabaseError) -> Applied {
-    let nothing = Applied(outcome: LogOutcome())
-    guard let row = try imageTable.row(erase.imageID) else { return nothing }
+  /// Deletes a record for good. Its shadows become garbage.
+  func discard(_ row: ImageRow) throws(DatabaseError) {
     let record = row.record
-    guard erase.owner.isEmpty || erase.owner == record.owner else {
-      return Applied(outcome: .notOwner)
-    }
-    guard
-      erase.removedUntilMilliseconds == 0
-        || (1...erase.removedUntilMilliseconds).contains(record.removedAtMilliseconds)
-    else { return nothing }
-    if erase.erasure > 0 {
-      try database.query(
-        "INSERT OR IGNORE INTO erasures VALUES (?, ?)",
-        [.integer(Int64(bitPattern: erase.erasure)), .blob(erase.imageID)])
-      guard database.changes == 1 else { return nothing }
-      try tokenTable.keepTombstone(of: record)
-    }
-    try supersededTable.forgetSuperseded([erase.imageID])
-    try placementTable.discardPlacements(of: erase.imageID, epoch: row.epoch)
+    try supersededTable.forgetSuperseded([record.imageID])
+    try placementTable.discardPlacements(of: record.imageID, epoch: row.epoch)
     try ownerTable.count(images: -1, bytes: -Int64(record.sealedBytes), of: record.owner)
     try imageTable.delete(row)
-    return Applied(outcome: LogOutcome(existed: true), changes: [.deleted(erase.imageID)])
   }
 
   func apply(_ reseal: ResealImage, at time: UInt64) throws(DatabaseError) -> Applied {
@@ -149,35 +133,6 @@ package struct RecordCommands: StateTable {
         [.text(record.owner), .blob(record.patientToken), .blob(record.aliasToken)])
     else { return nil }
     return LogOutcome(.patientWithheld, "the patient's images are withheld")
-  }
-
-  /// What an order has erased, and which slaves still have shadows of its images.
-  package func outcome(of order: ErasureOrder) throws(DatabaseError) -> ErasureOutcome {
-    let number = DatabaseValue.integer(Int64(bitPattern: order.number))
-    var outcome = ErasureOutcome(number: order.number)
-    var slaves: Set<String> = []
-    try database.query("SELECT count(*) FROM erasures WHERE number = ?", [number]) {
-      (row) throws(DatabaseError) in outcome.erasedImages = UInt64(row.integer(0))
-    }
-    try database.query(
-      "SELECT DISTINCT slave FROM erasures JOIN garbage USING (image_id) WHERE number = ?", [number]
-    ) {
-      (row) throws(DatabaseError) in slaves.insert(row.text(0))
-    }
-    for id in order.imageIDs
-    where try !database.hasRow("erasures WHERE number = ? AND image_id = ?", [number, .blob(id)]) {
-      outcome.unknownIDs.append(id)
-      // The time to undo its removal may have ended a moment ago.
-      try database.query("SELECT slave FROM garbage WHERE image_id = ?", [.blob(id)]) {
-        (row) throws(DatabaseError) in slaves.insert(row.text(0))
-      }
-    }
-    // A slave from a master's file can have shadows before the roster has it.
-    let roster = try slaveTable.roster()
-    outcome.awaitedSlaves = slaves.subtracting(roster.removed).filter {
-      roster.decisions[$0]?.condition != .lost
-    }.sorted()
-    return outcome
   }
 
   /// Makes room for a record that is about to become visible. Returns the removed id, or none.

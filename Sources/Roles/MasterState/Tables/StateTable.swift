@@ -1,4 +1,5 @@
 import Messages
+import RPC
 import SQLite
 
 /// A part of the replicated state, with the rules for changing it. Each part reaches the others
@@ -8,10 +9,11 @@ package protocol StateTable {
 }
 
 extension StateTable {
+  package var erasureTable: ErasureTable { ErasureTable(database: database) }
   package var imageTable: ImageTable { ImageTable(database: database) }
   package var keyTable: KeyTable { KeyTable(database: database) }
   var moveTable: MoveTable { MoveTable(database: database) }
-  var ownerTable: OwnerTable { OwnerTable(database: database) }
+  package var ownerTable: OwnerTable { OwnerTable(database: database) }
   var placementTable: PlacementTable { PlacementTable(database: database) }
   package var records: RecordCommands { RecordCommands(database: database) }
   package var slaveTable: SlaveTable { SlaveTable(database: database) }
@@ -32,6 +34,8 @@ struct Applied {
   var changes: [ImageEvent] = []
   /// The id of the image that the change has removed, or empty.
   var replaced: [UInt8] = []
+  /// What the entry has deleted for good.
+  var erased: AuditEvent?
 }
 
 /// A change of the stored images.

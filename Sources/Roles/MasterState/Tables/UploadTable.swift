@@ -20,18 +20,23 @@ struct UploadTable: StateTable {
   }
 
   /// The outcome of an upload whose id is in use; nil if the id is free.
-  private func conflict(_ id: [UInt8], owner: String) throws(DatabaseError) -> LogOutcome? {
+  private func conflict(_ id: [UInt8], owner: String, lostEpoch: UInt32) throws(DatabaseError)
+    -> LogOutcome?
+  {
     guard let present = try imageTable.owner(of: id) else { return nil }
     guard present == owner else {
       return LogOutcome(.idTaken, "another owner's image has this id")
     }
-    return try imageTable.isRemoved(id) ? .imageRemoved : LogOutcome(existed: true)
+    guard try imageTable.isRemoved(id) else { return LogOutcome(existed: true) }
+    return try imageTable.epochOfImage(id) == lostEpoch ? nil : .imageRemoved
   }
 
   func apply(
     _ begin: BeginUpload, at time: UInt64
   ) throws(DatabaseError) -> LogOutcome {
-    if let outcome = try conflict(begin.imageID, owner: begin.owner) { return outcome }
+    if let outcome = try conflict(begin.imageID, owner: begin.owner, lostEpoch: begin.lostEpoch) {
+      return outcome
+    }
     let last = try lastEpoch(of: begin.imageID)
     guard begin.epoch > last else {
       var outcome = LogOutcome(.staleEpoch, "epoch \(begin.epoch) was used already")
@@ -75,7 +80,7 @@ struct UploadTable: StateTable {
     let row = ImageRow(
       record: record, epoch: commit.epoch, threshold: commit.encryptedThreshold,
       scheme: commit.scheme)
-    var ending = try conflict(id, owner: record.owner)
+    var ending = try conflict(id, owner: record.owner, lostEpoch: commit.lostEpoch)
     if ending == nil { ending = try records.refusal(of: record, under: row.keys) }
     if ending == nil {
       ending = try tokenTable.instanceRefusal(of: record, replacing: commit.replaces)
@@ -85,6 +90,12 @@ struct UploadTable: StateTable {
       try placementTable.discardPlacements(of: id, epoch: commit.epoch)
       return Applied(outcome: ending)
     }
+    var erased: AuditEvent?
+    if let lost = try imageTable.row(id) {
+      try records.discard(lost)
+      erased = AuditEvent(
+        action: "erased", images: [id], detail: "an upload replaced a lost image", isAlarm: true)
+    }
     let replaced = try records.removeOtherCopy(of: record, at: time)
     try imageTable.insert(row)
     try ownerTable.count(images: 1, bytes: Int64(clamping: record.sealedBytes), of: record.owner)
@@ -93,7 +104,8 @@ struct UploadTable: StateTable {
     for placement in commit.placements {
       try placementTable.insert(placement, of: id, epoch: commit.epoch)
     }
-    return Applied(outcome: LogOutcome(), changes: [.stored(record)], replaced: replaced)
+    return Applied(
+      outcome: LogOutcome(), changes: [.stored(record)], replaced: replaced, erased: erased)
   }
 
   /// Discards an upload that will not be finished.

@@ -168,7 +168,7 @@ class Consortium:
         (cluster / f"config/{short}.toml").write_text(text)
 
         token, person = cluster / f"join/{site}.join", cluster / f"site-{number + 1}/cli.toml"
-        self.call("member", "add", f"{site}/admin", "--role", "operator,uploader", "--out", token)
+        self.call("member", "add", f"{site}/admin", "--role", "admin,uploader", "--out", token)
         sfmedir("login", token, "--no-passphrase", "--config", person)
         person.write_text(f'image_owner = "{address}"\n{person.read_text()}')
 

@@ -4,18 +4,21 @@ import RPC
 
 /// Keeps audit entries in memory.
 public final class CapturedAudit: CallAuditor, AuditTrail {
-  private let events = Locked<[AuditEvent]>([])
+  private let recorded = Locked<[AuditEvent]>([])
 
-  public var alarms: [AuditEvent] { events.withLock { $0.filter(\.isAlarm) } }
+  public init() {}
+
+  public var events: [AuditEvent] { recorded.withLock { $0 } }
+  public var alarms: [AuditEvent] { recorded.withLock { $0.filter(\.isAlarm) } }
 
   /// The caller's name in each entry of the method that names the image.
   public func callers<Request, Reply>(of method: Method<Request, Reply>, image: [UInt8]) -> [String]
   {
-    events.withLock { $0 }.filter { $0.action == method.name && $0.images.contains(image) }.map(
+    recorded.withLock { $0 }.filter { $0.action == method.name && $0.images.contains(image) }.map(
       \.person)
   }
 
-  public func record(_ event: AuditEvent) { events.withLock { $0.append(event) } }
+  public func record(_ event: AuditEvent) { recorded.withLock { $0.append(event) } }
 
   public func record(_ context: CallContext, images: [[UInt8]], detail: String, error: RPCError?) {
     record(AuditEvent(action: context.method, person: context.identity.node, images: images))

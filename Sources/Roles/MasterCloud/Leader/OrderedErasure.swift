@@ -1,0 +1,144 @@
+import Base
+import Enrollment
+import MasterState
+import Messages
+import RPC
+
+/// The leader's part in an erasure by officers: it erases the records, and has the slaves destroy
+/// the shadows (docs/design/trust.md). Every step can be repeated.
+struct OrderedErasure: Sendable {
+  private struct Work {
+    var order: ErasureOrder?
+    /// The slaves that are done, with the shadows that they keep and those that no image has.
+    var done: [String: (kept: UInt64, unknown: UInt64)] = [:]
+    var outcome: ErasureOutcome?
+  }
+
+  /// Their names must fit one call.
+  private static let imagesAtOnce = 1000 / ShadowName.maximumFound
+
+  private let upkeep: RecordUpkeep
+  let audit: SlaveAudit
+  private let work = Locked(Work())
+  private var state: ClusterState { audit.state }
+  private var log: any ReplicatedLog { audit.log }
+
+  init(upkeep: RecordUpkeep, audit: SlaveAudit) { (self.upkeep, self.audit) = (upkeep, audit) }
+
+  /// Takes the order that the key control entity has sent. Returns its outcome, if it has one yet.
+  func follow(_ order: ErasureOrder?) -> ErasureOutcome? {
+    work.withLock { work in
+      if work.order != order { work = Work(order: order) }
+      return work.outcome
+    }
+  }
+
+  func carryOut() async throws {
+    let before = work.withLock { $0 }
+    guard let order = before.order else { return }
+    if try await !state.read({ try $0.erasureTable.isComplete(order) }) {
+      try await eraseRecords(of: order)
+    }
+    var done = before.done
+    // A slave from a master's file can have shadows before the roster has it.
+    let slaves = audit.slaves.summary([:]).filter { $0.condition != .lost }
+    var failure: (any Error)?
+    for slave in slaves where done[slave.node] == nil && slave.reachable {
+      do { done[slave.node] = try await clear(slave, by: order) } catch { failure = error }
+    }
+    var outcome = try await state.read { try $0.erasureTable.outcome(of: order) }
+    outcome.awaitedSlaves = slaves.map(\.node).filter { done[$0] == nil }
+    outcome.keptShadows = done.values.reduce(0) { $0 + $1.kept }
+    outcome.unknownShadows = done.values.reduce(0) { $0 + $1.unknown }
+    work.withLock { if $0.order == order { ($0.done, $0.outcome) = (done, outcome) } }
+    if let failure { throw failure }
+  }
+
+  private func eraseRecords(of order: ErasureOrder) async throws {
+    try await log.readBarrier()
+    if !order.owner.isEmpty {
+      // Close the owner's keys first, so that no upload in progress commits behind the listing.
+      try await upkeep.keys.refresh()
+      try await upkeep.storeInventory()
+    }
+    var erase = EraseImages(imageIDs: order.imageIDs, order: order)
+    while !erase.completesOrder {
+      erase.completesOrder = order.owner.isEmpty
+      if !order.owner.isEmpty {
+        let page = try await state.records(
+          after: erase.imageIDs.last ?? [], limit: CallLimits.maximumListed,
+          RecordSelection(owner: order.owner) { _ in true })
+        (erase.imageIDs, erase.completesOrder) = (page.records.map(\.imageID), !page.more)
+      }
+      try await log.propose(.eraseImages(erase)).check()
+    }
+  }
+
+  private func clear(_ slave: SlaveHealth, by order: ErasureOrder) async throws -> (
+    kept: UInt64, unknown: UInt64
+  ) {
+    var kept = try await destroyShadows(of: order, on: slave.node)
+    if order.unknownShadows {
+      // A disk that was restored from a copy has the shadows of earlier erasures again.
+      for number in try await state.read({ try $0.erasureTable.numbers() }) {
+        guard let earlier = try await state.read({ try $0.erasureTable.order(number) }) else {
+          continue
+        }
+        do { _ = try await destroyShadows(of: earlier, on: slave.node) } catch let error as RPCError
+          where error.reason == .notOrdered
+        {
+          // Its authority has expired, so its shadows count as unknown.
+        }
+      }
+      _ = try await audit.run(slave.node) {
+        kept += try await delete(DeleteShadowsRequest(names: $0), on: slave.node)
+      }
+    } else if !slave.awaitsAudit {
+      // An audit of a large slave takes minutes.
+      return (kept, slave.unknownShadows)
+    }
+    return (kept, UInt64(try await audit.run(slave.node).unknown))
+  }
+
+  /// Asks the slave by image, not by placement, which also finds copies that the state has
+  /// forgotten. Returns the number of shadows that the slave keeps.
+  private func destroyShadows(of order: ErasureOrder, on slave: String) async throws -> UInt64 {
+    var kept: UInt64 = 0
+    let owners = try await state.owners().map(\.owner).filter {
+      order.owner.isEmpty ? Identity.site(of: $0) == order.site : $0 == order.owner
+    }
+    for owner in owners {
+      var after: [UInt8] = []
+      while case let ids = try await imageIDs(of: order, after: after), let last = ids.last {
+        after = last
+        let found = try await audit.slaves.find(
+          ids.map { ShadowName(imageID: $0, owner: owner, slave: slave) }, on: slave)
+        // The file may have been stored again since. The log had those names before the slave.
+        let names = try await state.read { machine in
+          try found.filter { try !machine.isInUse($0, on: slave) }
+        }
+        if names.isEmpty { continue }
+        kept += try await delete(
+          DeleteShadowsRequest(names: names, order: order, owner: owner, imageIDs: ids), on: slave)
+      }
+    }
+    return kept
+  }
+
+  private func imageIDs(of order: ErasureOrder, after id: [UInt8]) async throws -> [[UInt8]] {
+    guard order.owner.isEmpty else {
+      return try await state.read {
+        try $0.erasureTable.imageIDs(of: order, after: id, limit: Self.imagesAtOnce)
+      }
+    }
+    return Array(order.imageIDs.filter(id.lexicographicallyPrecedes).prefix(Self.imagesAtOnce))
+  }
+
+  /// Returns the number of shadows that the slave keeps.
+  private func delete(_ request: DeleteShadowsRequest, on slave: String) async throws -> UInt64 {
+    try await log.readBarrier()
+    let reply = try await audit.slaves.channel(to: slave).unary(
+      SlaveCloudMethods.deleteShadows, request, CallOptions(timeout: .seconds(30)))
+    return UInt64(reply.deleted)
+  }
+}

@@ -1,0 +1,77 @@
+import Base
+import Enrollment
+import Keys
+import Logging
+import MasterState
+import Messages
+import RPC
+
+/// Fetches images with the state and the keys of a backup, without any master. It only reads from
+/// the slaves.
+package struct BackupTrial: Sendable {
+  private let state: ClusterState
+  private let keys: KeySource
+  private let reader: ShadowReader
+  private var slaves: SlaveDirectory { reader.slaves }
+
+  /// - Parameter known: slaves that the backup may lack, or know at another address.
+  package init(
+    statePath: String, keys ring: KeyRing, known: [SlaveEntry], cluster: String, dialer: Dialer,
+    logger: Logger
+  ) async throws {
+    state = try await offload {
+      try StateMachine(path: statePath).database.checkIntegrity()
+      return try ClusterState(path: statePath)
+    }
+    keys = KeySource(ring) { $0 }
+    let bad = BadShadows()
+    let slaves = SlaveDirectory(
+      known.compactMap(SlaveAddress.init), cluster: cluster, dialer: dialer,
+      repairAfter: .seconds(3600), bad: bad, logger: logger)
+    slaves.set(try await state.roster())
+    await slaves.poll()
+    reader = ShadowReader(
+      slaves: slaves, state: state, bad: bad, hedgeAfter: .seconds(1), logger: logger)
+  }
+
+  package var silentSlaves: [String] {
+    slaves.slaves.keys.filter { !slaves.isReachable($0) }.sorted()
+  }
+
+  package func missingKeys() async throws -> [KeyUsage] {
+    try await state.read { [keys] in try $0.keyTable.missing(in: keys.ring) }
+  }
+
+  /// The number of images, removed ones too, and up to `count` of them. Ids are keyed hashes, so
+  /// those after a random one are a random sample.
+  package func sample(_ count: Int) async throws -> (total: UInt64, ids: [[UInt8]]) {
+    let counts = try await state.counts()
+    let later = try await state.imageIDs(after: SystemEntropy().bytes(16), limit: count)
+    let first = try await state.imageIDs(after: [], limit: count - later.count)
+    return (counts.images + counts.removedImages, Array(Set(later + first)))
+  }
+
+  /// Returns the whole record and the encrypted image.
+  package func fetch(_ id: [UInt8]) async throws -> (record: ImageRecord, sealed: [UInt8]) {
+    guard var image = try await state.image(id),
+      let record = try await state.read({ try $0.imageTable.row(id)?.record })
+    else { throw RPCError(.noSuchImage, "the backup has no record of \(id.hex)") }
+    let sharing = try await OpenedSharing(image, keys: keys)
+    // Shadows may have moved since the backup.
+    for slave in slaves.slaves.keys where slaves.isReachable(slave) {
+      let prefix = ShadowName(imageID: id, owner: record.owner, slave: slave)
+      for name in (try? await slaves.find([prefix], on: slave)) ?? []
+      where !image.placements.contains(where: { $0.name == name }) {
+        let old = try? await reader.identify(
+          name, on: slave, among: image.placements, of: image, sharing)
+        guard let place = image.placements.firstIndex(where: { $0 == old }) else { continue }
+        (image.placements[place].slave, image.placements[place].name) = (slave, name)
+      }
+    }
+    let deadline = SystemClock().monotonicNanoseconds() + Duration.seconds(120).wholeNanoseconds
+    let sealed = try await FetchPipeline(reader: reader, state: state, keys: keys).fetch(
+      image, mayBeOld: true,
+      within: CallContext(method: "", caller: nil, deadlineNanoseconds: deadline))
+    return (record, sealed)
+  }
+}

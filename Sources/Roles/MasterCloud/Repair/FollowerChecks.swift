@@ -1,0 +1,55 @@
+import Base
+import MasterState
+import Messages
+import RPC
+
+/// What a follower checks, because the leader may be a thief who deletes or overwrites slowly and
+/// reports that all is well.
+struct FollowerChecks: Sendable {
+  let audit: SlaveAudit
+  let fetches: FetchPipeline
+  let leadership: LeadershipWatch
+
+  func start(on workers: Workers) {
+    let (pause, day) = (Duration.seconds(30), Duration.seconds(86_400))
+    workers.start(Worker("sample", every: pause, after: pause, priority: .utility)) {
+      if leadership.period == nil { try await fetchRandomImage() }
+      return .idle
+    }
+    workers.start(Worker("second audit", every: day, after: day / 24, priority: .utility)) {
+      if leadership.period == nil { await auditSlaves() }
+      return .idle
+    }
+  }
+
+  func auditSlaves() async {
+    var audit = audit
+    audit.isReadOnly = true
+    for (slave, availability) in audit.slaves.availability() where availability == .good {
+      // The leader reports slaves that fail.
+      _ = try? await audit.run(slave)
+    }
+  }
+
+  func fetchRandomImage() async throws {
+    let state = audit.state
+    let ids =
+      try await state.imageIDs(after: SystemEntropy().bytes(16), limit: 1)
+      + state.imageIDs(after: [], limit: 1)
+    guard let id = ids.first, let image = try await state.image(id) else { return }
+    let deadline = SystemClock().monotonicNanoseconds() + Duration.seconds(120).wholeNanoseconds
+    do {
+      _ = try await fetches.fetch(
+        image, mayBeOld: true,
+        within: CallContext(method: "", caller: nil, deadlineNanoseconds: deadline))
+    } catch {
+      let failure = RPCError(answering: error)
+      guard failure.code == .dataLoss, (try? await audit.log.readBarrier(noOlderThan: 200)) != nil,
+        try await state.image(id) == image
+      else { return }
+      try await audit.trail?.record(
+        AuditEvent(action: "image unreadable", images: [id], detail: failure.message, isAlarm: true)
+      )
+    }
+  }
+}

@@ -1,0 +1,113 @@
+import Base
+import RPC
+import SegmentStore
+
+/// The shadows that a master has deleted, and that this slave still keeps. So a stolen master's key
+/// destroys nothing (docs/design/trust.md).
+///
+/// A deleted shadow stays in the store, and gets a marker there: a key without a payload
+/// (docs/formats/segment.md).
+final class Trash: Sendable {
+  private struct State {
+    /// The time of each deletion by this slave's clock, in milliseconds since 1970.
+    var times: [[UInt8]: UInt64] = [:]
+    /// The size of these shadows and their markers in the store.
+    var sizeBytes: UInt64 = 0
+  }
+
+  /// Markers sort after all names.
+  private static let markerPrefix = [UInt8](repeating: 0xff, count: SlaveService.nameBytes)
+  /// The store queues a limited number of writes.
+  static let maximumNames = 1000
+
+  private let store: SegmentStore
+  private let state = Locked(State())
+  /// One change runs at a time, so that an expiry cannot overtake a restoration.
+  private let changes = AdmissionGate(name: "deletions", places: 1, bytes: 1, queueLimit: 64)
+
+  init(in store: SegmentStore) {
+    self.store = store
+    for marker in store.keys(after: Self.markerPrefix, limit: store.statistics().keys) {
+      guard let time = UInt64(bigEndian: marker, at: Self.markerPrefix.count) else { continue }
+      remember(Array(marker.suffix(SlaveService.nameBytes)), time)
+    }
+  }
+
+  var totals: (count: Int, sizeBytes: UInt64) { state.withLock { ($0.times.count, $0.sizeBytes) } }
+
+  func contains(_ name: [UInt8]) -> Bool { state.withLock { $0.times[name] != nil } }
+
+  /// Returns how many of the shadows were neither missing nor deleted before.
+  func add(_ names: Set<[UInt8]>, at now: UInt64) async throws -> Int {
+    try await changes.run(for: nil) {
+      let new = names.filter { store.contains(key: $0) && !contains($0) }
+      _ = try await store.append(new.map { (Self.marker($0, now), []) })
+      for name in new { remember(name, now) }
+      return new.count
+    }
+  }
+
+  /// Returns the names that were deleted, and are not any more.
+  func restore(_ names: Set<[UInt8]>) async throws -> [[UInt8]] {
+    try await changes.run(for: nil) {
+      let deleted = names.filter(contains)
+      try await remove(deleted, withShadows: false)
+      return deleted.filter(store.contains(key:)).map { $0 }
+    }
+  }
+
+  /// Destroys shadows, whether they were deleted or not. Returns how many there were.
+  func destroy(_ names: Set<[UInt8]>) async throws -> Int {
+    try await changes.run(for: nil) {
+      let present = names.filter(store.contains(key:))
+      try await remove(present, withShadows: true)
+      return present.count
+    }
+  }
+
+  /// Destroys the shadows that were deleted up to this time.
+  func expire(until time: UInt64) async throws {
+    while try await changes.run(
+      for: nil,
+      {
+        let old = state.withLock { $0.times }.lazy.filter { $0.value <= time }
+        let names = Set(old.prefix(Self.maximumNames).map(\.key))
+        try await remove(names, withShadows: true)
+        return !names.isEmpty
+      })
+    { try Task.checkCancellation() }
+  }
+
+  private static func marker(_ name: [UInt8], _ time: UInt64) -> [UInt8] {
+    var key = markerPrefix
+    key.append(bigEndian: time)
+    return key + name
+  }
+
+  private func sizeBytes(_ name: [UInt8], _ time: UInt64) -> UInt64 {
+    store.sizeBytes(ofKey: name) + store.sizeBytes(ofKey: Self.marker(name, time))
+  }
+
+  private func remember(_ name: [UInt8], _ time: UInt64) {
+    let size = sizeBytes(name, time)
+    state.withLock { ($0.times[name], $0.sizeBytes) = (time, $0.sizeBytes + size) }
+  }
+
+  /// Works concurrently, so that the tombstones share their flushes.
+  private func remove(_ names: Set<[UInt8]>, withShadows: Bool) async throws {
+    try await withThrowingTaskGroup(of: Void.self) { group in
+      for name in names {
+        group.addTask { [self] in
+          let time = state.withLock { $0.times[name] }
+          let size = time.map { sizeBytes(name, $0) } ?? 0
+          // The shadow goes first: without its marker, a crash would bring it back.
+          if withShadows { try await store.delete(key: name) }
+          guard let time else { return }
+          try await store.delete(key: Self.marker(name, time))
+          state.withLock { ($0.times[name], $0.sizeBytes) = (nil, $0.sizeBytes - size) }
+        }
+      }
+      try await group.waitForAll()
+    }
+  }
+}

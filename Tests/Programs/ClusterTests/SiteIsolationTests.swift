@@ -1,0 +1,139 @@
+import Base
+import ClusterClient
+import Enrollment
+import Foundation
+import Messages
+import RPC
+import TestScheduling
+import TestSupport
+import Testing
+
+/// What the members of one site can do to another one.
+@Suite(.calls, .serialized) struct SiteIsolationTests {
+  private static let daemons = ["kce-1", "mcs-1", "mcs-2", "witness-1", "scs-1", "mo-1", "mu-1"]
+
+  /// Requests that aim at the site "main" and at the cluster.
+  private func targets(_ record: ImageRecord) -> [[String: String]] {
+    let id = "\"\(record.imageID.hex)\""
+    let common = [
+      "image_id": id, "digits": id, "receiver": "\"north\"", "accepts": "true", "version": "1",
+      "new_name": "\"loot\"", "lifetime_seconds": "600", "reason": "\"curious\"", "count": "10",
+      "record": JSONObject(of: record).line, "previous_digest": "\"\(record.revision.hex)\"",
+      "patient_token": "\"\(record.patientToken.hex)\"", "withheld": "true",
+    ]
+    return [
+      [
+        "image_ids": "[\(id)]", "name": "\"mo-1\"", "collection": "\"mo-1:research\"",
+        "kind": "\"image\"",
+      ],
+      ["owner": "\"mo-1\"", "name": "\"eve\"", "roles": "\"officer\"", "kind": "\"index\""],
+      [
+        "unknown_shadows": "true", "name": "\"north/mcs-9\"", "roles": "\"mcs\"",
+        "kind": "\"authority\"",
+      ],
+      ["name": "\"operator-1\"", "kind": "\"threshold\""],
+      ["name": "\"north/boss\"", "roles": "\"operator\""], ["name": "\"scs-1\""],
+    ].map { $0.merging(common) { own, _ in own } }
+  }
+
+  /// Everything that "main" and the cluster have.
+  private func world(_ cluster: TestCluster) async throws -> [String] {
+    var facts: [String] = []
+    for command in ["ls --all", "grant list", "keys list", "member list", "quota list"] {
+      facts += try await cluster.require([
+        "sfmedir \(command.hasPrefix("ls") ? "" : "admin ")\(command) --json"
+      ])
+      .split(separator: "\n").filter { !$0.contains("north") }.map(String.init)
+    }
+    return facts + (try cluster.files(in: cluster.state("kce-1") + "/tokens"))
+  }
+
+  @Test func noRoleOfOneSiteCanDoAnythingToAnother() async throws {
+    try await TestCluster.withSecondSite { cluster, north in
+      try await cluster.admin.lines("collection", "add", "research")
+      let folder = try await cluster.phantoms(1)
+      let stored = try await cluster.admin.ids(
+        "upload", folder, "--collection", "research", "--label", "patient=7")
+      try await cluster.admin.lines("keys", "rotate", "index")
+      let record = try await Thief(of: cluster.state("mo-1"), in: cluster).records()[0]
+      var thieves = try [north.stateDirectory, cluster.state("mo-2"), cluster.state("mu-2")].map {
+        try Thief(of: $0, in: cluster)
+      }
+      for role in ["gateway", "web"] {
+        let token = cluster.directory.path("\(role).join")
+        try await north.lines("member", "add", "north/\(role)-2", "--role", role, "--out", token)
+        thieves.append(try await Thief(joiningWith: token, in: cluster))
+      }
+      let before = try await world(cluster)
+
+      var outcomes: [String: Set<String>] = [:]
+      for thief in thieves + [thieves[0]] {
+        for method in thief.permittedMethods {
+          for daemon in Self.daemons {
+            for fields in targets(record) {
+              let (code, replies) = await thief.attempt(method, fields, at: daemon)
+              #expect(!replies.contains(record.wrappedDataKey), "\(method.name) at \(daemon)")
+              if code != .unimplemented && code != .unavailable {
+                outcomes[method.name, default: []].insert("\(code)")
+              }
+              if [.unimplemented, .unavailable, .deadlineExceeded].contains(code) { break }
+            }
+          }
+        }
+        // The second turn of the officer finds its decisions signed.
+        for id in try await north.lines("decision", "list").compactMap({ $0["id"]?.text }) {
+          try await north.lines("decision", "sign", id)
+        }
+      }
+      try await cluster.eventually {
+        try await cluster.admin.lines("erasure", "list").allSatisfy {
+          $0["state"]?.text != "deleting"
+        }
+      }
+      #expect(try await world(cluster) == before)
+      #expect(try await cluster.get(stored[0], like: cluster.files(in: folder)[0]).isIdentical)
+      let entries = try await north.run(["audit"]).lines.filter { $0["type"]?.text == "entry" }
+      #expect(!entries.isEmpty && !entries.contains { $0["site"]?.text == "main" })
+      if SafetyCheck.isFull { printTable(outcomes) }
+    }
+  }
+
+  private func printTable(_ outcomes: [String: Set<String>]) {
+    print(
+      "table: | method | roles of a site that may call it | answers of the other site and the cluster |"
+    )
+    for method in registeredMethods.map(\.name)
+    where PermissionTable.cluster.methods.contains(method) {
+      let roles =
+        PermissionTable.cluster.isOpen(method)
+        ? ["anybody"]
+        : PermissionTable.cluster.roles(of: method).filter(\.servesOneSite).map(\.rawValue).sorted()
+      let answers =
+        outcomes[method]?.sorted().joined(separator: ", ")
+        ?? (roles.isEmpty ? "-" : "its daemon does not run here")
+      print(
+        "table: | \(method.split(separator: ".").last ?? "") | \(roles.isEmpty ? "none" : roles.joined(separator: ", ")) | \(answers) |"
+      )
+    }
+  }
+
+  @Test func anOperatorAloneRemovesNoVoter() async throws {
+    try await TestCluster.run(slaves: 3) { cluster in
+      let otto = try await cluster.person("otto", "operator")
+      let leader = try await cluster.leader()
+      let leaving = [leader == "mcs-1" ? "mcs-2" : "mcs-1", "witness-1"]
+      for node in leaving { #expect(try await otto.status("node", "remove", node) == 75) }
+      for id in try await cluster.admin.lines("decision", "list").compactMap({ $0["id"]?.text }) {
+        try await cluster.admin.lines("decision", "sign", id)
+      }
+      // If the leadership has moved meanwhile, it must come back.
+      try await otto.lines("node", "transfer", leader)
+      for node in leaving { try await otto.lines("node", "remove", node) }
+      try await cluster.eventually {
+        try await cluster.admin.lines("member", "list").count {
+          $0["revoked_by"]?.text?.isEmpty == false
+        } == 2
+      }
+    }
+  }
+}

@@ -1,0 +1,110 @@
+import Base
+import Keys
+import Messages
+import RPC
+import Raft
+import TestScheduling
+import TestSupport
+import Testing
+
+@testable import MasterCloud
+@testable import MasterState
+
+/// What an honest master takes from a stolen voter.
+@Suite(.calls, .teardown) struct EntryScreenTests {
+  private let authority: TestAuthority
+  private let trail = CapturedAudit()
+  private let screen: EntryScreen
+  private let now = SystemClock().wallMilliseconds()
+
+  init() throws {
+    authority = try TestAuthority()
+    screen = EntryScreen(
+      keys: .unchanging(.master()), bulletin: Locked(authority.bulletin()), undoDays: 14,
+      audit: trail)
+  }
+
+  private func takes(_ entry: Entry, at index: Index = 8, from role: Role) async throws -> Bool {
+    let append = Message.Append(
+      previous: Position(term: 1, index: index - 1), entries: [entry], commit: 0)
+    let sender = try authority.identity(role, "thief")
+    return await (try? screen.check(append, from: sender)) != nil
+  }
+
+  private func entry(_ command: LogCommand.Command, at time: UInt64 = 0) -> Entry {
+    Entry(
+      term: 1,
+      payload: .command(LogCommand(command: command, proposedAtMilliseconds: time).encoded()))
+  }
+
+  @Test(arguments: [Payload.command([]), .membership(Membership([Member(id: "a", role: .data)]))])
+  func aWitnessOnlyPassesOnWhatAMasterWroteAtThatPosition(payload: Payload) async throws {
+    let plain = Entry(term: 1, payload: payload)
+    let tag = EntryScreen.tag(plain, at: 8, .master())
+    #expect(try await takes(Entry(term: 1, payload: payload, tag: tag), from: .witness))
+    #expect(try await takes(Entry(term: 2, payload: .nothing), from: .witness))
+    #expect(screen.alarm == "" && trail.events == [])
+    for (forged, index) in [
+      (plain, 8), (Entry(term: 1, payload: payload, tag: tag), 9),
+      (Entry(term: 2, payload: payload, tag: tag), 8),
+      (Entry(term: 1, payload: .command([1]), tag: tag), 8),
+      (Entry(term: 1, payload: payload, tag: Array(tag.prefix(4))), 8),
+      (Entry(term: 1, payload: payload, tag: EntryScreen.tag(plain, at: 8, .master(seed: 8))), 8),
+    ] as [(Entry, Index)] {
+      #expect(try await !takes(forged, at: index, from: .witness))
+    }
+    #expect(screen.alarm.contains("thief") && trail.events.map(\.isAlarm) == [true])
+  }
+
+  @Test func anEarlyErasureNeedsTheOfficersSignatures() async throws {
+    let order = ErasureOrder(number: 1, site: "main", imageIDs: [[1]])
+    var widened = authority.signed(order)
+    widened.imageIDs.append([2])
+    let expiry = now - 14 * 86_400_000
+    for (erase, isTaken) in [
+      (EraseImages(order: authority.signed(order)), true), (EraseImages(order: order), false),
+      (EraseImages(order: try TestAuthority().signed(order)), false),
+      (EraseImages(order: widened), false), (EraseImages(removedUntilMilliseconds: expiry), true),
+      (EraseImages(removedUntilMilliseconds: expiry + 86_400_000), false),
+    ] {
+      #expect(try await takes(entry(.eraseImages(erase)), from: .master) == isTaken, "\(erase)")
+    }
+    #expect(try await !takes(entry(.tick(Empty()), at: 2 * now), from: .master))
+  }
+
+  @Test func aMasterAuditsEachErasureAndTheImagesThatASnapshotLacks() async throws {
+    let folder = try TemporaryDirectory("audited")
+    let state = try ClusterState(path: folder.path("state.sqlite"), audit: trail)
+    let empty = try await state.writeSnapshot(to: folder.path("snapshot"))
+    let records = [UInt64(1), 2].map { seed in
+      var record = TestImage(seed).record
+      record.owner = "mo-1"
+      return record
+    }
+    let uploads = records.flatMap { record -> [LogCommand.Command] in
+      [
+        .beginUpload(BeginUpload(imageID: record.imageID, epoch: 1, owner: "mo-1")),
+        .commitUpload(CommitUpload(record: record, epoch: 1)),
+      ]
+    }
+    _ = try await state.apply(
+      (uploads + [.erase(records[0].imageID)]).map { LogCommand(command: $0) }, first: 1)
+    try await state.install(folder.path("snapshot"), base: empty)
+    #expect(trail.events.map(\.images) == records.map { [$0.imageID] })
+    #expect(trail.events.map(\.isAlarm) == [false, true])
+  }
+
+  @Test func anOperatorAloneTakesOnlyOneSlaveOutOfService() async throws {
+    let harness = try await MasterHarness(background: false)
+    let person = try harness.channel(.operator, "alice")
+    func declareLost(_ slave: String) async -> Reason? {
+      let request = SetSlaveConditionRequest(slave: slave, condition: .lost)
+      return await rpcError { try await person.ask(MasterCloudMethods.setSlaveCondition, request) }?
+        .reason
+    }
+    harness.master.follow(authority.bulletin(released: ["scs-3"]))
+    #expect(await declareLost("scs-1") == nil)
+    #expect(await declareLost("scs-2") == .notReleased)
+    #expect(await declareLost("scs-3") == nil)
+  }
+}
