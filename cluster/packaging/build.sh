@@ -142,6 +142,8 @@ install_encoder() {
 write_changelog
 dh_prep
 install_files
+mapfile -t packages < <(dh_listpackages)
+"$packaging/sbom.py" "$build" "$kind" "$(dpkg-parsechangelog -S Version)" "${packages[@]/#/debian/}"
 dh_installdocs
 dh_installchangelogs
 dh_installsysusers
