@@ -21,8 +21,8 @@ build: ## build all programs, optimised; FAULTS=1 lets them inject faults
 	@cluster/install-dependencies.sh
 	$(if $(FAULTS),SFMEDIR_FAULTS=1 )swift build -c release
 
-deb: build ## make the Debian packages, in .build-deb
-	@cluster/install-dependencies.sh debhelper lintian
+deb: build ## make Debian packages and their repository, in .build-deb; SIGNING_KEY=fingerprint
+	@cluster/install-dependencies.sh $(DEB_PACKAGES) lintian
 	@cluster/packaging/build.sh
 
 lint: ## check the format of Swift files, and shell scripts
@@ -65,5 +65,5 @@ check: ## run a check that 'make test' leaves out; WHAT=name, or nothing for the
 clean: ## delete all builds
 	rm -rf .build .build-asan .build-containers .build-coverage .build-deb .build-deb-debug \
 	  .build-fuzz .build-machines .build-tsan .build-versions .build-docs .build-page \
-	  .build-federation cluster/lab/bench/masters/.build-etcd-load $(PEERS)/.build-* \
+	  .build-deb-key .build-federation cluster/lab/bench/masters/.build-etcd-load $(PEERS)/.build-* \
 	  cluster/lab/bench/rpc/.build-grpc-cpp cluster/lab/bench/rpc/grpc-swift/.build cluster/ec2/.build-tools

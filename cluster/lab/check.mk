@@ -121,7 +121,7 @@ machines: deb ## install, restart and break a cluster on booted machines, as the
 	@cluster/machines/run.py $(ARGUMENTS)
 
 guide: ## do the same on six machines with the build of 'make test'; BUILD=its folder
-	@cluster/install-dependencies.sh debhelper
+	@cluster/install-dependencies.sh $(DEB_PACKAGES)
 	@cluster/install-dependencies.sh systemd-container mmdebstrap iproute2 procps \
 	  || echo 'guide: packages are missing; trying without them'
 	@cluster/packaging/build.sh --debug $(or $(BUILD),.build)

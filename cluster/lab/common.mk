@@ -12,6 +12,7 @@ FAULTY_PROGRAMS = $(PROGRAMS) FAULTS=1
 
 # Tests of the audit export need a receiver. Debian starts it at once, so only tests install it.
 TEST_PACKAGES = rsyslog rsyslog-openssl
+DEB_PACKAGES = debhelper apt-utils gpg gpg-agent
 PEERS = cluster/lab/eval/peers
 
 # $(call list,FILE,PREFIX,WIDTH) prints the targets of a file with their comments.

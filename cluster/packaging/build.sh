@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Makes the Debian packages from a release build: `make deb` calls it. They lie in .build-deb.
+# Makes the Debian packages from a release build: `make deb` calls it. They lie in .build-deb,
+# which is also a signed apt repository.
 #
 #   build.sh [--debug BUILD_FOLDER]
 #
@@ -165,4 +166,6 @@ dh_builddeb --destdir="$out" -- "${compression[@]}"
 cd "$out"
 rm -rf work
 [ "$kind" = debug ] || lintian --fail-on error,warning ./*.deb
+"$packaging/repository.sh" .
+"$packaging/check-repository.sh" .
 stat --format='%s %n' ./*.deb | numfmt --to=iec
