@@ -41,15 +41,22 @@ let crypto = Target.Dependency.product(name: "Crypto", package: "swift-crypto")
 let histogram = Target.Dependency.product(name: "Histogram", package: "hdrhistogram-swift")
 let logging = Target.Dependency.product(name: "Logging", package: "swift-log")
 let toml = Target.Dependency.product(name: "TOMLKit", package: "TOMLKit")
+/// SwiftPM warns about a package that no target names. On Linux these entries have no effect.
+let indirect = ["SwiftASN1": "swift-asn1", "Numerics": "swift-numerics"].sorted(by: <).map {
+  Target.Dependency.product(name: $0, package: $1, condition: .when(platforms: [.wasi]))
+}
 
 let package = Package(
   name: "SFMedIR",
   dependencies: [
-    .package(url: "https://github.com/apple/swift-log", from: "1.16.2"),
-    .package(url: "https://github.com/apple/swift-argument-parser", from: "1.8.2"),
-    .package(url: "https://github.com/apple/swift-crypto", from: "4.5.2"),
-    .package(url: "https://github.com/LebJe/TOMLKit", from: "0.6.0"),
-    .package(url: "https://github.com/HdrHistogram/hdrhistogram-swift", from: "0.2.0"),
+    .package(url: "https://github.com/apple/swift-log", exact: "1.16.2"),
+    .package(url: "https://github.com/apple/swift-argument-parser", exact: "1.8.2"),
+    .package(url: "https://github.com/apple/swift-crypto", exact: "4.5.2"),
+    .package(url: "https://github.com/LebJe/TOMLKit", exact: "0.6.0"),
+    .package(url: "https://github.com/HdrHistogram/hdrhistogram-swift", exact: "0.2.0"),
+    // The packages above need these. They are listed to fix their versions.
+    .package(url: "https://github.com/apple/swift-asn1", exact: "1.7.4"),
+    .package(url: "https://github.com/apple/swift-numerics", exact: "1.1.1"),
   ],
   cLanguageStandard: .gnu17, cxxLanguageStandard: .cxx17
 )
@@ -60,7 +67,7 @@ let package = Package(
 package.targets += layer(
   "Core",
   .target(name: "COpenSSL", cSettings: optimized, linkerSettings: ["ssl", "crypto"].map(library)),
-  .target(name: "CSystem", cSettings: vectorized),
+  .target(name: "CSystem", dependencies: indirect, cSettings: vectorized),
   .target(name: "CSandbox"),
   .target(name: "CKernels", cSettings: vectorized),
   .target(name: "CSQLite", linkerSettings: [library("sqlite3")]),

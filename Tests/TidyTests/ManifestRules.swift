@@ -59,6 +59,22 @@ struct Manifest {
     }
   }
 
+  /// Packages whose version can change without a commit.
+  ///
+  /// - Parameter resolved: the names of all packages of the build, also the indirect ones.
+  func unpinnedPackages(resolved: [String]) -> [Problem] {
+    let tokens = file.tokens
+    var (problems, unlisted) = ([Problem](), Set(resolved))
+    for index in tokens.indices.dropLast(6)
+    where tokens[index...].prefix(3).map(\.text) == ["package", "(", "url"] {
+      let name = tokens[index + 4].text.split(separator: "/").last?.lowercased() ?? ""
+      unlisted.remove(name)
+      guard tokens[index + 6].text != "exact" else { continue }
+      problems.append(file.problem(tokens[index].line, "\(name) has no fixed version: use exact"))
+    }
+    return problems + unlisted.sorted().map { file.problem(1, "list \($0) with an exact version") }
+  }
+
   func problems(in sources: [SourceFile]) -> [Problem] {
     targets.flatMap { target -> [Problem] in
       let files = sources.filter(target.contains)

@@ -84,6 +84,18 @@ import Testing
       ])
   }
 
+  @Test func aRangeOfVersionsAndAnUnlistedPackageAreRefused() throws {
+    let text = """
+      .package(url: "https://example.org/A", exact: "1.0.0"),
+      .package(url: "https://example.org/b", from: "1.0.0"),
+      .package(url: "https://example.org/c", "1.0.0"..<"2.0.0"),
+      """
+    let problems = Manifest(try file("Package.swift", text))
+      .unpinnedPackages(resolved: ["a", "b", "c", "d"])
+    #expect(problems.map(\.line) == [2, 3, 1])
+    #expect(problems.last?.text == "list d with an exact version")
+  }
+
   @Test func aLayerImportsOnlyFromLowerLayersAndRolesNeverEachOther() throws {
     let manifest = Manifest(
       try file(

@@ -32,6 +32,18 @@ import Testing
     expectNone(manifest.upwardDependencies)
   }
 
+  @Test func everySwiftPackageHasAnExactVersion() throws {
+    struct Resolved: Decodable {
+      struct Pin: Decodable { let identity: String }
+      let pins: [Pin]
+    }
+    let file = try #require(Repository.sources.first { $0.path == "Package.swift" })
+    // Every build writes this file.
+    let data = try Data(contentsOf: Repository.root.appending(path: "Package.resolved"))
+    let resolved = try JSONDecoder().decode(Resolved.self, from: data).pins.map(\.identity)
+    expectNone(Manifest(file).unpinnedPackages(resolved: resolved))
+  }
+
   @Test func documentsReferToWhatExists() {
     let documents = Repository.sources.filter { $0.language == .markdown }
     let rules = DocumentRules(paths: Repository.paths, documents: documents)
