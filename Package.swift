@@ -277,7 +277,10 @@ package.targets += layer(
     "SegmentStore", "Similarity", "Terminal", argumentParser, logging], swiftSettings: cold),
   .testTarget(name: "CommandLineToolTests", dependencies: ["Base", "Campaigns", "ClusterClient",
     "CommandLineTool", "DaemonSupport", "DeepHash", "DevCluster", "HashTraining", "Messages",
-    "ModelCommands", "RPC", "Terminal", "TestScheduling", "TestSupport", argumentParser]))
+    "ModelCommands", "RPC", "Terminal", "TestScheduling", "TestSupport", argumentParser]),
+  .testTarget(name: "FormatTests", dependencies: ["Audit", "Base", "Campaigns", "ClusterClient",
+    "DeepHash", "Enrollment", "Federation", "ImageCipher", "ImageEncoder", "Keys",
+    "Messages", "RPC", "Shadows", "Similarity", "TestScheduling"]))
 
 // Main files.
 package.targets += layer(
@@ -354,7 +357,7 @@ for target in package.targets where target.swiftSettings == nil {
   if !isC { target.swiftSettings = house }
 }
 
-// SFMEDIR_PART keeps only what one part needs: the demo, sanitizer and fuzz builds take less time.
+// SFMEDIR_PART keeps only what one part needs: the demo and sanitizer builds take less time.
 let parts = [
   "demo": ["sfmedir"]
     + ["kce", "mcs", "scs", "mo", "mu", "web", "reader"].map { "sfmedir-\($0)" },
@@ -380,15 +383,22 @@ if let part = Context.environment["SFMEDIR_PART"], var pending = parts[part] {
   package.targets.removeAll { !needed.contains($0.name) }
 }
 
-// FUZZ=1 adds the program for `make check WHAT=fuzz`. libFuzzer brings its main function. The
-// program uses files of RPCTests, so the test targets must go.
+// FUZZ adds the program for `make check WHAT=fuzz`. libFuzzer brings its main function. The
+// program uses files of the tests, so the test targets must go.
 if Context.environment["FUZZ"] != nil {
+  let pictures = ["PictureFuzz", "JpegFixtures", "TestDicom", "TestFrame", "TestNifti", "TestPng",
+    "TestTiff"].map { "ImagingTests/\($0)" }
+  let files = (pictures + ["DicomTests/DicomFuzz", "DicomTests/Samples",
+    "DicomNetworkTests/NetworkFuzz"]).map { "Pictures/\($0).swift" }
+  // With their own dependencies, these are all modules that those files import.
+  let parsers: [Target.Dependency] = ["Campaigns", "ClusterClient", "DicomNetwork", "Federation"]
   package.targets.removeAll { $0.isTest || $0.path?.hasPrefix("Tests/") == true }
-  package.products.append(.executable(name: "RPCFuzz", targets: ["RPCFuzz"]))
+  package.products.append(.executable(name: "Fuzz", targets: ["Fuzz"]))
   package.targets.append(
     .executableTarget(
-      name: "RPCFuzz",
-      dependencies: ["Base", "CWire", "Messages", "RPC", "Transport", logging], path: "Tests",
-      exclude: ["Fuzz/Seeds", "Fuzz/make_seeds.py"], sources: ["Fuzz", "Net/RPCTests/Fuzzing"],
-      swiftSettings: house + [.unsafeFlags(["-parse-as-library"])]))
+      name: "Fuzz", dependencies: ["Base", "CWire", "Messages", "RPC", "Transport", logging]
+        + parsers, path: "Tests", exclude: ["Fuzz/README.md", "Fuzz/Seeds", "Fuzz/make_seeds.py"],
+      sources: ["Fuzz", "Net/RPCTests/Fuzzing", "CLI/FormatTests/FormatFuzz.swift"] + files,
+      swiftSettings: house + [.unsafeFlags(["-parse-as-library"])],
+      linkerSettings: [.unsafeFlags(["-Xlinker", "--export-dynamic-symbol=__assert_fail"])]))
 }

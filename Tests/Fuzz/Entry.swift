@@ -1,14 +1,45 @@
+import Base
 import Glibc
 
-/// libFuzzer's entry point (`make check WHAT=fuzz`). If a check fails, the process ends and
-/// libFuzzer stores the input.
+/// Selects the target that FUZZ names (`make check WHAT=fuzz`), and writes its seeds into the
+/// folder FUZZ_SEEDS.
+@_cdecl("LLVMFuzzerInitialize")
+public func prepareFuzzing(_: UnsafeRawPointer?, _: UnsafeRawPointer?) -> CInt {
+  do {
+    let seeds = try select(getenv("FUZZ").map { String(cString: $0) } ?? "")
+    guard let folder = getenv("FUZZ_SEEDS").map({ String(cString: $0) }) else { return 0 }
+    for (index, seed) in seeds.enumerated() {
+      try Files.write(seed, to: "\(folder)/seed-\(index)")
+    }
+  } catch { fatalError("cannot write the seeds: \(error)") }
+  return 0
+}
+
+/// If a check fails, the process ends and libFuzzer stores the input.
 @_cdecl("LLVMFuzzerTestOneInput")
 public func fuzzOneInput(_ bytes: UnsafePointer<UInt8>?, _ count: Int) -> CInt {
-  if let problem = program.run(Array(UnsafeBufferPointer(start: bytes, count: count))) {
-    fatalError(problem)
-  }
+  _ = target(Array(UnsafeBufferPointer(start: bytes, count: count)))
   return 0
 }
 
 /// Only libFuzzer's single thread uses it.
-nonisolated(unsafe) private let program = FuzzProgram()
+nonisolated(unsafe) private var target: ([UInt8]) -> Bool = { _ in false }
+
+/// Returns the seeds that code makes. Those of the RPC are files in Seeds.
+private func select(_ name: String) throws -> [[UInt8]] {
+  let seeds: [[UInt8]]
+  switch name {
+  case "dicom": (target, seeds) = (DicomFuzz.accepts, DicomFuzz.seeds)
+  case "dicom-network": (target, seeds) = (NetworkFuzz.accepts, NetworkFuzz.seeds)
+  case "pictures": (target, seeds) = (PictureFuzz.accepts, PictureFuzz.seeds)
+  case "formats":
+    let formats = try FormatFuzz()
+    (target, seeds) = (formats.accepts, formats.seeds)
+  case "rpc":
+    let program = FuzzProgram()
+    target = { program.run($0).map { fatalError($0) } ?? true }
+    seeds = []
+  default: fatalError("FUZZ is '\(name)'; set it to a target of 'make check WHAT=fuzz'")
+  }
+  return seeds
+}

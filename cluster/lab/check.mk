@@ -84,11 +84,16 @@ soak: ## run random calls, cancellations and disconnects; ARGUMENTS='--seconds 6
 	swift build -c release --product sfmedir-rpc-bench
 	@cluster/lab/bench/rpc/soak.sh $(ARGUMENTS)
 
-fuzz: ## fuzz frames, headers, messages and connections; SECONDS=60
+# The compiler adds coverage to Swift code only if the last -sanitize option names the fuzzer.
+FUZZ_OPTIONS = --sanitize=fuzzer --sanitize=address -Xswiftc -sanitize=fuzzer,address
+FUZZ_TARGETS = rpc dicom dicom-network pictures formats
+fuzz: ## fuzz all parsers; SECONDS=60 for each, TARGET=pictures for one, FILES=folder of more seeds
 	@cluster/install-dependencies.sh
-	FUZZ=1 SFMEDIR_PART=rpc swift build --sanitize=fuzzer --sanitize=address --product RPCFuzz --scratch-path .build-fuzz
-	@mkdir -p .build-fuzz/corpus .build-fuzz/found
-	LSAN_OPTIONS=suppressions=$(CURDIR)/Tests/leaks.supp .build-fuzz/debug/RPCFuzz -max_total_time=$(or $(SECONDS),60) -max_len=8192 -timeout=20 -rss_limit_mb=2048 -print_final_stats=1 -artifact_prefix=.build-fuzz/found/ .build-fuzz/corpus Tests/Fuzz/Seeds
+	FUZZ=1 swift build $(FUZZ_OPTIONS) --product Fuzz --scratch-path .build-fuzz
+	@nm .build-fuzz/debug/Dicom.build/*.o | grep -q sanitizer_cov || \
+	  { echo 'fuzz: Swift code has no coverage; correct FUZZ_OPTIONS'; exit 1; }
+	@for target in $(or $(TARGET),$(FUZZ_TARGETS)); do \
+	  cluster/lab/fuzz.sh $$target -max_total_time=$(or $(SECONDS),60) $(FILES) || exit; done
 
 # These builds have no programs, so generatedCodeIsFresh, which needs the generator, is skipped.
 sanitize: ## run the RPC's tests with the address and thread sanitizers

@@ -36,6 +36,12 @@ import Testing
     return actions
   }
 
+  @Test func theFuzzerStartsFromValidInputs() {
+    for (index, seed) in NetworkFuzz.seeds.enumerated() {
+      #expect(NetworkFuzz.accepts(seed), "\(index)")
+    }
+  }
+
   @Test func piecesOfAnySizeGiveTheSameMessages() {
     let actions = serve(Self.dialogue)
     #expect(actions.first == .deliver(.requested(Self.request)))

@@ -5,6 +5,12 @@ import Testing
 @testable import Dicom
 
 @Suite(.computes) struct DicomReaderTests {
+  @Test func theFuzzerStartsFromValidInputs() {
+    for (index, seed) in DicomFuzz.seeds.enumerated() {
+      #expect(DicomFuzz.accepts(seed), "\(index)")
+    }
+  }
+
   @Test(arguments: syntaxes) func eachEncodingGivesTheSameAttributes(syntax: String) throws {
     let file = slice(syntax)
     var forms = [file, Array(file[128...]), Array(file[132...])]

@@ -5,6 +5,12 @@ import Testing
 @testable import Imaging
 
 @Suite(.computes) struct DicomHostileTests {
+  @Test func theFuzzerStartsFromValidInputs() {
+    for (index, seed) in PictureFuzz.seeds.enumerated() {
+      #expect(PictureFuzz.accepts(seed), "\(index)")
+    }
+  }
+
   @Test(arguments: TestDicom.Syntax.allCases)
   func everyTruncationIsAnError(syntax: TestDicom.Syntax) throws {
     var file = TestDicom(syntax: syntax)

@@ -1,0 +1,168 @@
+import Base
+import Campaigns
+import ClusterClient
+import DeepHash
+import Enrollment
+import Federation
+import Foundation
+import ImageCipher
+import ImageEncoder
+import Keys
+import Messages
+import RPC
+import Shadows
+import Similarity
+
+@testable import Audit
+
+/// The fuzz target "formats": files and messages of people, other sites and clouds. The first byte
+/// of an input selects the format.
+final class FormatFuzz {
+  private typealias Format = (seed: [UInt8], parse: ([UInt8]) throws -> Any?)
+
+  private let formats: [Format]
+  /// Backups are read from files.
+  private let folder: String
+
+  init() throws {
+    folder = try Files.makeTemporaryDirectory(prefix: "sfmedir-fuzz")
+    formats =
+      try Self.texts() + Self.models() + Self.trust() + Self.shared() + [Self.backup(folder)]
+  }
+
+  deinit { try? Files.removeTree(folder) }
+
+  var seeds: [[UInt8]] { formats.enumerated().map { [UInt8($0)] + $1.seed } }
+
+  /// Returns whether the parser accepted the input. Traps if a round trip changes it.
+  func accepts(_ input: [UInt8]) -> Bool {
+    guard let index = input.first.map(Int.init), index < formats.count else { return false }
+    return (try? formats[index].parse(Array(input.dropFirst()))) != nil
+  }
+
+  private static func text(_ seed: String, _ parse: @escaping ([UInt8]) throws -> Any?) -> Format {
+    (Array(seed.utf8), parse)
+  }
+
+  private static func texts() -> [Format] {
+    let terms = """
+      {"name": "t", "purpose": "p", "contact": "c", "ends": "2099-12-31", "code_space": "space",
+       "classes": [{"name": "a", "number": 5}, {"name": "b", "number": 2}], "input_side": 32,
+       "network": {"depths": [1, 1, 1, 1], "dims": [4, 4, 8, 8]}, "begins_with": 3, "bits": 16,
+       "stages": [{"name": "adversarial", "rounds": 1, "local_epochs": 1, "batch": 4}],
+       "aggregation": "secure", "weight_cap": 9, "model_goes_to": "anybody", "hours": 1}
+      """
+    let labels = "accession,diagnosis,diagnosis_date\r\nA1,\"a, \"\"b\"\"\",2024-03-05\n"
+    return [
+      text(#"{"a": [1, -2.5e3, true, null], "b": "\u00e4\ud83d\ude00\n"}"#) {
+        let written = try JSONValue(parsing: $0).text
+        precondition((try? JSONValue(parsing: written)) != nil, "cannot read \(written)")
+        return written
+      },
+      text(#"{"action": "a", "sequence": 7}"#) { try AuditEntry(json: JSONValue(parsing: $0)) },
+      text(labels) { try LabelFile.rows(of: $0, path: "labels.csv") },
+      text(terms) { try Terms(parsing: $0) },
+    ]
+  }
+
+  private static func models() throws -> [Format] {
+    let sizes = try NetworkConfiguration(
+      channels: 1, depths: [1, 1, 1, 1], dims: [1, 1, 2, 2], bits: 8)
+    let values = [Float](repeating: 0.5, count: ParameterLayout(sizes).parameterCount)
+    let network = try HashNetwork(configuration: sizes, parameters: values)
+    let facts = #"{"key":"k","campaign":"c","encoder":"e","pictures":9,"queries":3}"#
+    var head = SafetensorsWriter(metadata: ["head": facts])
+    let shapes = ["weights": [2, Embedding.count], "means": [2, Embedding.count], "figures": [3]]
+    for (name, shape) in shapes.sorted(by: { $0.key < $1.key }) {
+      let values = (0..<shape.reduce(1, *)).map { Float($0 % 7) / 100 }
+      head.add(Tensor(shape: shape, elements: values), named: name, precision: .half)
+    }
+    var record = ModelRecord()
+    (record.model, record.bytes, record.bits) = (sha256([]).hex, 1, 8)
+    record.distances = .init(repeating: 0.5, count: 9)
+    let encoder = """
+      {"model_type": "dinov2", "hidden_size": 32, "num_attention_heads": 2, "mlp_ratio": 1,
+       "num_hidden_layers": 1, "patch_size": 28, "image_size": 224, "layer_norm_eps": 1e-6}
+      """
+    return [
+      (try network.safetensors(), { try HashNetwork(safetensors: $0) }),
+      (try head.encoded(), { try PooledHead(file: $0) }),
+      (try record.encoded(), { try ModelRecord(json: $0) }),
+      text(encoder) {
+        guard case .object(let keys) = try JSONValue(parsing: $0) else { return nil }
+        return try EncoderConfiguration(keys).shapes
+      },
+    ]
+  }
+
+  private static func trust() throws -> [Format] {
+    let key = SigningKey()
+    let authority = try Certificate.authority(key, organization: "a", name: "b", from: 0, to: 9000)
+    // After the first signature: otherwise OpenSSL puts its generator into the memory for secrets,
+    // which the leak checker does not search.
+    let secret = SecretBytes(Array(0..<32))
+    guard let identity = Identity(cluster: "a", role: .master, node: "b") else {
+      fatalError("the names are valid")
+    }
+    let join = JoinFile(identity: identity, token: secret, authorityPEM: authority.pem)
+    var head = ChainHead.empty
+    let journal = (0..<2).flatMap { _ in AuditSegment.encode(AuditEntry(), after: &head) }
+    let keyID = KeyID(KeyName(KeyKind(rawValue: 1), scope: "a"), 1)
+    return [
+      (join.encoded(), { try JoinFile.parse($0) }),
+      (CertificateRequest.der(for: identity, key: key), { try CertificateRequest(der: $0) }),
+      (KeyBundle.encode([keyID: secret], rest: [1]), { KeyBundle.decode($0) }),
+      (
+        journal,
+        {
+          var verifier = ChainVerifier()
+          verifier.add(AuditSegment(number: 1, bytes: $0))
+          return verifier.findings.count < verifier.entries ? verifier : nil
+        }
+      ),
+    ]
+  }
+
+  private static func shared() throws -> [Format] {
+    let (digest, key) = (sha256([]), SecretBytes(Array(0..<32)))
+    let order = try Order(
+      mode: .secure, minimumMembers: 3, invited: 3, campaign: Array(0..<16), round: 1,
+      parameters: 4, riders: 64, weightCap: 9, normBound: 1, modelDigest: digest,
+      termsDigest: digest)
+    let entries = ["a", "b", "c"].map {
+      Roster.Entry(
+        name: $0, nodeKey: .init(repeating: 1, count: SumLength.nodeKey),
+        join: .init(repeating: 2, count: SumLength.kemKey + SumLength.signature))
+    }
+    let roster = Roster(order: order, session: 1, entries: entries)
+    let container = QMS1.encrypt(
+      plaintext: digest, key: key, width: 8, height: 4, channels: 1, bitsPerSample: 8,
+      entropy: SystemEntropy())
+    guard let id = ImageID(Array(0..<16)) else { fatalError("an id has 16 bytes") }
+    let shadow = try ShadowHeader(index: 1, epoch: 1, imageID: id, secretByteCount: 9)
+    return [
+      (order.bytes, { try Order(bytes: $0).uploadBytes }),
+      (roster.bytes, { try Roster(bytes: $0, order: order) }),
+      (SumMessage.bytes(.join, order: order, session: 1), { try SumMessage($0, order: order) }),
+      (container, { try QMS1.decrypt($0, key: key, cores: 1) }),
+      (shadow.bytes + digest, { try Shadow(parsing: $0) }),
+    ]
+  }
+
+  private static func backup(_ folder: String) throws -> Format {
+    let (path, keyPath) = (folder + "/backup", folder + "/key")
+    // A fixed key, so that a stored input has the same effect in the next run.
+    let text = "sfmedir-backup-secret-key-1\n\(sha256([]).hex)\n"
+    try PrivateFile.write(Array(text.utf8), to: keyPath, replacing: false)
+    let key = try BackupKey(secretKeyAt: keyPath)
+    let writer = try BackupWriter(path, for: [key])
+    try writer.begin("part", sizeBytes: 3)
+    try writer.write([1, 2, 3])
+    try writer.finish()
+    func parse(_ bytes: [UInt8]) throws -> Any? {
+      try Data(bytes).write(to: URL(filePath: path))
+      return try BackupReader(path, with: key).nextPart()
+    }
+    return (Array(try Data(contentsOf: URL(filePath: path))), parse)
+  }
+}

@@ -1,0 +1,47 @@
+@testable import Dicom
+
+/// The fuzz target "dicom": the parser, and all that daemons compute from a parsed object.
+enum DicomFuzz {
+  /// Returns whether a parser accepted the input. Traps if a round trip changes it.
+  static func accepts(_ file: [UInt8]) -> Bool {
+    _ = DicomObject.recognizes(file)
+    _ = try? DicomObject(prefix: file).summary
+    _ = try? Pseudonymiser.restore(original, remainder: file)
+    if (try? HL7Result.read(file[...]))?.isEmpty == false { return true }
+    // Without a DICOM object around it, a PDF file can change its length.
+    if file.starts(with: "%PDF".utf8) { return !PDFText.read(file[...]).isEmpty }
+    guard let object = try? DicomObject(file, inflatedLimit: 1 << 20) else { return false }
+    _ = (object.reportText, object.rejectionNote, object.mayShowText, object.dataSet.isAnswer)
+    _ = lenient.shifted(date: object.summary.studyDate, of: object.summary)
+    _ = object.dataSet.hasSameValues(as: object.dataSet)
+    _ = object.dataSet.encoded(transferSyntax: TransferSyntax.explicitLittleEndian)
+    guard let result = try? lenient.pseudonymise(file) else { return true }
+    let restored = try? Pseudonymiser.restore(result.file, remainder: result.remainder)
+    precondition(restored == file, "the remainder does not restore the original")
+    precondition((try? DicomObject(result.file)) != nil, "the pseudonymised file is damaged")
+    return true
+  }
+
+  private static let lenient = Pseudonymiser(
+    secret: Array(0..<32), allowing: Set(BurnedInRisk.allCases))
+  private static let original = slice()
+
+  static var seeds: [[UInt8]] {
+    let content = #"BT /F1 9 Tf (a\344\(b\)) Tj T* [(n) -300 <6d61>] TJ ET"#
+    let document = "%PDF-1.4\n1 0 obj<</Subtype/Type1>>stream\n\(content)\nendstream"
+    let pictures = frames(name).sorted { $0.key < $1.key }.map { compressed($0, [$1[...]]) }
+    return syntaxes.map { slice($0) } + pictures + ["88.22", "88.59"].map(report)
+      + [pdf(), Array(hl7.utf8), Array(document.utf8)]
+  }
+
+  private static func report(_ classEnding: String) -> [UInt8] {
+    var (measured, item) = (DataSet([.numericValue: "4"]), DataSet([.textValue: "No mass"]))
+    measured.set(.units, items: [DataSet([.codeValue: "mm"])])
+    item.set(.measuredValue, items: [measured])
+    item.set(.referencedInstances, items: [DataSet([.referencedInstanceUID: "1.2"])])
+    var report = DataSet([.classUID: DicomUID.storage + classEnding])
+    report.set(.conceptName, items: [DataSet([.codeValue: "113037", .codingScheme: "DCM"])])
+    report.set(.content, items: [item])
+    return report.file()
+  }
+}
