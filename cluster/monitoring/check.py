@@ -27,6 +27,7 @@ WITHOUT_ALERT = {
     "kce-sealed",
     "key-stolen",
     "quorum-lost",
+    "seal-key-command",
     "unknown-shadows",
     "voter-stolen",
 }

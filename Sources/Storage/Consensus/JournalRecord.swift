@@ -158,7 +158,7 @@ extension JournalRecord {
   }
 }
 
-/// Encodes an entry for disk and wire: term (8), kind (1), the tag if it has one, length (4), content.
+/// Encodes an entry for disk and wire: term (8), kind (1), optional tag, length (4), content.
 public enum EntryCodec {
   static func append(_ entry: Entry, to bytes: inout [UInt8]) {
     bytes.append(bigEndian: entry.term)

@@ -224,7 +224,7 @@ import Testing
 
   @Test func allCommandsHaveJSONAndAnExample() {
     let all = commands(below: SFMedIR.self)
-    #expect(all.count == 94)
+    #expect(all.count == 97)
     for command in all {
       let help = command.helpMessage(columns: 100)
       #expect(help.contains("--json"), "\(command)")

@@ -14,7 +14,7 @@ import Testing
     #expect(
       JSONObject("key", of: key).line
         == #"{"type":"key","kind":"image","version":2,"fingerprint":"ab01","scope":"","#
-        + #""state":"open","created_at_milliseconds":18446744073709551615}"#)
+        + #""state":"open","created_at_milliseconds":18446744073709551615,"revivals":0}"#)
     #expect(JSONObject(of: QueryReply(content: .summary(QuerySummary()))).keys == ["summary"])
     #expect(JSONObject(of: QueryReply()).keys.isEmpty)
     #expect(ListMastersReply.keys == "masters [{node, address}]")

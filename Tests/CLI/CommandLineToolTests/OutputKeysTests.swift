@@ -122,8 +122,8 @@ import Testing
         "read_only", "corrupt_shadows", "last_seen_milliseconds", "message", "state", "condition",
         "replacement", "given_up", "host", "rack", "zone", "reserve_bytes", "bad_shadows",
         "placed_shadows", "garbage_shadows", "distrusted", "last_audit_milliseconds",
-        "unknown_shadows", "last_full_scrub_milliseconds", "scrubbed_bytes",
-        "scrub_findings", "version",
+        "unknown_shadows", "last_full_scrub_milliseconds", "scrubbed_bytes", "deleted_shadows",
+        "scrub_findings", "version", "awaits_audit",
       ])
     (slave.freeBytes, slave.reserveBytes) = (11, 10)
     #expect(ClusterReport.state(of: slave) == "ok")

@@ -27,7 +27,8 @@ import Testing
 
   /// The roles, and the methods that exactly these roles may call.
   private static let expected = """
-    kce mo mcs witness scs mu gateway web reader uploader admin operator officer auditor: Check Watch Join
+    kce mo mcs witness scs mu gateway web reader uploader admin operator officer auditor: \
+    Check Watch Join
     kce mo mcs witness scs mu gateway web reader uploader admin operator officer auditor: Renew
     mo mcs witness scs mu gateway web reader uploader admin operator officer auditor: Report
     mo: PutImage HasImages DeleteImage MasterCloud/RestoreImage ListRecords ResealImage SetWithheld

@@ -133,7 +133,8 @@ private final class Operations {
     history.append("state of \(backup.name)")
     stored = backup.images.subtracting(erased)
     let command =
-      "sfmedir-mcs --config /etc/sfmedir/mcs.toml --recover --from \(backup.name)/state.sqlite --yes"
+      "sfmedir-mcs --config /etc/sfmedir/mcs.toml --recover --yes"
+      + " --from \(backup.name)/state.sqlite"
     var outcome = try await cluster.follow([command])
     var isForced = false
     if outcome.text.contains("keys are missing") {

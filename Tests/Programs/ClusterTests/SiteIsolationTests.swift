@@ -99,9 +99,7 @@ import Testing
   }
 
   private func printTable(_ outcomes: [String: Set<String>]) {
-    print(
-      "table: | method | roles of a site that may call it | answers of the other site and the cluster |"
-    )
+    print("table: | method | roles of a site that may call it | answers from outside the site |")
     for method in registeredMethods.map(\.name)
     where PermissionTable.cluster.methods.contains(method) {
       let roles =
@@ -111,9 +109,8 @@ import Testing
       let answers =
         outcomes[method]?.sorted().joined(separator: ", ")
         ?? (roles.isEmpty ? "-" : "its daemon does not run here")
-      print(
-        "table: | \(method.split(separator: ".").last ?? "") | \(roles.isEmpty ? "none" : roles.joined(separator: ", ")) | \(answers) |"
-      )
+      let callers = roles.isEmpty ? "none" : roles.joined(separator: ", ")
+      print("table: | \(method.split(separator: ".").last ?? "") | \(callers) | \(answers) |")
     }
   }
 

@@ -45,8 +45,10 @@ actor CrashingLog: ReplicatedLog {
     let logger = MasterServiceTests.quietLogger
     let slaves = try (1...4).map { try TestSlave("scs-\($0)", authority, group, logger) }
     let directory = try TemporaryDirectory("master")
+    // In the background it would send its marks, and the next master would count as an old copy.
     let harnessKeys = try await MasterHarness(
-      authority: authority, directory: try TemporaryDirectory("other"), reusing: slaves)
+      authority: authority, directory: try TemporaryDirectory("other"), reusing: slaves,
+      background: false)
     var configuration = MasterConfiguration(slaves: slaves.map(\.address))
     configuration.placement.fixedSharing = Sharing(threshold: 2, shadowCount: 4)
     let state = try ClusterState(path: directory.path("state.sqlite"))

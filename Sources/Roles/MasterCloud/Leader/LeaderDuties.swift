@@ -132,7 +132,6 @@ struct LeaderDuties: Sendable {
       let (base, roster) = (try machine.base(), try machine.slaveTable.roster())
       return LeaderReport(
         voters: base.membership.everyone.map(\.id.name).sorted(),
-
         slaves: roster.inUse + roster.unrecorded(of: configured).map(\.node),
         appliedIndex: base.position.index, usage: try machine.keyTable.usage(of: closed),
         erasure: outcome, completedOrders: try machine.erasureTable.numbers(limit: 1000))

@@ -231,7 +231,6 @@ actor ClusterRepair {
       // There is no room for the findings of another audit until repair makes some.
       guard !bad.isFull(for: slave) else { return }
       let result = try await audit.run(slave)
-
       if result.isWhole { audits[slave] = (arrivals, now) }
     } catch is CancellationError {
     } catch {

@@ -98,8 +98,7 @@ public final class MasterService: Sendable {
         onHalt($0)
       })
     self.voter = voter
-    let comparison = StateComparison(logger: logger)
-    self.comparison = comparison
+    comparison = StateComparison(logger: logger)
     let slaves = SlaveDirectory(
       configuration.slaves, cluster: cluster, dialer: dialer,
       repairAfter: configuration.repair.repairAfter, bad: bad, clock: clock, logger: logger)
@@ -114,8 +113,8 @@ public final class MasterService: Sendable {
     consensus = ConsensusService(
       driver: voter.driver, links: voter.links, highestLevel: configuration.highestLevel,
       directory: directory, marks: { await state.marks() },
-      alarms: { [screen.alarm, restores.alarm, comparison.alarm, keys.alarm] }, screen: screen.check
-    )
+      alarms: { [comparison] in [screen.alarm, restores.alarm, comparison.alarm, keys.alarm] },
+      screen: screen.check)
     let (activeUploads, activeMoves) = (ActiveSet<PendingUpload>(), ActiveSet<PendingMove>())
     reader = ShadowReader(
       slaves: slaves, state: state, bad: bad, hedgeAfter: configuration.hedgeAfter, logger: logger)
