@@ -1,5 +1,6 @@
 import Base
 import Enrollment
+import Glibc
 import HTTP
 import Logging
 import Messages
@@ -140,7 +141,9 @@ extension ExitStatus {
 
   /// Prints the error on standard error and returns its exit status.
   public static func report(_ error: any Error) -> ExitStatus {
-    LineLogHandler.writeToStandardError("\(programName): \(error)\n")
+    fflush(nil)
+    let text = (error as? RPCError)?.message ?? "\(error)"
+    LineLogHandler.writeToStandardError("\(programName): \(text)\n")
     return of(error)
   }
 }

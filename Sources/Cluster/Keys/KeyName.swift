@@ -126,7 +126,7 @@ extension [KeyUsage] {
     let texts = counts.map { "\($0?.description ?? "?") (\($1) records)" }.sorted()
     return
       "images cannot be opened, because keys are missing: "
-      + texts.prefix(8).joined(separator: ", ")
+      + texts.prefix(8).joined(separator: ", ") + "; see the runbook keys-missing"
   }
 }
 

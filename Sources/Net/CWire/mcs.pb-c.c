@@ -5852,7 +5852,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_owners_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__list_owners_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__state_copy_header__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__state_copy_header__field_descriptors[6] =
 {
   {
     "size_bytes",
@@ -5914,18 +5914,31 @@ static const ProtobufCFieldDescriptor sfmedir__v1__state_copy_header__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "missing_keys",
+    6,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__StateCopyHeader, n_missing_keys),
+    offsetof(Sfmedir__V1__StateCopyHeader, missing_keys),
+    &sfmedir__v1__key_usage__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__state_copy_header__field_indices_by_name[] = {
   2,   /* field[2] = applied_index */
   1,   /* field[1] = digest */
   3,   /* field[3] = images */
+  5,   /* field[5] = missing_keys */
   0,   /* field[0] = size_bytes */
   4,   /* field[4] = unneeded_keys */
 };
 static const ProtobufCIntRange sfmedir__v1__state_copy_header__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__state_copy_header__descriptor =
 {
@@ -5935,7 +5948,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__state_copy_header__descriptor =
   "Sfmedir__V1__StateCopyHeader",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__StateCopyHeader),
-  5,
+  6,
   sfmedir__v1__state_copy_header__field_descriptors,
   sfmedir__v1__state_copy_header__field_indices_by_name,
   1,  sfmedir__v1__state_copy_header__number_ranges,

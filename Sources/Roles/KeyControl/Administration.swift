@@ -127,6 +127,10 @@ extension KeyControlConfiguration {
       keys: contents.secrets.filter { $0.key.name != .authority }, known: contents.state.keys)
   }
 
+  public func erasureOrders(ofCopyIn folder: String, shares: [String]) throws -> [ErasureOrder] {
+    try copy(in: folder, shares: shares).state.erasures.compactMap(\.order)
+  }
+
   /// Adds the keys of such a copy that the store lacks, and returns their names. The daemon must be
   /// stopped.
   ///

@@ -170,7 +170,11 @@ private final class Operations {
       let status = try await cluster.follow(["sfmedir status"])
       // The images under the missing key may have been erased meanwhile.
       if status.status == 0 { try await expectAllOpen() }
-      return status.status == 0 || status.text.contains("keys are missing")
+      guard status.text.contains("keys are missing") else { return status.status == 0 }
+      let backup = try await cluster.follow(["sfmedir admin backup --folder more --to safe.key.pub"]
+      )
+      #expect(backup.status != 0 || !erased.isEmpty, context)
+      return true
     }
     try await restoreKeys(of: backup.name)
   }

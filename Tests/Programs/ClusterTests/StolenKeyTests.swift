@@ -93,7 +93,13 @@ enum SafetyCheck {
       }
       let kept = try await cluster.upload(cluster.phantoms(2, seed: 2))
       try FileManager.default.copyItem(atPath: segments, toPath: cluster.directory.path("copy"))
+      try await cluster.require([
+        "sfmedir admin backup --make-key safe.key",
+        "sfmedir admin backup --out today.backup --to safe.key.pub",
+      ])
       try await cluster.lines(of: ["rm", "--erase", "--wait"] + erased)
+      let trial = try await cluster.require(try Runbook("voter-stolen").commands("Choose a backup"))
+      #expect(trial.contains("2 of 2 tested images open; the backup has 4"), "\(trial)")
       try await cluster.kill("scs-1")
       try FileManager.default.removeItem(atPath: segments)
       try FileManager.default.moveItem(atPath: cluster.directory.path("copy"), toPath: segments)

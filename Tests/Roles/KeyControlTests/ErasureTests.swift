@@ -49,7 +49,7 @@ import Testing
     reports.record(leader)
     let receipt = try #require(try finish())
     #expect(rules.contents.hasSigned(Array(receipt.text.utf8), signature: receipt.signature))
-    for part in [id.hex, "backups", "disk of lost, which", "disk of stolen, revoked", "a?forged"] {
+    for part in [id.hex, "backups", "disk of lost, which", "disk of stolen, whose", "a?forged"] {
       #expect(receipt.text.contains(part))
     }
     #expect(!receipt.text.contains("disk of scs"))

@@ -90,7 +90,7 @@ package final class BackupReader {
     let file = try RegularFile(path)
     var header = try file.next(6)
     guard header.count == 6, Array(header[..<5]) == BackupFormat.magic + [BackupFormat.version]
-    else { throw CommandFailure(.badInput, "\(printable(path)) is not a backup, version 1") }
+    else { throw CommandFailure(.badInput, "\(printable(path)) is no backup of this version") }
     var found: SecretBytes?
     for _ in 0..<header[5] {
       let sealed = try file.next(

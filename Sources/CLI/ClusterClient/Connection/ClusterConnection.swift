@@ -72,8 +72,9 @@ package final class ClusterConnection: Sendable {
   /// For commands that would otherwise report a refusal of each daemon.
   package func require(_ role: Role) throws {
     guard !person.roles.contains(role) else { return }
-    throw CommandFailure(
-      RPCError(.permissionDenied, "it needs the role \(role)"), during: "this command")
+    var failure = CommandFailure(RPCError(.permissionDenied, ""), during: "")
+    failure.message = "this command needs the role \(role)"
+    throw failure
   }
 
   package var dialer: Dialer { Dialer(tls: tls, group: group, logger: logger) }

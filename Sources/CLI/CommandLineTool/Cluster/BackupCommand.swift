@@ -2,6 +2,7 @@ import ArgumentParser
 import Base
 import ClusterClient
 import Glibc
+import Keys
 import Messages
 import RPC
 import Terminal
@@ -25,7 +26,8 @@ struct BackupCommand: ClusterCommand {
       JSON: one line {"type":"backup"} with path, images, applied_index, bytes; with --make-key \
       one line {"type":"key_pair"} with secret, public.
 
-      Exit codes: 0; 69 no master leads, or no key control entity answers; 74 the file exists.
+      Exit codes: 0; 1 the backup is written, but keys of its images are missing; 69 no master \
+      leads, or no key control entity answers; 74 the file exists.
       """)
 
   @OptionGroup var connection: ConnectionOptions
@@ -75,21 +77,23 @@ struct BackupCommand: ClusterCommand {
       try await copyState(of: $0.remote, to: writer)
     }
     // Copy the key store last, so that it has the keys of all images in the state.
-    let store = try await cluster.remote(.keyControl).stream(
-      KeyControlMethods.copyKeyStore, Empty(), during: "copying the key store"
-    ) { try await $0.receiveBulk(count: $0.receiveHeader().sizeBytes, maximum: 64 << 20) }
+    let store = try await cluster.copyKeyStore()
     try writer.begin("key-store", sizeBytes: UInt64(store.count))
     try writer.write(store)
     try writer.finish()
     _ = try await cluster.remote(.keyControl).call(
       KeyControlMethods.recordBackup, BackupRecord(unneededKeys: header.unneededKeys),
       during: "recording the backup")
-    try shelf?.prune(at: now)
+    // Older backups may have the only copies of missing keys.
+    if header.missingKeys.isEmpty { try shelf?.prune(at: now) }
     output.emit([
       "type": "backup", "path": .string(out), "images": JSONValue(header.images),
       "applied_index": JSONValue(header.appliedIndex), "bytes": JSONValue(header.sizeBytes),
     ])
     output.print("\(out): \(header.images) images, \(Units.bytes(header.sizeBytes))")
+    guard header.missingKeys.isEmpty else {
+      throw CommandFailure(.someFailed, printable(header.missingKeys.missingKeysText))
+    }
     return .success
   }
 
@@ -109,6 +113,15 @@ struct BackupCommand: ClusterCommand {
       }
       return header
     }
+  }
+}
+
+extension ClusterConnection {
+  /// The present key store, sealed.
+  func copyKeyStore() async throws -> [UInt8] {
+    try await remote(.keyControl).stream(
+      KeyControlMethods.copyKeyStore, Empty(), during: "copying the key store"
+    ) { try await $0.receiveBulk(count: $0.receiveHeader().sizeBytes, maximum: 64 << 20) }
   }
 }
 

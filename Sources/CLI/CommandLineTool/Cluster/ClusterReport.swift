@@ -252,8 +252,8 @@ struct ClusterReport: Sendable {
       "your certificate is valid until \(Units.time(milliseconds: operatorExpiresMilliseconds))")
     SafetyReport(report: self).print(to: output)
     for daemon in daemons where !daemon.problem.isEmpty {
-      output.print(
-        output.styled("\(daemon.role) \(daemon.address): \(printable(daemon.problem))", .red))
+      let problem = printable(String(daemon.problem.trimmingPrefix("\(daemon.address): ")))
+      output.print(output.styled("\(daemon.role) \(daemon.address): \(problem)", .red))
     }
   }
 

@@ -29,7 +29,11 @@ struct SafetyReport {
       "alarm of \($0) at \(Units.time(milliseconds: $1.atMilliseconds)): \($1.action): \($1.detail)"
     }
     if let missing = report.state?.missingKeys, !missing.isEmpty {
-      faults.append("\(missing.missingKeysText); see the runbook keys-missing")
+      faults.append(missing.missingKeysText)
+    }
+    if report.state == nil, report.daemons.contains(where: { $0.role == .master }) {
+      faults.append(
+        "no master serves; if the voters cannot be started, see the runbook quorum-lost")
     }
     for line in warnings { output.print(output.styled(printable(line), .yellow)) }
     for line in faults { output.print(output.styled(printable(line), .red)) }

@@ -17,13 +17,13 @@ struct TestBackupCommand: ClusterCommand {
     discussion: """
       Needs no master, and changes nothing. It unseals the backup's key store, so run it on the \
       machine of the key control entity. Images are decrypted in memory and compared with the \
-      digests of their originals.
+      digests of their originals. Images that officers have erased since are left out.
 
       EXAMPLE
         sfmedir admin test-backup 2026-05-01.backup --key safe.key
 
       JSON: a line {"type":"image"} with image_id, error for each image that does not open; then \
-      one {"type":"summary"} with images, tested, opened, missing_keys.
+      one {"type":"summary"} with images, tested, opened, erased, missing_keys.
 
       Exit codes: 0 all tested images open; 1 some do not, or keys are missing; 65 the backup is \
       damaged; 77 the key or the seal key does not open it.
@@ -50,10 +50,15 @@ struct TestBackupCommand: ClusterCommand {
     let folder = try Files.makeTemporaryDirectory(prefix: "sfmedir-backup-")
     defer { try? Files.removeTree(folder) }
     _ = try reader.unpack(into: folder)
-    let keys: KeyRing
+    let (kce, keys): (KeyControlConfiguration, KeyRing)
     do {
-      keys = try KeyControlConfiguration(path: kceConfig).keyRing(ofCopyIn: folder, shares: share)
-    } catch { throw CommandFailure(ExitStatus.of(error), "unsealing the backup: \(error)") }
+      kce = try KeyControlConfiguration(path: kceConfig)
+      keys = try kce.keyRing(ofCopyIn: folder, shares: share)
+    } catch {
+      throw CommandFailure(
+        ExitStatus.of(error), "unsealing the backup: \(error)",
+        advice: "--kce-config must name the seal key of the backup's time, or --share its shares")
+    }
     let cluster = try await connection.connect(output)
     try cluster.require(.operator)
     let status = try? await cluster.master().unary(
@@ -63,17 +68,37 @@ struct TestBackupCommand: ClusterCommand {
       known: (status?.slaves ?? []).map { SlaveEntry(node: $0.node, address: $0.address) },
       cluster: cluster.configuration.cluster, dialer: cluster.dialer,
       logger: Logger(label: "backup") { _ in SwiftLogNoOpLogHandler() })
-    for slave in trial.silentSlaves { output.remark("\(printable(slave)) does not answer") }
-    let (total, ids) = try await trial.sample(images)
+    let (total, sample) = try await trial.sample(images)
+    let ids = try await trial.images(sample, notErasedBy: erasureOrders(cluster, kce, folder))
     let opened = await open(ids, trial, ImageOpener(keys: keys), output)
-    let missing = try await trial.missingKeys()
+    let (missing, erased) = (try await trial.missingKeys(), sample.count - ids.count)
     output.emit([
       "type": "summary", "images": JSONValue(total), "tested": JSONValue(ids.count),
-      "opened": JSONValue(opened), "missing_keys": JSONValue(missing.count),
+      "opened": JSONValue(opened), "erased": JSONValue(erased),
+      "missing_keys": JSONValue(missing.count),
     ])
-    output.print("\(opened) of \(ids.count) tested images open; the backup has \(total)")
-    if !missing.isEmpty { output.print(output.styled(printable(missing.missingKeysText), .red)) }
+    output.print(
+      "\(opened) of \(ids.count) tested images open; the backup has \(total)"
+        + (erased > 0 ? ", and officers have erased \(erased) of the sample since" : ""))
+    if !missing.isEmpty {
+      output.print(output.styled(printable(missing.missingKeysText), .red))
+    } else if !trial.silentSlaves.isEmpty {
+      let slaves = printable(trial.silentSlaves.joined(separator: ", "))
+      output.print("no answer from \(slaves); start them, and test again")
+    } else if opened < ids.count {
+      output.print("images that were removed more than undo_days ago are gone from all backups")
+    }
     return opened == ids.count && missing.isEmpty ? .success : .someFailed
+  }
+
+  /// The orders in the present key store. None if it is not available, or has another seal key.
+  private func erasureOrders(
+    _ cluster: ClusterConnection, _ kce: KeyControlConfiguration, _ folder: String
+  ) async -> [ErasureOrder] {
+    do {
+      try Files.write(try await cluster.copyKeyStore(), to: folder + "/key-store")
+      return try kce.erasureOrders(ofCopyIn: folder, shares: share)
+    } catch { return [] }
   }
 
   /// Returns how many images are identical to their originals.
@@ -93,7 +118,7 @@ struct TestBackupCommand: ClusterCommand {
         let reason = RPCError(answering: error).message
         line.end()
         output.emit(["type": "image", "image_id": .string(id.hex), "error": .string(reason)])
-        output.print(printable("\(id.hex): \(reason)"))
+        output.print(printable(reason.contains(id.hex) ? reason : "\(id.hex): \(reason)"))
       }
     }
     return opened

@@ -61,7 +61,7 @@ struct CampaignExportCommand: ClusterCommand {
     let (path, record) = ("\(out)/model.safetensors", "\(out)/\(ModelOrigin.fileName)")
     let draft = try origin.encoded()
     try Files.createDirectories(out, mode: 0o700)
-    try Files.write(file, to: path, replacing: force)
+    try write(file, to: path)
     try Files.write(draft, to: record)
     output.emit([
       "type": "export", "path": .string(path), "record": .string(record),
@@ -76,11 +76,16 @@ struct CampaignExportCommand: ClusterCommand {
     return .success
   }
 
+  private func write(_ file: [UInt8], to path: String) throws {
+    guard force || !Files.exists(path) else { throw CommandFailure.taken(path, hasForce: true) }
+    try Files.write(file, to: path, replacing: force)
+  }
+
   private func write(head file: [UInt8], _ output: Output) throws -> ExitStatus {
     let (path, version) = ("\(out)/head.safetensors", sha256(file).hex)
     let checked = try CheckedSearchModel(file: file)
     try Files.createDirectories(out, mode: 0o700)
-    try Files.write(file, to: path, replacing: force)
+    try write(file, to: path)
     output.emit(["type": "export", "path": .string(path), "version": .string(version)])
     output.print(printable(checked?.summary ?? ""))
     output.print("next: sfmedir admin model publish \(path)")

@@ -45,7 +45,7 @@ struct GetCommand: ClusterCommand {
     let path = self.output
     if path != "-" {
       if !force, Files.exists(path) {
-        throw CommandFailure(DiskError.exists(path: path))
+        throw CommandFailure.taken(path, hasForce: true)
       }
       try OutputPaths.check([path])
     }

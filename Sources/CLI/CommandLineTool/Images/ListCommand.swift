@@ -144,7 +144,7 @@ struct ListCommand: ClusterCommand {
       items: images.map { image in
         CommandFailure(
           .someFailed, "the record of \(image.imageID.hex) cannot be decrypted: \(image.problem)",
-          advice: "if the daemon lacks a key version, restart it")
+          advice: "if 'sfmedir status' reports missing keys, see the runbook keys-missing")
       })
     return images.isEmpty ? .success : .someFailed
   }

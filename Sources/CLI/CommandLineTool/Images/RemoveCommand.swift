@@ -30,8 +30,8 @@ struct RemoveCommand: ClusterCommand {
 
   @OptionGroup var connection: ConnectionOptions
 
-  @Argument(help: "The images' ids, or at least their first 12 digits.") var ids: [ImageID.Prefix] =
-    []
+  @Argument(help: "The images' ids. Except with --erase, their first 12 digits are enough.")
+  var ids: [ImageID.Prefix] = []
   @Flag(help: "Restore removed images, and records that a thief has overwritten.") var undo = false
   @Flag(help: "As officers: erase images of your site for good, removed or not.") var erase = false
   @Option(
@@ -54,7 +54,7 @@ struct RemoveCommand: ClusterCommand {
         erase ? "give either ids, --owner or --unknown-shadows" : "give at least one id")
     }
     guard !erase || ids.allSatisfy({ $0.whole != nil }) else {
-      throw ValidationError("--erase needs whole ids, which 'sfmedir ls --full-ids' shows")
+      throw ValidationError("--erase needs whole ids, which 'sfmedir ls --files --full-ids' shows")
     }
   }
 

@@ -74,7 +74,10 @@ struct AuditVerifyCommand: ClusterCommand {
       verifier.add(AuditSegment(number: header.number, bytes: bytes))
     }
     // After a finding the old head stays, because it is the evidence.
-    guard Self.report(verifier, of: daemon.name, to: output) else { return false }
+    guard Self.report(verifier, of: daemon.name, to: output) else {
+      if Files.exists(path) { output.print("if \(daemon.name) has got a new disk, delete \(path)") }
+      return false
+    }
     try PrivateFile.write(
       Array("\(verifier.head.sequence) \(verifier.head.hash.hex)\n".utf8), to: path)
     return true

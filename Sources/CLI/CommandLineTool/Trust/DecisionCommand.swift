@@ -13,7 +13,8 @@ struct DecisionCommand: AsyncParsableCommand {
     abstract: "List and sign what takes several officers.",
     discussion: """
       The first officer runs the command, which opens a decision and signs it. Others sign \
-      within a day. The first officer then runs the same command again.
+      within a day. The first officer then runs the same command again. To reject a decision, do \
+      not sign it.
 
       EXAMPLE
         sfmedir admin decision list
@@ -34,7 +35,7 @@ extension Decision {
     output.print(printable("\(id.hex)  \(statement)"))
     output.print(
       printable(
-        "          \(progress) (\(signers)); open until "
+        "          \(progress)\(signers.isEmpty ? "" : " (\(signers))"); open until "
           + "\(Units.time(milliseconds: expiresAtMilliseconds))"
       ))
     if isComplete {
@@ -100,7 +101,9 @@ struct DecisionSignCommand: ClusterCommand {
       output.print("type 'yes' to sign")
       guard readLine() == "yes" else { throw CommandFailure(.interrupted, "not signed") }
     }
-    try await calls.sign(decision).show(to: output)
+    let signed = try await calls.sign(decision)
+    signed.show(to: output)
+    if !signed.isComplete { output.print("          another officer must sign it too") }
     return .success
   }
 }

@@ -129,11 +129,11 @@ struct ErasureListCommand: ClusterCommand {
     for erasure in erasures {
       let order = erasure.order ?? ErasureOrder()
       output.emit(erasure.line)
+      let (unknown, count) = (erasure.outcome?.unknownIDs.count ?? 0, order.imageIDs.count)
+      let images = (unknown > 0 ? "\(count - unknown) of " : "") + Units.count(count, "image")
       table.add([
         "\(order.number)", Units.time(milliseconds: order.orderedAtMilliseconds), order.site,
-        order.unknownShadows
-          ? "unknown shadows"
-          : order.owner.isEmpty ? Units.count(order.imageIDs.count, "image") : order.owner,
+        order.unknownShadows ? "unknown shadows" : order.owner.isEmpty ? images : order.owner,
         erasure.decision?.signers ?? "", erasure.state, erasure.awaited.joined(separator: ", "),
       ])
     }

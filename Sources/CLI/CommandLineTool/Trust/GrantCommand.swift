@@ -60,7 +60,7 @@ struct GrantListCommand: ClusterCommand {
         table.add([
           collection, grant.receiver, grant.grantedBy,
           Units.time(milliseconds: grant.grantedAtMilliseconds),
-          grant.acceptedBy.isEmpty ? "not accepted" : grant.acceptedBy,
+          grant.acceptedBy.isEmpty ? "not accepted, or declined" : grant.acceptedBy,
         ])
       }
     }

@@ -36,11 +36,12 @@ package struct CommandFailure: Error, Equatable, Sendable, CustomStringConvertib
     self.code = code ?? Self.name(of: status)
   }
 
-  /// The output of a command that has no `--force` exists.
-  package static func taken(_ path: String) -> Self {
+  /// The output of a command exists.
+  package static func taken(_ path: String, hasForce: Bool = false) -> Self {
     let error = DiskError.exists(path: path)
     return Self(
-      error.commandStatus, error.description, advice: "choose another name", code: "FILE_EXISTS")
+      error.commandStatus, error.description,
+      advice: error.advice + (hasForce ? ", or replace it with --force" : ""), code: "FILE_EXISTS")
   }
 
   /// - Parameter action: What failed, as a clause: "storing scan.dcm".
@@ -155,7 +156,7 @@ extension DiskError {
     case ENOENT, ENOTDIR: "check the path"
     case EACCES, EPERM: "check the permissions of the file and its folder"
     case ENOSPC, EDQUOT: "free some disk space"
-    case EEXIST: "choose another name, or replace it with --force"
+    case EEXIST: "choose another name"
     default: ""
     }
   }

@@ -1087,10 +1087,15 @@ struct  Sfmedir__V1__StateCopyHeader
    */
   size_t n_unneeded_keys;
   Sfmedir__V1__KnownKey **unneeded_keys;
+  /*
+   * The keys that records of the copy need, and that the cluster does not have; at most 100.
+   */
+  size_t n_missing_keys;
+  Sfmedir__V1__KeyUsage **missing_keys;
 };
 #define SFMEDIR__V1__STATE_COPY_HEADER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__state_copy_header__descriptor) \
-    , 0, {0,NULL}, 0, 0, 0,NULL }
+    , 0, {0,NULL}, 0, 0, 0,NULL, 0,NULL }
 
 
 /* Sfmedir__V1__PutImageHeader methods */

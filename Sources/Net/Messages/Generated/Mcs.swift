@@ -1274,17 +1274,19 @@ public struct StateCopyHeader: WireMessage, Equatable {
   public var appliedIndex: UInt64 = 0
   public var images: UInt64 = 0
   public var unneededKeys: [KnownKey] = []
+  public var missingKeys: [KeyUsage] = []
 
   public init() {}
   public init(
     sizeBytes: UInt64 = 0, digest: [UInt8] = [], appliedIndex: UInt64 = 0, images: UInt64 = 0,
-    unneededKeys: [KnownKey] = []
+    unneededKeys: [KnownKey] = [], missingKeys: [KeyUsage] = []
   ) {
     self.sizeBytes = sizeBytes
     self.digest = digest
     self.appliedIndex = appliedIndex
     self.images = images
     self.unneededKeys = unneededKeys
+    self.missingKeys = missingKeys
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__StateCopyHeader>) { sfmedir__v1__state_copy_header__init(c) }
@@ -1294,6 +1296,7 @@ public struct StateCopyHeader: WireMessage, Equatable {
     try a.copy(&appliedIndex, &c.applied_index)
     try a.copy(&images, &c.images)
     try a.copy(&unneededKeys, &c.unneeded_keys, &c.n_unneeded_keys)
+    try a.copy(&missingKeys, &c.missing_keys, &c.n_missing_keys)
   }
 }
 

@@ -155,7 +155,7 @@ extension KeyStoreContents {
           "the disk of \($0.name), "
             + ($0.isActive
               ? "which is lost or not in use"
-              : "revoked \(timeText(milliseconds: $0.revokedAtMilliseconds))")
+              : "whose key was revoked \(timeText(milliseconds: $0.revokedAtMilliseconds))")
         }
         + purged.flatMap { node in reports.remarks(of: node).map { "\(node) says: \($0)" } }.prefix(
           500))

@@ -116,7 +116,8 @@ extension KeyStoreContents {
     guard let first = places.first else {
       throw RPCError(
         .noSuchCollection,
-        "no collection '\(request.collection.shortened(toBytes: 127))' is offered to your site")
+        "no collection '\(request.collection.shortened(toBytes: 127))' is offered to your site;"
+          + " its name has the form OWNER:COLLECTION")
     }
     for place in places { state.grants[place].acceptedBy = request.accepts ? caller.node : "" }
     state.changedAtMilliseconds = now

@@ -33,17 +33,19 @@ struct StateBackup: Sendable {
     let path = "\(directory)/\(Self.backupFile)"
     defer { for suffix in ["", "-wal", "-shm"] { unlink(path + suffix) } }
     let base = try await state.writeSnapshot(to: path)
-    let (images, usage) = try await offload { [closed = keys.ring.closed] in
+    let (images, usage, missing) = try await offload { [ring = keys.ring] in
       let copy = try StateMachine(path: path)
       try copy.database.checkIntegrity()
-      return try (copy.counts().images, copy.keyTable.usage(of: closed))
+      let table = copy.keyTable
+      return try (copy.counts().images, table.usage(of: ring.closed), table.missing(in: ring))
     }
     // Opening the copy may have left a write-ahead log, which is not sent.
     let (size, digest) = try await offload { try SnapshotFile.digest(of: path) }
     try await call.send(
       StateCopyHeader(
         sizeBytes: size, digest: digest, appliedIndex: base.position.index, images: images,
-        unneededKeys: usage.filter { $0.records == 0 }.compactMap(\.key)))
+        unneededKeys: usage.filter { $0.records == 0 }.compactMap(\.key),
+        missingKeys: Array(missing.prefix(100))))
     let file = try SystemDisk().open(path, mode: .readOnly)
     var offset: UInt64 = 0
     while offset < size {

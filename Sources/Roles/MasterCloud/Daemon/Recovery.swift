@@ -58,8 +58,8 @@ extension MasterSettings {
     print(
       joining.isEmpty
         ? "recovered; start the daemon"
-        : "recovered; start the daemon, then start \(joining.joined(separator: " and ")) with empty"
-          + " state folders and --initialize --join")
+        : "recovered; start the daemon, then let \(joining.joined(separator: " and ")) join, as the"
+          + " runbook quorum-lost says under 'The other voters'")
   }
 
   private func checkKeys(of plan: MasterRecovery.Plan, _ others: RecoverySurvey, as node: Identity)
@@ -71,10 +71,8 @@ extension MasterSettings {
       let missing = try await others.missingKeys(of: plan, as: node, at: address)
       if missing.isEmpty { return print("the key control entity has the keys of all images") }
       problem = missing.missingKeysText
-    } catch { problem = "the keys cannot be checked: \(error)" }
-    throw RPCError(
-      .keysMissing,
-      "\(problem); see the runbook keys-missing, or add --without-keys to recover anyway")
+    } catch { problem = "start the key control entity, which checks the keys (\(error))" }
+    throw RPCError(.keysMissing, "\(problem), or add --without-keys to recover anyway")
   }
 
   /// Connects with this node's certificate. A new node joins first.

@@ -51,6 +51,19 @@ package struct BackupTrial: Sendable {
     return (counts.images + counts.removedImages, Array(Set(later + first)))
   }
 
+  package func images(_ ids: [[UInt8]], notErasedBy orders: [ErasureOrder]) async throws
+    -> [[UInt8]]
+  {
+    try await state.read { machine in
+      try ids.filter { id in
+        guard let record = try machine.imageTable.row(id)?.record else { return true }
+        return !orders.contains {
+          $0.covers(id, of: record.owner) && record.storedAtMilliseconds <= $0.orderedAtMilliseconds
+        }
+      }
+    }
+  }
+
   /// Returns the whole record and the encrypted image.
   package func fetch(_ id: [UInt8]) async throws -> (record: ImageRecord, sealed: [UInt8]) {
     guard var image = try await state.image(id),

@@ -65,7 +65,7 @@ extension ConsensusNode {
     }
     // An operator may need these folders to undo a recovery, so only an operator deletes them.
     return ["raft.new", "raft.old", "recovery.old"].filter(names.contains).map {
-      "\(driver.node): the folder \($0) may contain deleted records; delete it if it is not needed"
+      "the folder \($0) may contain deleted records; delete it if it is not needed"
     }
   }
 

@@ -73,7 +73,7 @@ struct ShadowReader: Sendable {
           askNext()
         case .corrupt(let placement):
           corrupt += 1
-          problems.append("\(placement.slave): corrupt shadow \(placement.index)")
+          problems.append("\(placement.slave): shadow \(placement.index) is lost or corrupt")
           askNext()
         case .slow:
           askNext()
@@ -91,7 +91,7 @@ struct ShadowReader: Sendable {
         let isLost = image.placements.count - corrupt < threshold
         throw RPCError(
           isLost ? .dataLoss : .unavailable,
-          "image \(sharing.id) has \(shadows.count) good shadows, \(threshold) are needed"
+          "image \(sharing.id) has \(shadows.count) of the \(threshold) shadows that it needs"
             + " (\(problems.sorted().joined(separator: "; ")))",
           reason: .notEnoughShadows)
       }
