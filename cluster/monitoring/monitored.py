@@ -57,6 +57,7 @@ class MonitoredCluster(Cluster):
         self.start(WAIT_SECONDS)
         self.let_lead("mcs-1", WAIT_SECONDS)
         self.upload(4)
+        self.call("campaign", "status")
         key = self.folder / "safe.key"
         self.call("backup", "--make-key", key)
         self.call("backup", "--out", self.folder / "first.backup", "--to", f"{key}.pub")
