@@ -115,9 +115,18 @@ extension TestCluster {
     return count
   }
 
-  /// Repeats a check until it holds. The suite's time limit ends it.
-  func eventually(_ check: () async throws -> Bool) async throws {
-    while try await !check() { try await Task.sleep(for: .milliseconds(100)) }
+  /// Repeats a check until it holds. After five minutes it fails with the cluster's status.
+  func eventually(
+    at caller: SourceLocation = #_sourceLocation, _ check: () async throws -> Bool
+  ) async throws {
+    let deadline = ContinuousClock.now + .seconds(300)
+    while try await !check() {
+      if ContinuousClock.now > deadline {
+        let status = try await follow(["sfmedir status"]).text
+        try #require(Bool(false), "this has not happened:\n\(status)", sourceLocation: caller)
+      }
+      try await Task.sleep(for: .milliseconds(100))
+    }
   }
 }
 

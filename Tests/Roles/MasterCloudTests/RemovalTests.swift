@@ -55,6 +55,14 @@ import Testing
     #expect(reasons == [.instanceErased, nil])
   }
 
+  /// The sweep would move a shadow that returns to the trash, where no receipt names it.
+  @Test func anErasureLeavesNothingToTheSweep() async throws {
+    _ = try await carryOut(ErasureOrder(number: 1, site: "main", imageIDs: [image.id]))
+    for slave in ["scs-1", "scs-2", "scs-3"] {
+      #expect(try await harness.master.state.garbageCount(on: slave) == 0)
+    }
+  }
+
   @Test func aRemovedImageIsInvisibleOnEveryPathUntilItIsRestored() async throws {
     #expect(try await harness.owner.delete(image.removal))
     #expect(try await harness.user.paths(to: image) == [])

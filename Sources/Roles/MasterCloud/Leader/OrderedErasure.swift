@@ -120,6 +120,9 @@ struct OrderedErasure: Sendable {
         if names.isEmpty { continue }
         kept += try await delete(
           DeleteShadowsRequest(names: names, order: order, owner: owner, imageIDs: ids), on: slave)
+        // As garbage, a shadow that returns would go to the slave's trash without being counted.
+        try await log.propose(.shadowsCollected(ShadowsCollected(slave: slave, names: names)))
+          .check()
       }
     }
     return kept
