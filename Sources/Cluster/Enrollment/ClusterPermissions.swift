@@ -170,5 +170,6 @@ extension PermissionTable {
       ModelRegistryMethods.rollBackModel.name, ModelRegistryMethods.retireSpace.name,
       FederationMethods.startCampaign.name, FederationMethods.pauseCampaign.name,
       FederationMethods.resumeCampaign.name, FederationMethods.stopCampaign.name,
+      FederationMethods.exportCampaign.name,
     ])
 }

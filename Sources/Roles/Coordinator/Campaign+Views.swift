@@ -28,7 +28,7 @@ extension Campaign {
   func description(for caller: Identity, owners: NodeKeys) -> CampaignDescription {
     let invited = round != nil || hasEnded ? members.invited : invitation
     let awaited = round?.awaited ?? []
-    let declines = caller.role.isPerson ? declines : []
+    let declines = caller.role.isPerson && maySeeRounds(caller) ? declines : []
     let concerned = Set(members.names + terms.members)
     let others = Set(owners.keys).subtracting(concerned).sorted()
     let names = (Array(concerned) + others).prefix(Self.listedOwners).sorted()
@@ -44,7 +44,7 @@ extension Campaign {
           isAwaited: awaited.contains(name),
           declined: declines.first { $0.name == name }?.reason ?? ""))
     }
-    if caller.role.isPerson || hasTakenPart(caller.node) {
+    if maySeeRounds(caller) {
       (reply.rounds, reply.pictures) = (history, model.facts.pictures)
     }
     return reply
@@ -52,5 +52,14 @@ extension Campaign {
 
   private func hasTakenPart(_ name: String) -> Bool {
     members.invited.contains(name) || history.contains { $0.counted.contains(name) }
+  }
+
+  /// The consortium's people, the owners that have taken part, and the people of their sites.
+  private func maySeeRounds(_ caller: Identity) -> Bool {
+    guard caller.role.isPerson else { return hasTakenPart(caller.node) }
+    return caller.site == Identity.mainSite
+      || (members.invited + history.flatMap(\.counted)).contains {
+        Identity.site(of: $0) == caller.site
+      }
   }
 }

@@ -77,7 +77,8 @@ import Testing
       Set(Role.allCases.enumerated().filter { place >> $0.offset & 1 == 1 }.map(\.element))
     }
     let table = PermissionTable(
-      Dictionary(uniqueKeysWithValues: zip(names, roles)), open: [names[0]])
+      Dictionary(uniqueKeysWithValues: zip(names, roles)), open: [names[0]],
+      clusterWide: Set(names.suffix(5)))
     let routes = RouteTable(
       names.map { Route(name: $0, idempotency: .unknown, start: { _, _, _, _ in }) }, table)
     func find(_ name: String) -> RouteTable.Entry? {
@@ -87,8 +88,10 @@ import Testing
       let entry = try #require(find(name))
       #expect(entry.route.name == name && entry.index == index)
       for role in Role.allCases {
-        let caller = try #require(Identity(cluster: "test", role: role, node: "n"))
-        #expect(entry.allows(caller) == (table.refusal(of: name, to: caller) == nil))
+        for node in ["n", "north/n"] {
+          let caller = try #require(Identity(cluster: "test", role: role, node: node))
+          #expect(entry.allows(caller) == (table.refusal(of: name, to: caller) == nil))
+        }
       }
       #expect(entry.allows(nil) == (table.refusal(of: name, to: nil) == nil))
       for wrong in [String(name.dropLast()), name + "s", name + "\0", name.uppercased()] {

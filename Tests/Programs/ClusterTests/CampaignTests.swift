@@ -5,7 +5,7 @@ import Messages
 import Testing
 
 private let owners = ["mo-1", "mo-2", "mo-3", "mo-4"]
-private let terms = """
+let campaignTerms = """
   {"name": "t", "purpose": "p", "contact": "c", "ends": "2099-12-31", "members": \(owners),
    "classes": ["c0", "c1"], "network": {"depths": [1, 1, 1, 1], "dims": [4, 4, 8, 8]},
    "input_side": 32, "bits": 16, "begins_with": 1, "aggregation": "secure", "veto_loss": 1,
@@ -20,7 +20,8 @@ extension EndToEndTests {
     let options = ["--owners", "4", "--masters", "1", "--coordinator"]
     try await TestCluster.run(slaves: 3, options: options) { cluster in
       let officer = cluster.admin
-      try await officer.lines("campaign", "start", cluster.directory.write("t.json", text: terms))
+      try await officer.lines(
+        "campaign", "start", cluster.directory.write("t.json", text: campaignTerms))
       try await officer.lines("campaign", "pause", "t")
       var people: [Person] = []
       for owner in owners { people.append(try await cluster.consent(at: owner)) }

@@ -69,10 +69,10 @@ extension TestCluster {
 
   /// Runs a cluster with a second hospital: north/mo-2, north/mu-2, and a person there with all
   /// roles.
-  static func withSecondSite(_ body: (TestCluster, _ north: Person) async throws -> Void)
-    async throws
-  {
-    try await run(slaves: 3) { cluster in
+  static func withSecondSite(
+    options: [String] = [], _ body: (TestCluster, _ north: Person) async throws -> Void
+  ) async throws {
+    try await run(slaves: 3, options: options) { cluster in
       let owner = try await NewNode("north/mo-2", knowing: "mcs-1", "mcs-2", in: cluster)
       let user = try await NewNode("north/mu-2", knowing: "mcs-1", "mcs-2", in: cluster)
       defer { for node in [owner, user] { node.kill() } }

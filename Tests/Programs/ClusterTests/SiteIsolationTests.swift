@@ -10,16 +10,22 @@ import Testing
 
 /// What the members of one site can do to another one.
 @Suite(.calls, .serialized) struct SiteIsolationTests {
-  private static let daemons = ["kce-1", "mcs-1", "mcs-2", "witness-1", "scs-1", "mo-1", "mu-1"]
+  /// The gateway has a fixed port, so it runs only in the full check.
+  private static let daemons =
+    ["kce-1", "mcs-1", "mcs-2", "witness-1", "scs-1", "mo-1", "mu-1", "web-1", "coordinator-1"]
+    + (SafetyCheck.isFull ? ["gateway-1"] : [])
+  private static let options =
+    [TestCluster.withWeb, "--coordinator"] + (SafetyCheck.isFull ? ["--pacs"] : [])
 
   /// Requests that aim at the site "main" and at the cluster.
-  private func targets(_ record: ImageRecord) -> [[String: String]] {
+  private func targets(_ record: ImageRecord, campaign: [UInt8]) -> [[String: String]] {
     let id = "\"\(record.imageID.hex)\""
     let common = [
       "image_id": id, "digits": id, "receiver": "\"north\"", "accepts": "true", "version": "1",
       "new_name": "\"loot\"", "lifetime_seconds": "600", "reason": "\"curious\"", "count": "10",
       "record": JSONObject(of: record).line, "previous_digest": "\"\(record.revision.hex)\"",
       "patient_token": "\"\(record.patientToken.hex)\"", "withheld": "true",
+      "campaign": "\"\(campaign.hex)\"",
     ]
     return [
       [
@@ -33,13 +39,16 @@ import Testing
       ],
       ["name": "\"operator-1\"", "kind": "\"threshold\""],
       ["name": "\"north/boss\"", "roles": "\"operator\""], ["name": "\"scs-1\""],
+      ["name": "\"t\""],
     ].map { $0.merging(common) { own, _ in own } }
   }
 
   /// Everything that "main" and the cluster have.
   private func world(_ cluster: TestCluster) async throws -> [String] {
     var facts: [String] = []
-    for command in ["ls --all", "grant list", "keys list", "member list", "quota list"] {
+    for command in [
+      "ls --all", "grant list", "keys list", "member list", "quota list", "campaign status",
+    ] {
       facts += try await cluster.require([
         "sfmedir \(command.hasPrefix("ls") ? "" : "admin ")\(command) --json"
       ])
@@ -49,7 +58,9 @@ import Testing
   }
 
   @Test func noRoleOfOneSiteCanDoAnythingToAnother() async throws {
-    try await TestCluster.withSecondSite { cluster, north in
+    try await TestCluster.withSecondSite(options: Self.options) { cluster, north in
+      try await cluster.admin.lines(
+        "campaign", "start", cluster.directory.write("t.json", text: campaignTerms))
       try await cluster.admin.lines("collection", "add", "research")
       let folder = try await cluster.phantoms(1)
       let stored = try await cluster.admin.ids(
@@ -64,13 +75,16 @@ import Testing
         try await north.lines("member", "add", "north/\(role)-2", "--role", role, "--out", token)
         thieves.append(try await Thief(joiningWith: token, in: cluster))
       }
+      let campaign = try await thieves[0].call(
+        FederationMethods.listCampaigns, Empty(), at: "coordinator-1"
+      ).campaigns[0].id
       let before = try await world(cluster)
 
       var outcomes: [String: Set<String>] = [:]
       for thief in thieves + [thieves[0]] {
         for method in thief.permittedMethods {
           for daemon in Self.daemons {
-            for fields in targets(record) {
+            for fields in targets(record, campaign: campaign) {
               let (code, replies) = await thief.attempt(method, fields, at: daemon)
               #expect(!replies.contains(record.wrappedDataKey), "\(method.name) at \(daemon)")
               if code != .unimplemented && code != .unavailable {
@@ -91,6 +105,9 @@ import Testing
         }
       }
       #expect(try await world(cluster) == before)
+      for method in PermissionTable.cluster.clusterWide {
+        #expect(outcomes[method] == ["PERMISSION_DENIED"], "\(method)")
+      }
       #expect(try await cluster.get(stored[0], like: cluster.files(in: folder)[0]).isIdentical)
       let entries = try await north.run(["audit"]).lines.filter { $0["type"]?.text == "entry" }
       #expect(!entries.isEmpty && !entries.contains { $0["site"]?.text == "main" })
@@ -106,9 +123,8 @@ import Testing
         PermissionTable.cluster.isOpen(method)
         ? ["anybody"]
         : PermissionTable.cluster.roles(of: method).filter(\.servesOneSite).map(\.rawValue).sorted()
-      let answers =
-        outcomes[method]?.sorted().joined(separator: ", ")
-        ?? (roles.isEmpty ? "-" : "its daemon does not run here")
+      #expect(roles.isEmpty || outcomes[method] != nil, "no daemon has answered \(method)")
+      let answers = outcomes[method]?.sorted().joined(separator: ", ") ?? "-"
       let callers = roles.isEmpty ? "none" : roles.joined(separator: ", ")
       print("table: | \(method.split(separator: ".").last ?? "") | \(callers) | \(answers) |")
     }

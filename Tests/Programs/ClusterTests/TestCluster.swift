@@ -20,6 +20,9 @@ final class TestCluster: Sendable {
     }
   }
 
+  /// An option that keeps the web server, which most tests do not need.
+  static let withWeb = "--web"
+
   let directory: TemporaryDirectory
   private let sfmedir: String
   private let arguments: [String]
@@ -31,7 +34,8 @@ final class TestCluster: Sendable {
     if let threshold, let shadows {
       arguments += ["--threshold", "\(threshold)", "--shadows", "\(shadows)"]
     }
-    arguments += ["--model", Self.modelPath, "--no-web"] + options
+    arguments += ["--model", Self.modelPath] + options.filter { $0 != Self.withWeb }
+    if !options.contains(Self.withWeb) { arguments.append("--no-web") }
     self.arguments = arguments
   }
 

@@ -37,6 +37,10 @@ import Testing
     #expect(sites.invited == "abcd")
     #expect(sites.campaign.view(for: "d").rounds.count == 1)
     #expect(sites.campaign.view(for: "e").rounds.isEmpty)
+    for (node, rounds) in [("alice", 1), ("north/nora", 0)] {
+      let person = try #require(Identity(cluster: "test", role: .officer, node: node))
+      #expect(sites.campaign.description(for: person, owners: sites.owners).rounds.count == rounds)
+    }
     try sites.accept("abc", by: "a")
     #expect(sites.campaign.invitation.joined() == "bcd")
   }

@@ -9,11 +9,13 @@ struct RouteTable: Sendable {
     fileprivate let name: [UInt8]
     /// One bit for each role, and one for callers without a certificate.
     fileprivate let allowed: UInt32
+    fileprivate let isClusterWide: Bool
     /// Health checks are answered even if the server is overloaded.
     let isEssential: Bool
 
     func allows(_ caller: Identity?) -> Bool {
       guard let caller else { return allowed & RouteTable.bit(nil) != 0 }
+      if isClusterWide, caller.site != Identity.mainSite { return false }
       return caller.roles.contains { allowed & RouteTable.bit($0) != 0 }
     }
   }
@@ -30,6 +32,7 @@ struct RouteTable: Sendable {
       }
       return Entry(
         route: route, index: index, name: Array(route.name.utf8), allowed: allowed,
+        isClusterWide: permissions.clusterWide.contains(route.name),
         isEssential: route.name.hasPrefix("grpc.health."))
     }
     var size = 8
