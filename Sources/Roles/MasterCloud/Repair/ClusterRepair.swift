@@ -117,10 +117,11 @@ actor ClusterRepair {
         log(findings)
         let (isDone, left) = await repair(findings.items)
         // Survey again later if anything may change without an event: a failed repair may succeed,
-        // an upload that chose a lost slave earlier may commit, a lost image may be deleted.
+        // an upload that chose a lost slave earlier may commit, a lost image may be deleted. Only
+        // a survey forgets the bad shadows of a deleted image.
         let isFinal =
           left == 0 && findings.lostImages == 0 && situation.unusable.isEmpty
-          && situation.away.isEmpty
+          && situation.away.isEmpty && bad.all.isEmpty
         nextSurvey = !isDone ? 0 : isFinal ? .max : clock.monotonicNanoseconds() + pause
         if isDone { progress.endPass() }
       }
