@@ -306,10 +306,10 @@ package.targets += layer(
     "PictureReading", argumentParser]),
   .executableTarget(name: "sfmedir-trainer", dependencies: ["Base", "CSandbox", "Campaigns",
     "HashTraining", argumentParser], swiftSettings: cold),
-  .testTarget(name: "ClusterTests", dependencies: ["Base", "ClusterClient", "Consensus", "Dicom",
-    "Enrollment", "ImageCipher", "ImageEncoder", "ImagePipeline", "ImageTestSupport", "Imaging",
-    "KeyControl", "Keys", "Messages", "RPC", "Raft", "SQLite", "Similarity", "TestScheduling",
-    "TestSupport", logging],
+  .testTarget(name: "ClusterTests", dependencies: ["Base", "ClusterClient", "Consensus",
+    "DevCluster", "Dicom", "Enrollment", "ImageCipher", "ImageEncoder", "ImagePipeline",
+    "ImageTestSupport", "Imaging", "KeyControl", "Keys", "Messages", "RPC", "Raft", "SQLite",
+    "Similarity", "TestScheduling", "TestSupport", logging],
     exclude: ["hub.py"]))
 
 // Benchmarks, simulations and tools. No package contains them.

@@ -2,7 +2,7 @@ import Glibc
 import Terminal
 
 /// Finds free ports on 127.0.0.1.
-enum DevPorts {
+package enum DevPorts {
   /// Distinct free ports below the kernel's range for outgoing connections. The kernel could take a
   /// port from that range while its daemon is down.
   static func choose(_ count: Int) throws -> [UInt16] {
@@ -23,7 +23,8 @@ enum DevPorts {
 
   /// Reserves a port until this process ends, so that another cluster that starts now does not
   /// choose it as well. Uses a socket name that is unique on this machine.
-  private static func claim(_ port: UInt16) -> Bool {
+  @discardableResult
+  package static func claim(_ port: UInt16) -> Bool {
     let descriptor = socket(AF_UNIX, Int32(SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
     guard descriptor >= 0 else { return false }
     var address = sockaddr_un()

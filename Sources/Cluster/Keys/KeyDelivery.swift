@@ -91,7 +91,9 @@ public enum KeyDelivery {
       throw .refused(
         operation: "deliver the keys",
         RPCError(
-          .keyStoreBehind, "its key store is an older copy; nodes are returning the missing keys"))
+          .keyStoreBehind,
+          "its key store is an older copy; if no node returns the keys, see the runbook key-store-old"
+        ))
     }
     return try open(reply, recipient, identity)
   }

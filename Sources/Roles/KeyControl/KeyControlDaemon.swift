@@ -39,6 +39,11 @@ public enum KeyControlDaemon {
         try await service.maintain()
         return .idle
       }
+      // It fails while keys are missing, so that `status` names them.
+      node.workers.start(Worker("key store", every: .seconds(5), severity: .error)) {
+        try service.checkNoKeyIsLost()
+        return .idle
+      }
       return LockedStore(configuration: configuration, store: store, lock: lock)
     }
   }

@@ -125,8 +125,9 @@ private final class Operations {
       try await cluster.require(["cp \(backup)/key-store /var/lib/sfmedir/kce/key-store"])
       try await cluster.restart("kce-1")
     }
-    if step != .loseKeyControl { try await recover(from: choose(backups)!) }
-    try await verify()
+    let state = step == .loseKeyControl ? nil : choose(backups)
+    if let state { try await recover(from: state) }
+    try await verify(recovered: state?.name)
   }
 
   private func recover(from backup: (name: String, images: Set<String>)) async throws {
@@ -148,22 +149,22 @@ private final class Operations {
       outcome = try await cluster.follow([command])
     }
     if outcome.text.contains("older copy") {
-      // Only the lost masters had the newer threshold keys. The other nodes have returned theirs.
-      try await cluster.eventually {
-        let keys = try KeyInventory(
-          decoding: contents(of: cluster.state("kce-1") + "/missing-keys")
-        ).keys
-        return keys.allSatisfy { $0.kind == .threshold }
-      }
-      history.append("keys given up")
-      try await cluster.require(["sfmedir-kce give-up --config /etc/sfmedir/kce.toml --yes"])
-      try await restoreKeys(of: backup.name)
+      try await giveUpThresholdKeys(backup.name)
       outcome = try await cluster.follow([command])
     }
     try #require(outcome.status == 0, "\(context): \(outcome.text)")
     try await cluster.require(
       try Runbook("quorum-lost").commands("The other voters"), master: "mcs-2")
-    for voter in ["witness-1", "mcs-2", "mcs-1"] { try await cluster.restart(voter) }
+    for voter in ["witness-1", "mcs-2", "mcs-1"] {
+      let folder = cluster.directory.path("dev")
+      let start = try await cluster.run(["dev", "restart", "--dir", folder, voter])
+      guard start.status != 0 else { continue }
+      // An owner or user has shown only after the recovery that the key store lacks keys.
+      try #require(start.errors.contains("older copy"), "\(context): \(start.errors)")
+      try await giveUpThresholdKeys(backup.name)
+      try await cluster.kill(voter)
+      try await cluster.restart(voter)
+    }
     guard isForced else { return }
     history.append("forced")
     try await cluster.eventually {
@@ -179,6 +180,17 @@ private final class Operations {
     try await restoreKeys(of: backup.name)
   }
 
+  /// Only the lost masters had the newer threshold keys. The other nodes return theirs.
+  private func giveUpThresholdKeys(_ backup: String) async throws {
+    try await cluster.eventually {
+      try KeyInventory(decoding: contents(of: cluster.state("kce-1") + "/missing-keys")).keys
+        .allSatisfy { $0.kind == .threshold }
+    }
+    history.append("keys given up")
+    try await cluster.require(["sfmedir-kce give-up --config /etc/sfmedir/kce.toml --yes"])
+    try await restoreKeys(of: backup)
+  }
+
   private func restoreKeys(of backup: String) async throws {
     history.append("keys restored")
     try await cluster.kill("kce-1")
@@ -191,10 +203,15 @@ private final class Operations {
 
   /// The first status that exits with 0 must be true. If masters and key store are both older than
   /// an erasure, its image is lost, and officers repeat the erasure.
-  private func verify() async throws {
+  private func verify(recovered: String?) async throws {
     let deadline = ContinuousClock.now + .seconds(120)
-    while case let status = try await cluster.follow(["sfmedir status"]), status.status != 0 {
+    while case let status = try await cluster.follow(["sfmedir status --workers"]),
+      status.status != 0
+    {
       try #require(.now < deadline, "\(context): \(status.text)")
+      if let recovered, status.text.contains("older copy and lacks threshold") {
+        try await giveUpThresholdKeys(recovered)
+      }
       guard status.text.contains("cannot be restored now"), !erased.isEmpty else { continue }
       history.append("erasures repeated")
       try await cluster.run(["rm", "--erase", "--wait"] + erased)

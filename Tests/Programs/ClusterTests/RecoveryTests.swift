@@ -77,6 +77,9 @@ import Testing
       }
       #expect(refusal.contains("lacks image/2"), "\(refusal)")
       #expect(refusal.contains("restore the newest copy"), "\(refusal)")
+      try await cluster.eventually {
+        try await cluster.follow(["sfmedir status --workers"]).text.contains("lacks image/2")
+      }
 
       try await cluster.kill("kce-1")
       try await cluster.require(try Runbook("key-store-old").commands("Restore a backup"))

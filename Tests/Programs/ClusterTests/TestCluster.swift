@@ -1,4 +1,5 @@
 import Base
+import DevCluster
 import Foundation
 import Imaging
 import TestSupport
@@ -91,7 +92,13 @@ final class TestCluster: Sendable {
       .deletingLastPathComponent().path + "/Models/default.safetensors"
   }
 
-  func up() async throws { try await lines(of: arguments) }
+  func up() async throws {
+    // Another cluster must not take the port of a daemon that a test has killed.
+    for line in try await lines(of: arguments) {
+      let port = line["address"]?.text?.split(separator: ":").last.flatMap { UInt16($0) }
+      if let port { DevPorts.claim(port) }
+    }
+  }
 
   /// Stops all daemons; fails if one keeps running.
   func down() async throws { try await lines(of: ["dev", "down", "--dir", directory.path("dev")]) }
