@@ -65,7 +65,7 @@ def refused_requests(environment):
         with failure("INVALID_ARGUMENT", reason="DigestMismatch"):
             put(100, bytes(100))
         with failure("NOT_FOUND", reason="NoSuchShadow"):
-            call = connection.get(GET, environment.message("GetShadowRequest", name=b"nowhere"))
+            call = connection.get(GET, environment.message("GetShadowRequest", names=[b"nowhere"]))
             connection.receive(call)
         # A unary request is exactly one message, without bulk.
         for parts in ([request, request], [request, b"bulk"], [b"bulk"], []):
@@ -131,7 +131,7 @@ def client_streaming(environment):
         name, reply = environment.put(connection, body)
         expect(reply.existed, "the shadow is not there")
         _, reply = environment.put(connection, b"")
-        call = connection.get(GET, environment.message("GetShadowRequest", name=name))
+        call = connection.get(GET, environment.message("GetShadowRequest", names=[name]))
         count = connection.receive_message(call).body_bytes
         expect(connection.receive_bulk(call, count) == body, "wrong bytes")
         connection.finish(call)
@@ -143,7 +143,7 @@ def server_streaming(environment):
     limits = Limits(stream_window_bytes=256 << 10, maximum_frame_bytes=64 << 10)
     with environment.connect(limits=limits) as connection:
         name, _ = environment.put(connection, body)
-        call = connection.get(GET, environment.message("GetShadowRequest", name=name))
+        call = connection.get(GET, environment.message("GetShadowRequest", names=[name]))
         # Read nothing, so the sender stops when the window is full.
         connection.wait(lambda: call.incoming.left < (64 << 10) + FRAME_OVERHEAD)
         for _ in range(5):
@@ -217,7 +217,7 @@ def put_call(environment, connection, number, _):
 
 
 def get_call(environment, connection, number, name):
-    call = connection.get(GET, environment.message("GetShadowRequest", name=name))
+    call = connection.get(GET, environment.message("GetShadowRequest", names=[name]))
     yield
     left = connection.receive_message(call).body_bytes
     data = b""
@@ -282,7 +282,7 @@ def smallest_limits(environment):
     body = sample(300_000, 6)
     with environment.connect(limits=Limits(*[16 << 10] * 3, 1)) as connection:
         name, _ = environment.put(connection, body)
-        call = connection.get(GET, environment.message("GetShadowRequest", name=name))
+        call = connection.get(GET, environment.message("GetShadowRequest", names=[name]))
         count = connection.receive_message(call).body_bytes
         expect(connection.receive_bulk(call, count) == body, "wrong bytes")
         connection.finish(call)

@@ -67,17 +67,12 @@ public enum HKDF {
     pseudorandomKey: [UInt8], info: [UInt8], byteCount: Int
   ) -> [UInt8] {
     precondition(byteCount <= 255 * 32, "HKDF gives at most 8160 bytes, asked for \(byteCount)")
-    var output: [UInt8] = []
-    output.reserveCapacity(byteCount + 32)
-    var block: [UInt8] = []
-    var counter: UInt8 = 1
-    while output.count < byteCount {
-      block = hmacSHA256(key: pseudorandomKey, parts: [block, info, [counter]])
-      output += block
-      counter &+= 1
+    return [UInt8](unsafeUninitializedCapacity: byteCount) { output, count in
+      let done = sfm_hkdf_expand(
+        pseudorandomKey, pseudorandomKey.count, info, info.count, output.baseAddress, byteCount)
+      precondition(done == 1, "HKDF failed for \(byteCount) bytes")
+      count = byteCount
     }
-    output.removeLast(output.count - byteCount)
-    return output
   }
 
   /// Extracts and expands in one call, with a text as the label.

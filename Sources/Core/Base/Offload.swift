@@ -6,6 +6,14 @@ public func offload<Result: Sendable>(
   try await withTaskExecutorPreference(globalConcurrentExecutor) { try body() }
 }
 
+/// Runs arithmetic over this many bytes. Small work stays on the calling thread, because two changes
+/// of threads would take longer.
+public func offload<Result: Sendable>(
+  sizeBytes: Int, _ body: @escaping @Sendable () throws -> Result
+) async throws -> Result {
+  sizeBytes <= 128 << 10 ? try body() : try await offload(body)
+}
+
 /// Runs work that takes long, or that waits for another machine, on a thread of its own. The shared
 /// pool has only one thread for each processor. The caller must bound the number of such calls.
 ///

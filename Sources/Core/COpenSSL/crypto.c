@@ -7,6 +7,7 @@
 #include <openssl/evp.h>
 #include <pthread.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/random.h>
 
 struct sfm_sha256 {
@@ -102,6 +103,24 @@ int sfm_hmac_update(sfm_hmac *self, const void *bytes, size_t count) {
 int sfm_hmac_final(sfm_hmac *self, uint8_t *mac32) {
   size_t written = 0;
   int ok = EVP_MAC_final(self->context, mac32, &written, 32) == 1 && written == 32;
+  sfm_hmac_free(self);
+  return ok;
+}
+
+// Prepares the key once. That takes several times as long as a block.
+int sfm_hkdf_expand(const void *key, size_t key_count, const void *info, size_t info_count,
+                    uint8_t *output, size_t count) {
+  sfm_hmac *self = sfm_hmac_new(key, key_count);
+  uint8_t block[32], number = 1;
+  int ok = self != NULL && count <= 255 * sizeof block;
+  for (size_t done = 0, written = 0; ok && done < count; done += sizeof block, number++) {
+    ok = (done == 0 || EVP_MAC_init(self->context, NULL, 0, NULL) == 1) &&
+         sfm_hmac_update(self, block, written) && sfm_hmac_update(self, info, info_count) &&
+         sfm_hmac_update(self, &number, 1) &&
+         EVP_MAC_final(self->context, block, &written, sizeof block) == 1;
+    if (ok) memcpy(output + done, block, count - done < written ? count - done : written);
+  }
+  OPENSSL_cleanse(block, sizeof block);
   sfm_hmac_free(self);
   return ok;
 }

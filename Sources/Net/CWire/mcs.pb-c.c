@@ -2655,12 +2655,12 @@ const ProtobufCMessageDescriptor sfmedir__v1__search_result__descriptor =
 static const ProtobufCFieldDescriptor sfmedir__v1__fetch_image_request__field_descriptors[3] =
 {
   {
-    "image_id",
+    "image_ids",
     1,
-    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__FetchImageRequest, image_id),
+    offsetof(Sfmedir__V1__FetchImageRequest, n_image_ids),
+    offsetof(Sfmedir__V1__FetchImageRequest, image_ids),
     NULL,
     NULL,
     0,             /* flags */
@@ -2692,7 +2692,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__fetch_image_request__field_de
   },
 };
 static const unsigned sfmedir__v1__fetch_image_request__field_indices_by_name[] = {
-  0,   /* field[0] = image_id */
+  0,   /* field[0] = image_ids */
   1,   /* field[1] = maximum_age_milliseconds */
   2,   /* field[2] = without_image */
 };
@@ -2719,12 +2719,12 @@ const ProtobufCMessageDescriptor sfmedir__v1__fetch_image_request__descriptor =
 static const ProtobufCFieldDescriptor sfmedir__v1__fetch_image_header__field_descriptors[1] =
 {
   {
-    "record",
+    "records",
     1,
-    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_MESSAGE,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__FetchImageHeader, record),
+    offsetof(Sfmedir__V1__FetchImageHeader, n_records),
+    offsetof(Sfmedir__V1__FetchImageHeader, records),
     &sfmedir__v1__image_record__descriptor,
     NULL,
     0,             /* flags */
@@ -2732,7 +2732,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__fetch_image_header__field_des
   },
 };
 static const unsigned sfmedir__v1__fetch_image_header__field_indices_by_name[] = {
-  0,   /* field[0] = record */
+  0,   /* field[0] = records */
 };
 static const ProtobufCIntRange sfmedir__v1__fetch_image_header__number_ranges[1 + 1] =
 {

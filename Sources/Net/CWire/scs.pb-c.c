@@ -652,12 +652,12 @@ const ProtobufCMessageDescriptor sfmedir__v1__put_shadow_reply__descriptor =
 static const ProtobufCFieldDescriptor sfmedir__v1__get_shadow_request__field_descriptors[1] =
 {
   {
-    "name",
+    "names",
     1,
-    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__GetShadowRequest, name),
+    offsetof(Sfmedir__V1__GetShadowRequest, n_names),
+    offsetof(Sfmedir__V1__GetShadowRequest, names),
     NULL,
     NULL,
     0,             /* flags */
@@ -665,7 +665,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__get_shadow_request__field_des
   },
 };
 static const unsigned sfmedir__v1__get_shadow_request__field_indices_by_name[] = {
-  0,   /* field[0] = name */
+  0,   /* field[0] = names */
 };
 static const ProtobufCIntRange sfmedir__v1__get_shadow_request__number_ranges[1 + 1] =
 {

@@ -214,6 +214,8 @@ package actor ImageIndex {
   }
 
   package func slice(_ id: ImageID) throws -> CatalogueSlice? { try committed().slice(id) }
+
+  package func slices(_ ids: [ImageID]) throws -> [CatalogueSlice?] { try ids.map(slice) }
 }
 
 extension ImageIndex {

@@ -35,36 +35,30 @@ extension ImageUser {
   }
 
   /// Fetches an image's record and, if requested, its original file.
-  /// - Parameters:
-  ///   - turn: if several images are fetched at once, determines the order in which they take
-  ///     memory.
-  ///   - opened: receives the record before the original is fetched, because that may fail.
   func fetch(
-    _ imageID: ImageID, _ maximumAgeMilliseconds: UInt64, withFile: Bool, _ context: CallContext,
-    turn: Turn? = nil, recordOpened opened: (OpenedRecord) -> Void = { _ in }
+    _ imageID: ImageID, _ maximumAgeMilliseconds: UInt64, withFile: Bool, _ context: CallContext
   ) async throws -> Opened {
-    let (sealed, call) = try await ask(
-      for: imageID, maximumAgeMilliseconds, withFile: withFile, context)
+    let batch = try await SealedBatch(
+      [imageID], maximumAgeMilliseconds, withFiles: withFile, for: self, context)
+    var opened = try await open(batch.records[0], batch.images.first)
+    opened.memory = batch.memory
+    return opened
+  }
+
+  /// Decrypts a record. If the image is given, decrypts it too and compares the two.
+  func open(_ sealed: ImageRecord, _ image: [UInt8]?) async throws -> Opened {
     let opener = await ImageOpener(for: sealed, keys: keys)
     let record = try opener.open(sealed)
-    opened(record)
-    guard withFile else {
+    guard let image else {
       return Opened(record: record, sealed: sealed, match: checks.result(for: sealed))
     }
-    guard record.sealedBytes <= UInt64(maximumSealedBytes) else {
-      throw PipelineError.imageTooLarge(
-        sizeBytes: record.sealedBytes, maximumBytes: maximumSealedBytes)
-    }
-    await turn?.wait()
-    // For the encrypted image, its plain form, and the original of a pseudonymised file.
-    let memory = try await imagesInMemory.enter(
-      sizeBytes: (sealed.sealedRemainder.isEmpty ? 2 : 3) * Int(record.sealedBytes),
-      for: context.caller)
-    turn?.end()
-    let bytes = try await call.receiveBulk(
-      count: record.sealedBytes, maximum: maximumSealedBytes)
     let file: [UInt8]
-    do { file = try await offload { try opener.file(from: bytes, of: record) } } catch {
+    do {
+      // The size of the image does not bound the work on a remainder.
+      file = try await offload(sizeBytes: sealed.sealedRemainder.isEmpty ? image.count : .max) {
+        try opener.file(from: image, of: record)
+      }
+    } catch {
       // Only the owner can seal a file that is not the one in its tags.
       if error as? PipelineError == .digestMismatch {
         _ = try await checks.check(sealed, file: [], keys: keys)
@@ -72,27 +66,7 @@ extension ImageUser {
       throw error
     }
     return Opened(
-      record: record, sealed: sealed, file: file, memory: memory,
+      record: record, sealed: sealed, file: file,
       match: try await checks.check(sealed, file: file, keys: keys))
-  }
-
-  private func ask(
-    for imageID: ImageID, _ maximumAgeMilliseconds: UInt64, withFile: Bool, _ context: CallContext
-  ) async throws -> (ImageRecord, ClientCall<FetchImageRequest, FetchImageHeader>) {
-    try await reads.ask(maximumAgeMilliseconds: maximumAgeMilliseconds, within: context) { master in
-      let call = try await master.open(
-        MasterCloudMethods.fetchImage, CallOptions(within: context))
-      let request = FetchImageRequest(
-        imageID: imageID.bytes, maximumAgeMilliseconds: maximumAgeMilliseconds,
-        withoutImage: !withFile)
-      try await call.sendLast(request)
-      guard let record = try await call.receiveMessage()?.record else {
-        throw RPCError(.internalError, "the master sent no record of \(imageID)")
-      }
-      guard record.imageID == imageID.bytes else {
-        throw PipelineError.foreignRecord("asked for \(imageID), got \(record.imageID.hex)")
-      }
-      return (record, call)
-    }
   }
 }

@@ -14,6 +14,8 @@ struct Ranking: Sendable {
     var frame: UInt32 = 0
     /// The Hamming distance, for a search by codes.
     var distance = 0
+    /// A search by codes returns it too.
+    var record: ImageRecord?
     /// These are for the other searches.
     var likeness = Messages.Likeness.unspecified
     var percent = 0
@@ -51,7 +53,7 @@ extension ImageUser {
       ranking.summary.byCode = true
       ranking.candidates = records.compactMap { result in
         ImageID(result.record?.imageID ?? []).map {
-          Ranking.Candidate(image: $0, distance: Int(result.distance))
+          Ranking.Candidate(image: $0, distance: Int(result.distance), record: result.record)
         }
       }
       return ranking

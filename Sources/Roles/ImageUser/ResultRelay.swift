@@ -5,46 +5,34 @@ import Messages
 import RPC
 import Similarity
 
-/// Makes the results of a query take memory in order. Otherwise a later result could hold memory
-/// that the first one needs, and several such queries would wait for each other forever.
-struct Turn: Sendable {
-  private let before: AsyncStream<Void>?
-  private let after: AsyncStream<Void>
-  private let continuation: AsyncStream<Void>.Continuation
-
-  init(after previous: Turn?) {
-    before = previous?.after
-    (after, continuation) = AsyncStream.makeStream()
-  }
-
-  /// Waits until the previous turn has ended.
-  func wait() async {
-    if let before { for await _ in before {} }
-  }
-
-  func end() { continuation.finish() }
-}
-
-/// Sends the ranked images in order. While one is decrypted and sent, a limited number of the next
-/// ones is fetched.
+/// Sends the ranked images in order. While one batch is decrypted and sent, the next is fetched.
 struct ResultRelay: Sendable {
   let user: ImageUser
   let ranking: Ranking
   let header: QueryImagesHeader
   let context: CallContext
 
-  /// A result with its original, and the pass for its memory.
-  private struct Fetched: Sendable {
-    var result: QueryResult
-    var opened: ImageUser.Opened?
-
-    mutating func fail(_ error: RPCError) {
-      opened?.file = []
-      result.preview = nil
-      (result.fileBytes, result.imageStatus) = (0, error.code.rawValue)
-      result.problem = error.reason.map { "\(error.message) (\($0))" } ?? error.message
+  /// A candidate, and what is known about it so far.
+  private struct Item: Sendable {
+    enum Source {
+      /// It was deleted after the ranking.
+      case gone
+      case catalogue
+      case masters
+      case sealed(ImageRecord, image: [UInt8]?)
+      case failed(RPCError)
     }
+
+    let number: Int
+    var result: QueryResult
+    var source = Source.masters
+
+    var needsMasters: Bool { if case .masters = source { true } else { false } }
   }
+
+  /// Consecutive items that need no further call, and the pass for their memory.
+  private typealias Batch = (items: [Item], memory: AdmissionPass?)
+  private typealias Answer = (result: QueryResult, file: [UInt8])
 
   private var needsFiles: Bool { header.withImages || header.withPreviews }
 
@@ -70,114 +58,153 @@ struct ResultRelay: Sendable {
 
   func run(to call: ImageUser.QueryCall) async throws {
     try await reportOtherSites()
-    try await withThrowingTaskGroup(of: (Int, Fetched?).self) { group in
-      var (next, sent, gone) = (0, 0, 0)
-      var ready: [Int: Fetched?] = [:]
-      var turn: Turn?
-      func startNext() {
-        guard next < ranking.candidates.count, next - gone < Int(header.count) else { return }
-        let (number, own) = (next, Turn(after: turn))
-        (next, turn) = (next + 1, own)
-        group.addTask {
-          let result = try await fetch(number, own)
-          // Keep the order, even if this result failed early.
-          await own.wait()
-          own.end()
-          return (number, result)
-        }
+    var (numbers, sent) = (ranking.candidates.indices, 0)
+    // The next candidates replace those that were left out.
+    while case let wanted = numbers.prefix(Int(header.count) - sent), !wanted.isEmpty {
+      numbers = numbers.dropFirst(wanted.count)
+      var rest = try await items(wanted)[...]
+      var next = try await batch(from: rest)
+      while let current = next {
+        rest = rest.dropFirst(current.items.count)
+        // Batches take memory in order, so no query holds memory that its earlier result needs.
+        let later = rest
+        async let following = batch(from: later)
+        sent = try await send(current.items, after: sent, to: call)
+        current.memory?.leave()
+        next = try await following
       }
-      for _ in 0..<min(ImageUserLimits.resultsInWork, Int(header.count)) { startNext() }
-      for number in ranking.candidates.indices where sent < Int(header.count) {
-        while ready[number] == nil, let (fetched, result) = try await group.next() {
-          ready[fetched] = .some(result)
-        }
-        let fetched = ready.removeValue(forKey: number) ?? nil
-        // The image was deleted after the ranking. The next candidate replaces it.
-        if fetched == nil { gone += 1 }
-        startNext()
-        guard var fetched else { continue }
-        sent += 1
-        fetched.result.rank = UInt32(sent)
-        // The entry of the search names the first candidates already.
-        if number >= Int(header.count) { context.audit(images: [fetched.result.imageID]) }
-        try await call.send(QueryReply(content: .result(fetched.result)))
-        if header.withImages { try await call.send(bulk: fetched.opened?.file ?? []) }
-        fetched.opened?.memory?.leave()
-      }
-      group.cancelAll()
     }
   }
 
-  /// Nil if the image was removed, or ranked by a false or unconfirmed record. If it cannot be
-  /// fetched or decrypted, the result contains the problem.
-  private func fetch(_ number: Int, _ turn: Turn) async throws -> Fetched? {
-    let candidate = ranking.candidates[number]
-    var fetched = Fetched(
-      result: QueryResult(imageID: candidate.image.bytes, frame: candidate.frame))
-    (fetched.result.distance, fetched.result.similarity) = (
-      UInt32(candidate.distance), UInt32(candidate.percent)
-    )
-    fetched.result.likeness = candidate.likeness
-    if let index = ranking.index {
-      guard let known = try await index.slice(candidate.image) else { return nil }
-      (fetched.result.series, fetched.result.slice) = (
+  private func items(_ numbers: Range<Int>) async throws -> [Item] {
+    let candidates = ranking.candidates[numbers]
+    let slices = try await ranking.index?.slices(candidates.map(\.image))
+    return zip(numbers, candidates).map { number, candidate in
+      var item = Item(
+        number: number, result: QueryResult(imageID: candidate.image.bytes, frame: candidate.frame))
+      (item.result.distance, item.result.similarity, item.result.likeness) = (
+        UInt32(candidate.distance), UInt32(candidate.percent), candidate.likeness
+      )
+      if let record = candidate.record, !needsFiles { item.source = .sealed(record, image: nil) }
+      guard let slices else { return item }
+      guard let known = slices[number - numbers.lowerBound] else {
+        item.source = .gone
+        return item
+      }
+      (item.result.series, item.result.slice) = (
         known.series, known.slicesBefore + UInt64(candidate.frame) + 1
       )
       if number < described.count, known.file.problem.isEmpty,
         !user.checks.isSuspect(owner: known.file.owner)
       {
-        (fetched.result.owner, fetched.result.tags) = (known.file.owner, known.file.tags)
-        return fetched
+        (item.result.owner, item.result.tags) = (known.file.owner, known.file.tags)
+        item.source = .catalogue
       }
+      return item
     }
-    return try await fetch(candidate, into: fetched, turn)
   }
 
-  private func fetch(_ candidate: Ranking.Candidate, into result: Fetched, _ turn: Turn)
-    async throws -> Fetched?
-  {
-    var fetched = result
+  /// Takes the first items, with at most one call to the masters. Nil if there are none.
+  private func batch(from items: ArraySlice<Item>) async throws -> Batch? {
+    guard var first = items.first else { return nil }
+    guard first.needsMasters else { return (items.prefix { !$0.needsMasters }.map { $0 }, nil) }
     do {
-      let opened = try await user.fetch(
-        candidate.image, header.maximumAgeMilliseconds, withFile: needsFiles, context,
-        turn: turn
-      ) { record in
-        (fetched.result.owner, fetched.result.tags) = (record.owner, record.tags)
+      let ids = items.prefix(while: \.needsMasters).map { ranking.candidates[$0.number].image }
+      let fetched = try await SealedBatch(
+        ids, header.maximumAgeMilliseconds, withFiles: needsFiles, for: user, context)
+      var taken = Array(items.prefix(fetched.records.count))
+      for at in taken.indices {
+        taken[at].source = .sealed(
+          fetched.records[at], image: needsFiles ? fetched.images[at] : nil)
       }
-      var match = opened.match
-      if match == nil, user.checks.isSuspect(opened.sealed, byCode: header.byCode) {
-        let whole = try await user.fetch(
-          candidate.image, header.maximumAgeMilliseconds, withFile: true, context)
-        whole.memory?.leave()
-        match = whole.match
+      return (taken, fetched.memory)
+    } catch {
+      let failure = RPCError(answering: error)
+      if Task.isCancelled || Self.endsQuery(failure) { throw failure }
+      first.source = failure.code == .notFound ? .gone : .failed(failure)
+      return ([first], nil)
+    }
+  }
+
+  /// Opens a few items at a time, and sends them in order. Returns the last rank.
+  private func send(_ items: [Item], after lastRank: Int, to call: ImageUser.QueryCall) async throws
+    -> Int
+  {
+    try await withThrowingTaskGroup(of: (Int, Answer?).self) { group in
+      var (rank, unopened, ready) = (lastRank, items[...], [Int: Answer?]())
+      for item in items {
+        while let next = unopened.first, next.number < item.number + ImageUserLimits.resultsInWork {
+          unopened.removeFirst()
+          group.addTask { (next.number, try await answer(for: next)) }
+        }
+        while ready[item.number] == nil, let (number, answer) = try await group.next() {
+          ready[number] = .some(answer)
+        }
+        guard var answer = ready.removeValue(forKey: item.number) ?? nil else { continue }
+        rank += 1
+        answer.result.rank = UInt32(rank)
+        // The entry of the search names the first candidates already.
+        if item.number >= Int(header.count) { context.audit(images: [answer.result.imageID]) }
+        try await call.send(QueryReply(content: .result(answer.result)))
+        try await call.send(bulk: answer.file)
       }
-      let isUnproven = match == .unreadable && user.checks.isSuspect(owner: opened.sealed.owner)
-      if let match, match == .otherPicture || isUnproven || (match != .matches && header.byCode) {
-        opened.memory?.leave()
-        return nil
-      }
-      fetched.opened = opened
-      if header.withImages { fetched.result.fileBytes = UInt64(opened.file.count) }
-      if header.withPreviews {
-        fetched.result.preview = Preview(
-          try await user.picture(of: opened, candidate.frame, side: Preview.side))
+      return rank
+    }
+  }
+
+  /// Nil if the image was removed, or ranked by a false or unconfirmed record. If it cannot be
+  /// fetched or decrypted, the result contains the problem.
+  private func answer(for item: Item) async throws -> Answer? {
+    var result = item.result
+    let candidate = ranking.candidates[item.number]
+    do {
+      switch item.source {
+      case .gone, .masters: return nil
+      case .catalogue: return (result, [])
+      case .failed(let failure): throw failure
+      case .sealed(let record, let image):
+        let opened = try await user.open(record, image)
+        (result.owner, result.tags) = (opened.record.owner, opened.record.tags)
+        guard try await isCredible(opened, candidate.image) else { return nil }
+        if header.withPreviews {
+          result.preview = Preview(
+            try await user.picture(of: opened, candidate.frame, side: Preview.side))
+        }
+        let file = header.withImages ? opened.file : []
+        result.fileBytes = UInt64(file.count)
+        return (result, file)
       }
     } catch {
-      let answer = RPCError(answering: error)
-      if answer.code == .notFound { return nil }
-      if Task.isCancelled || Self.endsQuery(answer) { throw answer }
-      fetched.fail(answer)
-      // If the masters cannot reconstruct the original, they do not send the record either. Fetch
-      // it separately.
-      if needsFiles, fetched.result.tags == nil,
-        let record = try? await user.fetch(
-          candidate.image, header.maximumAgeMilliseconds, withFile: false, context
-        ).record
-      {
-        (fetched.result.owner, fetched.result.tags) = (record.owner, record.tags)
+      let failure = RPCError(answering: error)
+      if failure.code == .notFound { return nil }
+      if Task.isCancelled || Self.endsQuery(failure) { throw failure }
+      result.imageStatus = failure.code.rawValue
+      result.problem = failure.reason.map { "\(failure.message) (\($0))" } ?? failure.message
+      if needsFiles, result.tags == nil, let record = try? await record(of: item) {
+        (result.owner, result.tags) = (record.owner, record.tags)
       }
+      return (result, [])
     }
-    return fetched
+  }
+
+  /// If the masters cannot rebuild an image, they do not send its record either.
+  private func record(of item: Item) async throws -> OpenedRecord {
+    if case .sealed(let record, _) = item.source { return try await user.open(record, nil).record }
+    let id = ranking.candidates[item.number].image
+    return try await user.fetch(id, header.maximumAgeMilliseconds, withFile: false, context).record
+  }
+
+  /// Fetches the original of a suspect record that has not been checked.
+  private func isCredible(_ opened: ImageUser.Opened, _ id: ImageID) async throws -> Bool {
+    var match = opened.match
+    if match == nil, user.checks.isSuspect(opened.sealed, byCode: header.byCode) {
+      let whole = try await user.fetch(id, header.maximumAgeMilliseconds, withFile: true, context)
+      whole.memory?.leave()
+      match = whole.match
+    }
+    guard let match, match != .matches else { return true }
+    let isUnproven = match == .unreadable && user.checks.isSuspect(owner: opened.sealed.owner)
+    return match != .otherPicture && !isUnproven && !header.byCode
   }
 
   /// Reasons of UNAVAILABLE errors that concern one image, not the masters as a whole.

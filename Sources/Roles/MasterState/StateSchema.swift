@@ -6,7 +6,7 @@ struct StateSchema {
   private let database: Database
 
   /// The version of these tables. A state with any other version is refused.
-  static let version: Int64 = 11
+  static let version: Int64 = 12
 
   init(_ database: Database) { self.database = database }
 
@@ -29,14 +29,14 @@ struct StateSchema {
   }
 
   private static let tables = """
+    -- Large rows are in tables with row ids, because others waste most of an overflow page.
     -- Records without their pictures. The search index and readers of changes need only the
     -- pictures, whose rows are a quarter as long as a whole record.
     CREATE TABLE images (
       image_id BLOB PRIMARY KEY, owner TEXT NOT NULL, epoch INTEGER NOT NULL,
       record BLOB NOT NULL, encrypted_threshold BLOB NOT NULL, scheme TEXT NOT NULL,
       sealed_bytes INTEGER NOT NULL
-    ) WITHOUT ROWID;
-    -- Large rows are in tables with row ids, because others waste most of an overflow page.
+    );
     -- removed_at is 0 unless the image is hidden and waits for its erasure.
     CREATE TABLE pictures (
       image_id BLOB PRIMARY KEY, removed_at INTEGER NOT NULL, record BLOB NOT NULL

@@ -154,8 +154,20 @@ public final class SlaveService: Sendable {
   }
 
   private func getShadow(_ call: ServerCall<GetShadowRequest, GetShadowHeader>) async throws {
-    let name = try await call.receiveMessage().name
-    try check(name)
+    let names = try await call.receiveMessage().names
+    try checkCount(names)
+    for name in names { try check(name) }
+    guard let name = names.first else { throw RPCError(.invalidArgument, "no shadow is named") }
+    var rest = names[...]
+    while case let bodies = await store.readFirst(of: rest), !bodies.isEmpty {
+      rest.removeFirst(bodies.count)
+      for body in bodies {
+        try await call.send(GetShadowHeader(bodyBytes: UInt64(body.count)))
+        try await call.send(bulk: body)
+      }
+    }
+    // A failure makes the caller drop what it has not read, so only the first shadow may fail.
+    guard rest.count == names.count else { return }
     do {
       guard let stream = try await store.stream(key: name) else {
         throw RPCError(.noSuchShadow, "\(node) has no such shadow")

@@ -58,6 +58,34 @@ public final class RecordStream: @unchecked Sendable {
 }
 
 extension SegmentStore {
+  /// Returns the verified payloads of the first keys, with one change of threads. Stops at the
+  /// first key that is missing or damaged, or that does not fit one piece with those before it.
+  public func readFirst(of keys: some Sequence<[UInt8]>) async -> [[UInt8]] {
+    var (found, bytes) = ([(key: [UInt8], location: RecordLocation, segment: Segment)](), 0)
+    shared.withLock { state in
+      for key in keys {
+        guard let entry = state.index[key], state.damages[entry.location.sequence] == nil else {
+          return
+        }
+        bytes += RecordHeader.sizeBytes + entry.location.payloadSizeBytes
+        if bytes > RecordStream.pieceSizeBytes { return }
+        found.append((key, entry.location, state.segment(of: entry)))
+      }
+    }
+    if found.isEmpty { return [] }
+    let payloads = try? await counting { [found] in
+      var payloads: [[UInt8]] = []
+      for (key, location, segment) in found {
+        guard let payload = try? RecordReader.read(key: key, at: location, in: segment) else {
+          break
+        }
+        payloads.append(payload)
+      }
+      return payloads
+    }
+    return payloads ?? []
+  }
+
   /// Returns the verified payload of a key in pieces, or nil if the key does not exist.
   public func stream(key: [UInt8]) async throws(SegmentStoreError) -> RecordStream? {
     guard let found = try find(key) else { return nil }

@@ -46,11 +46,11 @@ final class BaiJoinEngine: JoinEngine, @unchecked Sendable {
 /// The part of a join that runs on one core.
 final class BaiJoinWorker: @unchecked Sendable {
   private let layout: BaiLayout
-  private let workspace = BaiWorkspace()
+  private let workspace: BaiWorkspace
   private let input: JoinInput
 
   init(layout: BaiLayout, shadows: [StoredShadow]) {
-    self.layout = layout
+    (self.layout, workspace) = (layout, BaiWorkspace(for: layout))
     input = JoinInput(
       shadows, pieceByteCount: BaiWorkspace.batchBlockCount * BaiLayout.blockBytes)
   }

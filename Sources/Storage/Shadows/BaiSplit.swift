@@ -108,7 +108,7 @@ final class BaiSplitWorker: @unchecked Sendable {
   private let layout: BaiLayout
   private let secret: any RandomAccessBytes
   private let scratch: any RandomAccessScratch
-  private let workspace = BaiWorkspace()
+  private let workspace: BaiWorkspace
   private var stream: MatrixStream
 
   init(
@@ -118,6 +118,7 @@ final class BaiSplitWorker: @unchecked Sendable {
     self.layout = layout
     self.secret = secret
     self.scratch = scratch
+    workspace = BaiWorkspace(for: layout)
     stream = MatrixStream(source: source)
   }
 

@@ -19,12 +19,12 @@ struct BaiWorkspace {
   let tail: UnsafeMutableRawBufferPointer
   let triangle: UnsafeMutableBufferPointer<UInt32>
 
-  init() {
+  init(for layout: BaiLayout) {
     let raw = UnsafeMutableRawPointer.allocate(
       byteCount: MemoryLayout<field65537_lanes>.size, alignment: 64)
     raw.initializeMemory(as: UInt8.self, repeating: 0, count: MemoryLayout<field65537_lanes>.size)
     lanes = raw.bindMemory(to: field65537_lanes.self, capacity: 1)
-    let batchBytes = Self.batchBlockCount * BaiLayout.blockBytes
+    let batchBytes = min(Self.batchBlockCount, layout.blockCount) * BaiLayout.blockBytes
     remainders = .allocate(byteCount: batchBytes, alignment: 64)
     tail = .allocate(byteCount: batchBytes, alignment: 64)
     triangle = .allocate(capacity: Int(FIELD65537_TRIANGLE))

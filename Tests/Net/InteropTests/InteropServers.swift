@@ -90,7 +90,7 @@ final class InteropServers: Sendable {
     }
     router.streaming(SlaveCloudMethods.getShadow) { call in
       let request = try await call.receiveMessage()
-      guard let body = shadows.withLock({ $0[request.name] }) else {
+      guard let body = shadows.withLock({ $0[request.names.first ?? []] }) else {
         throw RPCError(.noSuchShadow, "no shadow has this name")
       }
       try await call.send(GetShadowHeader(bodyBytes: UInt64(body.count)))

@@ -62,7 +62,7 @@ import Testing
     limits.keepaliveTimeoutMilliseconds = 500
     let target = try AttackedServer(limits: limits)
     let peer = try await NonReadingPeer(target, tls: target.attacker())
-    let request = GetShadowRequest(name: [1])
+    let request = GetShadowRequest(names: [[1]])
     var isOpen = await peer.send(helloFrame())
     for stream in 1...8 as ClosedRange<UInt32> where isOpen {
       isOpen = await peer.send(

@@ -18,7 +18,7 @@ import Testing
     }
     router.streaming(SlaveCloudMethods.getShadow) { call in
       let request = try await call.receiveMessage()
-      let bytes = SeededEntropy(seed: UInt64(request.name[0])).bytes(5_000_000)
+      let bytes = SeededEntropy(seed: UInt64(request.names[0][0])).bytes(5_000_000)
       try await call.send(GetShadowHeader(bodyBytes: UInt64(bytes.count)))
       try await call.send(bulk: bytes)
     }
@@ -58,7 +58,7 @@ import Testing
     #expect(try await put.receiveOnly().existed)
 
     let get = try await channel.open(SlaveCloudMethods.getShadow)
-    try await get.sendLast(GetShadowRequest(name: [9]))
+    try await get.sendLast(GetShadowRequest(names: [[9]]))
     let announced = try #require(try await get.receiveMessage())
     let bytes = try await get.receiveBulk(count: announced.bodyBytes, maximum: 8 << 20)
     #expect(bytes == SeededEntropy(seed: 9).bytes(5_000_000))

@@ -72,7 +72,7 @@ struct SimulatedCall: Sendable {
 
   private func get(on channel: Channel, _ time: SimulatedTime) async throws {
     let call = try await channel.open(SlaveCloudMethods.getShadow, options)
-    try await call.sendLast(GetShadowRequest(name: instruction.name))
+    try await call.sendLast(GetShadowRequest(names: [instruction.name]))
     guard let header = try await call.receiveMessage() else { throw WrongAnswer(what: "no header") }
     try expect(header.bodyBytes == UInt64(instruction.count))
     guard shape == .getInPieces else {

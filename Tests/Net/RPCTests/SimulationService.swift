@@ -123,7 +123,7 @@ final class SimulatedService: ServerInterceptor, @unchecked Sendable {
   }
 
   private func get(_ call: ServerCall<GetShadowRequest, GetShadowHeader>) async throws {
-    let instruction = try HandlerInstruction(name: try await call.receiveMessage().name)
+    let instruction = try HandlerInstruction(name: try await call.receiveMessage().names[0])
     try await call.send(GetShadowHeader(bodyBytes: UInt64(instruction.count)))
     try await pauseRandomly()
     let bytes = instruction.bytes

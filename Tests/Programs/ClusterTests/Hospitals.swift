@@ -269,7 +269,7 @@ final class Thief: Sendable {
         .names
       {
         let call = try await channel(to: slave).open(SlaveCloudMethods.getShadow, Self.options)
-        try await call.sendLast(GetShadowRequest(name: name))
+        try await call.sendLast(GetShadowRequest(names: [name]))
         let header = try #require(await call.receiveMessage())
         bodies.insert(try await call.receiveBulk(count: header.bodyBytes, maximum: 1 << 24))
       }

@@ -105,11 +105,11 @@ import Testing
     await fixture.stop()
   }
 
-  /// An original takes time and memory, so only as many are fetched as there are results.
+  /// An original takes time and memory, so only the results are fetched, and with one call.
   @Test func fetchesNoMoreImagesThanRequested() async throws {
     let (fixture, _) = try await UserFixture.storing(6)
-    #expect(try await fixture.query(TestImages.png(0), count: 2).count == 2)
-    #expect(fixture.master.calls(MasterCloudMethods.fetchImage) == 2)
+    let found = try await fixture.query(TestImages.png(0), count: 2)
+    #expect(found.count == 2 && fixture.master.requestedImages == [found.map(\.result.imageID)])
     await fixture.stop()
   }
 

@@ -40,7 +40,7 @@ import Testing
     await owner.storm(MasterCloudMethods.setCodes, like: codes, limit: Self.limit)
     let search = SearchImagesRequest(codes: [MaskedCode(test: 3)], count: 5)
     await user.storm(MasterCloudMethods.searchImages, like: search, limit: Self.limit)
-    let fetched = FetchImageRequest(imageID: image.record.imageID)
+    let fetched = FetchImageRequest(imageIDs: [image.record.imageID])
     await user.storm(MasterCloudMethods.fetchImage, like: fetched, limit: Self.limit)
     await user.storm(
       MasterCloudMethods.streamChanges, like: StreamChangesRequest(), limit: Self.limit)
@@ -95,7 +95,7 @@ import Testing
       await channel.storm(
         SlaveCloudMethods.putShadow, like: put, bulk: [UInt8](repeating: 1, count: 100),
         limit: Self.limit)
-      let get = GetShadowRequest(name: put.name)
+      let get = GetShadowRequest(names: [put.name])
       await channel.storm(SlaveCloudMethods.getShadow, like: get, limit: Self.limit)
       let delete = DeleteShadowsRequest(names: [put.name])
       await channel.storm(SlaveCloudMethods.deleteShadows, like: delete, limit: Self.limit)

@@ -50,7 +50,7 @@ import Testing
     let harness = try await MasterHarness { $0.maximumFetchBytesInMemory = 16 << 20 }
     let image = try await harness.store(TestImage(seed: 1, bytes: 3 << 20))
     let greedy = try harness.channel(.imageUser, "mu-greedy")
-    let request = FetchImageRequest(imageID: image.record.imageID)
+    let request = FetchImageRequest(imageIDs: [image.record.imageID])
     var held: [ClientCall<FetchImageRequest, FetchImageHeader>] = []
     for _ in 0..<20 {
       let call = try await greedy.open(
@@ -72,7 +72,7 @@ import Testing
     let image = try await harness.store(TestImage(seed: 1, bytes: 4 << 20))
     let call = try await harness.user.open(
       MasterCloudMethods.fetchImage, CallOptions(timeout: .seconds(60)))
-    try await call.sendLast(FetchImageRequest(imageID: image.record.imageID))
+    try await call.sendLast(FetchImageRequest(imageIDs: [image.record.imageID]))
     // More than the header: the image waits.
     await eventually { harness.server.waitingBytes > 100_000 }
     #expect(harness.server.waitingBytes <= 1 << 20)

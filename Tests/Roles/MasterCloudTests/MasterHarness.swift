@@ -111,6 +111,8 @@ final class TestSlave: Sendable {
 final class SlowSlave: Sendable {
   let server: Server
   let asked = Locked(0)
+  /// Runs when repair looks for moved shadows: after its survey, and before it rebuilds any.
+  let whenSearched = Locked<@Sendable () async throws -> Void>({})
   let address: SlaveAddress
 
   /// - Parameters:
@@ -130,6 +132,10 @@ final class SlowSlave: Sendable {
         freeBytes: 1 << 40, readOnly: !problem.isEmpty, readOnlyReason: problem, mark: mark)
     }
     router.unary(SlaveCloudMethods.deleteShadows) { _, _ in DeleteShadowsReply() }
+    router.unary(SlaveCloudMethods.findShadows) { [whenSearched] _, _ in
+      try await whenSearched.withLock { $0 }()
+      return ShadowNames()
+    }
     router.streaming(SlaveCloudMethods.putShadow) { call in
       let header = try await call.receiveMessage()
       _ = try await call.receiveBulk(count: header.bodyBytes, maximum: 1 << 30)
@@ -450,8 +456,8 @@ func fetch(
   _ id: [UInt8], on channel: Channel, maximumAge: UInt64 = 0, timeout: Duration = .seconds(300)
 ) async throws(RPCError) -> (record: ImageRecord, bytes: [UInt8]) {
   let call = try await channel.open(MasterCloudMethods.fetchImage, CallOptions(timeout: timeout))
-  try await call.sendLast(FetchImageRequest(imageID: id, maximumAgeMilliseconds: maximumAge))
-  guard let header = try await call.receiveMessage(), let record = header.record else {
+  try await call.sendLast(FetchImageRequest(imageIDs: [id], maximumAgeMilliseconds: maximumAge))
+  guard let header = try await call.receiveMessage(), let record = header.records.first else {
     throw RPCError(.internalError, "no header")
   }
   let bytes = try await call.receiveBulk(count: record.sealedBytes, maximum: 1 << 26)

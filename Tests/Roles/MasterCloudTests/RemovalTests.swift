@@ -63,6 +63,23 @@ import Testing
     }
   }
 
+  @Test func anErasureDuringARepairLeavesNoBadShadow() async throws {
+    let slow = try SlowSlave("scs-9", harness.authority)
+    let other = try await MasterHarness(
+      slaves: 3, extra: [slow], authority: harness.authority, background: false
+    ) { $0.repair.retryAfter = .zero }
+    let (master, id) = (other.master, try await other.store(image).id)
+    let place = try #require(try await master.state.image(id)).placements[0]
+    master.slaves.reportMissing(place.name, on: place.slave)
+    slow.whenSearched.withLock { $0 = { _ = try await master.log.propose(.erase(id)) } }
+    for _ in 0..<2 {
+      try await master.repair.round()
+      other.clock.advance(seconds: 60)
+    }
+    #expect(try await master.state.image(id) == nil)
+    #expect(try await other.status().slaves.allSatisfy { $0.badShadows == 0 })
+  }
+
   @Test func aRemovedImageIsInvisibleOnEveryPathUntilItIsRestored() async throws {
     #expect(try await harness.owner.delete(image.removal))
     #expect(try await harness.user.paths(to: image) == [])

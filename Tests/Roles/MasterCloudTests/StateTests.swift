@@ -425,7 +425,7 @@ import Testing
       let error = #expect(throws: DatabaseError.self) { try StateMachine(path: path) }
       #expect(
         error?.description
-          == "the state has format version \(version); this program reads version 11 only")
+          == "the state has format version \(version); this program reads version 12 only")
     }
   }
 }

@@ -52,8 +52,9 @@ extension Channel {
       #expect(found.bytes == image.sealed)
       return [found.record.imageID]
     case .record:
-      let request = FetchImageRequest(imageID: image.id, withoutImage: true)
-      return try await collect(MasterCloudMethods.fetchImage, request).compactMap(\.record?.imageID)
+      let request = FetchImageRequest(imageIDs: [image.id], withoutImage: true)
+      return try await collect(MasterCloudMethods.fetchImage, request).flatMap(\.records).map(
+        \.imageID)
     case .search:
       let request = SearchImagesRequest(codes: image.record.pictures[0].codes, count: 100)
       return try await collect(MasterCloudMethods.searchImages, request).compactMap(

@@ -167,7 +167,7 @@ import Testing
     }
     try damage(directory.path("segments/0000000000000001.segment"), at: 15_000)
     let call = try await channel.open(SlaveCloudMethods.getShadow, options)
-    try await call.sendLast(GetShadowRequest(name: name(1)))
+    try await call.sendLast(GetShadowRequest(names: [name(1)]))
     await #expect(throws: RPCError.self) { _ = try await call.receiveMessage() }
     let list = ListShadowsRequest(limit: 10)
     #expect(

@@ -18,6 +18,7 @@ public final class FakeMaster: Sendable {
     var gates: [String: TestGate] = [:]
     var bulkGates: [ImageID: TestGate] = [:]
     var imageFailures: [ImageID: RPCError] = [:]
+    var requestedImages: [[[UInt8]]] = []
     var searches: [SearchImagesRequest] = []
     var deletions: [DeleteImageRequest] = []
     var changes = ChangeLog()
@@ -172,18 +173,31 @@ public final class FakeMaster: Sendable {
     try await call.send(reply)
   }
 
+  /// The ids in each call of FetchImage.
+  public var requestedImages: [[[UInt8]]] { state.withLock { $0.requestedImages } }
+
   private func fetch(_ call: ServerCall<FetchImageRequest, FetchImageHeader>) async throws {
     let request = try await call.receiveMessage()
     try await obstacles(MasterCloudMethods.fetchImage)
-    guard let id = ImageID(request.imageID), let stored = images()[id] else {
-      throw RPCError(.noSuchImage, "no such image")
+    state.withLock { $0.requestedImages.append(request.imageIDs) }
+    var found: [(id: ImageID, stored: Stored)] = []
+    for bytes in request.imageIDs {
+      guard let id = ImageID(bytes), let stored = images()[id] else { break }
+      if !request.withoutImage, let failure = state.withLock({ $0.imageFailures[id] }) {
+        if found.isEmpty { throw failure }
+        break
+      }
+      // An image behind a gate stands for a large one, which is a batch of its own.
+      let isLarge = state.withLock { $0.bulkGates[id] != nil }
+      if !isLarge || found.isEmpty { found.append((id, stored)) }
+      if isLarge { break }
     }
-    let header = FetchImageHeader(record: stored.record)
-    if request.withoutImage { return try await call.send(header) }
-    if let failure = state.withLock({ $0.imageFailures[id] }) { throw failure }
-    try await call.send(header)
-    try await state.withLock { $0.bulkGates[id] }?.pass()
-    try await call.send(bulk: stored.sealed)
+    if found.isEmpty { throw RPCError(.noSuchImage, "no such image") }
+    try await call.send(FetchImageHeader(records: found.map(\.stored.record)))
+    for (id, stored) in found where !request.withoutImage {
+      try await state.withLock { $0.bulkGates[id] }?.pass()
+      try await call.send(bulk: stored.sealed)
+    }
   }
 
   private func search(_ call: ServerCall<SearchImagesRequest, SearchResult>) async throws {

@@ -120,8 +120,8 @@ public final class TestNetwork: Sendable {
   public func fetch(_ id: ImageID, as user: String = "mu-9") async throws -> FakeMaster.Stored {
     let call = try await masterChannel(as: .imageUser, user).open(
       MasterCloudMethods.fetchImage, CallOptions(timeout: .seconds(300)))
-    try await call.sendLast(FetchImageRequest(imageID: id.bytes))
-    guard let record = try await call.receiveMessage()?.record else {
+    try await call.sendLast(FetchImageRequest(imageIDs: [id.bytes]))
+    guard let record = try await call.receiveMessage()?.records.first else {
       throw RPCError(.internalError, "the master sent no record")
     }
     let sealed = try await call.receiveBulk(count: record.sealedBytes, maximum: 1 << 30)

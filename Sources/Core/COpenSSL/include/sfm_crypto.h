@@ -24,6 +24,10 @@ int sfm_hmac_update(sfm_hmac *_Nonnull context, const void *_Nullable bytes, siz
 int sfm_hmac_final(sfm_hmac *_Nonnull context, uint8_t *_Nonnull mac32);
 void sfm_hmac_free(sfm_hmac *_Nullable context);
 
+/// HKDF-Expand with SHA-256 (RFC 5869), for at most 8160 bytes.
+int sfm_hkdf_expand(const void *_Nullable key, size_t key_count, const void *_Nullable info,
+                    size_t info_count, uint8_t *_Nullable output, size_t count);
+
 /// Encrypts with AES-256-GCM, a 12-byte nonce and a 16-byte tag. `input` and `output` may be the
 /// same buffer.
 int sfm_aes256gcm_seal(const uint8_t *_Nonnull key32, const uint8_t *_Nonnull nonce12,

@@ -246,29 +246,37 @@ struct  Sfmedir__V1__SearchResult
 struct  Sfmedir__V1__FetchImageRequest
 {
   ProtobufCMessage base;
-  ProtobufCBinaryData image_id;
+  /*
+   * At most 1000.
+   */
+  size_t n_image_ids;
+  ProtobufCBinaryData *image_ids;
   /*
    * Not 0: any master may answer, if its state is at most this old.
    */
   uint64_t maximum_age_milliseconds;
   /*
-   * Return only the record, without the image.
+   * Return only the records, without the images.
    */
   protobuf_c_boolean without_image;
 };
 #define SFMEDIR__V1__FETCH_IMAGE_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__fetch_image_request__descriptor) \
-    , {0,NULL}, 0, 0 }
+    , 0,NULL, 0, 0 }
 
 
 struct  Sfmedir__V1__FetchImageHeader
 {
   ProtobufCMessage base;
-  Sfmedir__V1__ImageRecord *record;
+  /*
+   * Of the first requested images, in order; at least one. The caller asks again for the others.
+   */
+  size_t n_records;
+  Sfmedir__V1__ImageRecord **records;
 };
 #define SFMEDIR__V1__FETCH_IMAGE_HEADER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__fetch_image_header__descriptor) \
-    , NULL }
+    , 0,NULL }
 
 
 /*

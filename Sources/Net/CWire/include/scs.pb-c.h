@@ -70,11 +70,15 @@ struct  Sfmedir__V1__PutShadowReply
 struct  Sfmedir__V1__GetShadowRequest
 {
   ProtobufCMessage base;
-  ProtobufCBinaryData name;
+  /*
+   * At most 1000.
+   */
+  size_t n_names;
+  ProtobufCBinaryData *names;
 };
 #define SFMEDIR__V1__GET_SHADOW_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__get_shadow_request__descriptor) \
-    , {0,NULL} }
+    , 0,NULL }
 
 
 struct  Sfmedir__V1__GetShadowHeader

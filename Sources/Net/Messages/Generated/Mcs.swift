@@ -181,40 +181,40 @@ public struct SearchResult: WireMessage, Equatable {
 }
 
 public struct FetchImageRequest: WireMessage, Equatable {
-  public var imageID: [UInt8] = []
+  public var imageIDs: [[UInt8]] = []
   public var maximumAgeMilliseconds: UInt64 = 0
   public var withoutImage: Bool = false
 
   public init() {}
   public init(
-    imageID: [UInt8] = [], maximumAgeMilliseconds: UInt64 = 0, withoutImage: Bool = false
+    imageIDs: [[UInt8]] = [], maximumAgeMilliseconds: UInt64 = 0, withoutImage: Bool = false
   ) {
-    self.imageID = imageID
+    self.imageIDs = imageIDs
     self.maximumAgeMilliseconds = maximumAgeMilliseconds
     self.withoutImage = withoutImage
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FetchImageRequest>) { sfmedir__v1__fetch_image_request__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__FetchImageRequest, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&imageID, &c.image_id)
+    try a.copy(&imageIDs, &c.image_ids, &c.n_image_ids)
     try a.copy(&maximumAgeMilliseconds, &c.maximum_age_milliseconds)
     try a.copy(&withoutImage, &c.without_image)
   }
 }
 
 public struct FetchImageHeader: WireMessage, Equatable {
-  public var record: ImageRecord?
+  public var records: [ImageRecord] = []
 
   public init() {}
   public init(
-    record: ImageRecord? = nil
+    records: [ImageRecord] = []
   ) {
-    self.record = record
+    self.records = records
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FetchImageHeader>) { sfmedir__v1__fetch_image_header__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__FetchImageHeader, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&record, &c.record)
+    try a.copy(&records, &c.records, &c.n_records)
   }
 }
 

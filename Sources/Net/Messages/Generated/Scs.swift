@@ -41,18 +41,18 @@ public struct PutShadowReply: WireMessage, Equatable {
 }
 
 public struct GetShadowRequest: WireMessage, Equatable {
-  public var name: [UInt8] = []
+  public var names: [[UInt8]] = []
 
   public init() {}
   public init(
-    name: [UInt8] = []
+    names: [[UInt8]] = []
   ) {
-    self.name = name
+    self.names = names
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GetShadowRequest>) { sfmedir__v1__get_shadow_request__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__GetShadowRequest, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&name, &c.name)
+    try a.copy(&names, &c.names, &c.n_names)
   }
 }
 

@@ -14,6 +14,9 @@ public final class ClientCall<Request: WireMessage, Reply: WireMessage>: Sendabl
 
   deinit { stream.abandon(RPCError(.cancelled, "the caller dropped the call")) }
 
+  /// A task that runs here sends and receives without a change of threads.
+  public var executor: any TaskExecutor { stream.loop }
+
   /// Tells the server to stop. Pending sends and receives fail with CANCELLED.
   public func cancel() { stream.cancel(RPCError(.cancelled, "the caller cancelled")) }
 

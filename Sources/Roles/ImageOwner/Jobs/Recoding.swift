@@ -156,9 +156,9 @@ extension ImageOwner {
     let maximum = ImageOpener.maximumSealedBytes(maximumImageBytes: limits.maximumImageBytes)
     return try await Retry.briefly.run(within: context) { [master] in
       let call = try await master.open(MasterCloudMethods.fetchImage, CallOptions(within: context))
-      try await call.sendLast(FetchImageRequest(imageID: record.imageID))
+      try await call.sendLast(FetchImageRequest(imageIDs: [record.imageID]))
       var whole = record
-      whole.sealedRemainder = try await call.receiveMessage()?.record?.sealedRemainder ?? []
+      whole.sealedRemainder = try await call.receiveMessage()?.records.first?.sealedRemainder ?? []
       return (whole, try await call.receiveBulk(count: record.sealedBytes, maximum: maximum))
     }
   }

@@ -76,9 +76,9 @@ struct ImageExplanation: Sendable {
       for placement in image.placements {
         group.addTask { [reader] in
           switch await reader.read(placement, of: image, sharing, within: context) {
-          case .shadow, .slow: (placement.index, nil)
+          case .shadow: (placement.index, nil)
           case .corrupt: (placement.index, "corrupt or missing")
-          case .failed(_, let error): (placement.index, error.message)
+          case .failed(let error): (placement.index, error.message)
           }
         }
       }

@@ -43,33 +43,53 @@ struct ReadCalls: Sendable {
 
   private func fetchImage(_ call: ServerCall<FetchImageRequest, FetchImageHeader>) async throws {
     let request = try await call.receiveMessage()
-    let id = try RecordRules.imageID(request.imageID)
-    try await log.readBarrier(maximumAgeMilliseconds: request.maximumAgeMilliseconds)
-    call.context.audit(images: [id.bytes], detail: request.withoutImage ? "tags only" : "original")
-    // A user without a grant does not learn that the image exists.
-    let missing = RPCError(.noSuchImage, "image \(id) is not stored, or not granted to this site")
-    guard let image = try await state.image(id.bytes), !image.record.isRemoved,
-      mayFetch(image.record, call.context.identity)
-    else { throw missing }
-    var record = image.record.visible(to: call.context.identity)
-    if request.withoutImage { return try await call.send(FetchImageHeader(record: record)) }
-    if !record.sealedIdentity.isEmpty {
-      // Read both parts at once, because a reseal may change their key.
-      guard let whole = try await state.read({ try $0.imageTable.row(id.bytes)?.record }) else {
-        throw missing
-      }
-      (record.sealedIdentity, record.sealedRemainder) = (
-        whole.sealedIdentity, whole.sealedRemainder
-      )
+    guard (1...Self.maximumResults).contains(request.imageIDs.count) else {
+      throw RPCError(.invalidArgument, "a call must name 1 to \(Self.maximumResults) images")
     }
-    // A user may read slowly, so the memory counts against that user's share.
-    let memory = try await fetchesInMemory.enter(
-      sizeBytes: Int(clamping: image.record.sealedBytes), for: call.context.identity)
-    defer { memory.leave() }
-    let sealed = try await fetches.fetch(
-      image, mayBeOld: request.maximumAgeMilliseconds > 0, within: call.context)
-    try await call.send(FetchImageHeader(record: record))
-    try await call.send(bulk: sealed)
+    let first = try request.imageIDs.map(RecordRules.imageID)[0]
+    try await log.readBarrier(maximumAgeMilliseconds: request.maximumAgeMilliseconds)
+    let (context, caller) = (call.context, call.context.identity)
+    context.audit(images: [first.bytes], detail: request.withoutImage ? "tags only" : "original")
+    let found = try await state.read { try batch(for: request, of: caller, in: $0.imageTable) }
+    // A user without a grant does not learn that the image exists.
+    if found.isEmpty {
+      throw RPCError(.noSuchImage, "image \(first) is not stored, or not granted to this site")
+    }
+    var (records, images, memory) = (found.map(\.visible), [[UInt8]](), AdmissionPass?.none)
+    defer { memory?.leave() }
+    if !request.withoutImage {
+      // A user may read slowly, so the memory counts against that user's share.
+      memory = try await fetchesInMemory.enter(
+        sizeBytes: records.reduce(0) { $0 + Int(clamping: $1.sealedBytes) }, for: caller)
+      images = try await fetches.fetch(
+        found.map(\.image), mayBeOld: request.maximumAgeMilliseconds > 0, within: context)
+      records.removeLast(records.count - images.count)
+    }
+    context.audit(images: records.dropFirst().map(\.imageID))
+    try await call.send(FetchImageHeader(records: records))
+    for sealed in images { try await call.send(bulk: sealed) }
+  }
+
+  /// The first requested images that the caller may fetch and that fit one answer.
+  private func batch(for request: FetchImageRequest, of caller: Identity, in table: ImageTable)
+    throws -> [(image: StoredImage, visible: ImageRecord)]
+  {
+    var found: [(image: StoredImage, visible: ImageRecord)] = []
+    var (recordBytes, imageBytes) = (0, UInt64(0))
+    for id in request.imageIDs.prefix(FetchBatch.maximumImages) {
+      guard let image = try table.image(id), !image.record.isRemoved, mayFetch(image.record, caller)
+      else { break }
+      var record = image.record.visible(to: caller)
+      if !request.withoutImage {
+        if !record.sealedIdentity.isEmpty { record.sealedRemainder = try table.remainder(of: id) }
+        imageBytes += record.sealedBytes
+      }
+      recordBytes += record.encoded().count
+      let fits = recordBytes <= FetchBatch.recordBytes && imageBytes <= FetchBatch.imageBytes
+      guard fits || found.isEmpty else { break }
+      found.append((image, record))
+    }
+    return found
   }
 
   private func listImages(

@@ -109,7 +109,7 @@ struct UploadCalls: Sendable {
       sizeBytes: Int(clamping: record.sealedBytes), for: context.identity)
     defer { memory.leave() }
     do {
-      _ = try await fetches.fetch(image, within: context)
+      _ = try await fetches.fetch([image], within: context)
       return true
     } catch {
       guard let sharing = try await state.sharings(of: [record.imageID]).first else { return false }

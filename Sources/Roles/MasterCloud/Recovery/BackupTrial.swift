@@ -83,8 +83,8 @@ package struct BackupTrial: Sendable {
     }
     let deadline = SystemClock().monotonicNanoseconds() + Duration.seconds(120).wholeNanoseconds
     let sealed = try await FetchPipeline(reader: reader, state: state, keys: keys).fetch(
-      image, mayBeOld: true,
+      [image], mayBeOld: true,
       within: CallContext(method: "", caller: nil, deadlineNanoseconds: deadline))
-    return (record, sealed)
+    return (record, sealed[0])
   }
 }

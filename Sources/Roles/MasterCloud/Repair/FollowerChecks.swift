@@ -40,7 +40,7 @@ struct FollowerChecks: Sendable {
     let deadline = SystemClock().monotonicNanoseconds() + Duration.seconds(120).wholeNanoseconds
     do {
       _ = try await fetches.fetch(
-        image, mayBeOld: true,
+        [image], mayBeOld: true,
         within: CallContext(method: "", caller: nil, deadlineNanoseconds: deadline))
     } catch {
       let failure = RPCError(answering: error)

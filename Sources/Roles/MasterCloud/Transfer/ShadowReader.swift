@@ -16,143 +16,156 @@ struct ShadowReader: Sendable {
 
   enum Arrival: Sendable {
     case shadow(Shadow)
-    case failed(ShadowPlacement, RPCError)
-    case corrupt(ShadowPlacement)
-    /// No shadow arrived for a while: ask one more slave.
-    case slow
+    case failed(RPCError)
+    case corrupt
   }
 
-  /// Collects r verified shadows. It asks r slaves at once, and one more whenever a slave fails, is
-  /// slow or sends a corrupt shadow.
+  /// One shadow that is asked for.
+  struct Read: Sendable {
+    let placement: ShadowPlacement
+    let image: StoredImage
+    let sharing: OpenedSharing
+  }
+
+  /// Collects r verified shadows of one image.
   ///
-  /// - Parameters:
-  ///   - excluded: Indices of shadows that must not be read.
-  ///   - recordsFaults: Count corrupt shadows against their slaves.
+  /// - Parameter excluded: Indices of shadows that must not be read.
   func collect(
-    _ sharing: OpenedSharing, of image: StoredImage, excluding excluded: Set<UInt32> = [],
-    recordsFaults: Bool = true, within context: CallContext
+    _ sharing: OpenedSharing, of image: StoredImage, excluding excluded: Set<UInt32>,
+    within context: CallContext
   ) async throws -> [Shadow] {
-    let order = order(image.placements.filter { !excluded.contains($0.index) })
-    let threshold = sharing.threshold
-    return try await withThrowingTaskGroup(of: (position: Int?, Arrival).self) { group in
-      // Positions in `order`.
-      var remaining = order.indices
-      var awaited: Set<Int> = []
-      var lastDelivered = 0
-      var shadows: [Shadow] = []
-      var problems: [String] = []
-      var corrupt = 0
-      func askNext() {
-        guard let position = remaining.popFirst() else { return }
-        awaited.insert(position)
-        group.addTask {
-          let arrival = await read(
-            order[position], of: image, sharing, recordsFaults: recordsFaults, within: context)
-          return (position, arrival)
+    let usable = image.placements.filter { !excluded.contains($0.index) }
+    let collection = ShadowCollection(image, sharing, order: order(usable))
+    return try await collect([collection], recordsFaults: true, within: context)[0]
+  }
+
+  /// Collects r verified shadows of each image, with one call to each slave. It asks one more slave
+  /// for an image whenever one fails, is slow or sends a corrupt shadow.
+  ///
+  /// - Parameter recordsFaults: Count corrupt shadows against their slaves.
+  /// - Returns: The shadows of all images before the first one that has too few.
+  /// - Throws: If that is the very first one.
+  func collect(_ initial: [ShadowCollection], recordsFaults: Bool, within context: CallContext)
+    async throws -> [[Shadow]]
+  {
+    var images = initial
+    // A child task without arrivals means that nothing has arrived for a while.
+    await withTaskGroup(of: [(image: Int, position: Int, arrival: Arrival)].self) { group in
+      var isWatching = false
+      while true {
+        // Nobody waits for the images behind one that has failed.
+        let end = images.firstIndex(where: \.hasFailed) ?? images.count
+        if images[..<end].allSatisfy(\.isComplete) { break }
+        let asked = (0..<end).flatMap { image in
+          images[image].takeReads().map { (image: image, position: $0.position, read: $0.read) }
         }
-      }
-      func watch() {
-        let delay = hedgeAfter
-        group.addTask {
-          try? await Task.sleep(for: delay)
-          return (nil, .slow)
+        for (slave, asked) in Dictionary(grouping: asked, by: \.read.placement.slave) {
+          group.addTask(executorPreference: try? slaves.channel(to: slave).executor) {
+            let arrivals = await read(
+              asked.map(\.read), on: slave, recordsFaults: recordsFaults, within: context)
+            return zip(asked, arrivals).map { ($0.image, $0.position, $1) }
+          }
         }
-      }
-      for _ in 0..<threshold { askNext() }
-      watch()
-      while shadows.count < threshold, !awaited.isEmpty,
-        let (position, arrival) = try await group.next()
-      {
-        if let position { awaited.remove(position) }
-        switch arrival {
-        case .shadow(let shadow):
-          shadows.append(shadow)
-          lastDelivered = max(lastDelivered, position ?? 0)
-        case .failed(let placement, let error):
-          problems.append("\(placement.slave): \(error.message)")
-          askNext()
-        case .corrupt(let placement):
-          corrupt += 1
-          problems.append("\(placement.slave): shadow \(placement.index) is lost or corrupt")
-          askNext()
-        case .slow:
-          askNext()
-          if !remaining.isEmpty { watch() }
+        if !isWatching, images[..<end].contains(where: \.canHedge) {
+          isWatching = true
+          group.addTask {
+            try? await Task.sleep(for: hedgeAfter)
+            return []
+          }
+        }
+        let arrivals = await group.next() ?? []
+        for (image, position, arrival) in arrivals { images[image].add(arrival, at: position) }
+        if arrivals.isEmpty {
+          isWatching = false
+          for image in images.indices { images[image].hedge() }
         }
       }
       group.cancelAll()
-      // Only an overtaken slave is late: with a large image, all slaves exceed `hedgeAfter`.
-      slaves.reportLate(awaited.filter { $0 < lastDelivered }.map { order[$0].slave })
-      guard shadows.count == threshold else {
-        if context.remaining == .zero {
-          throw RPCError(.deadlineExceeded, "the deadline passed while shadows were collected")
-        }
-        // Slaves that do not answer may come back, but corrupt shadows stay corrupt.
-        let isLost = image.placements.count - corrupt < threshold
-        throw RPCError(
-          isLost ? .dataLoss : .unavailable,
-          "image \(sharing.id) has \(shadows.count) of the \(threshold) shadows that it needs"
-            + " (\(problems.sorted().joined(separator: "; ")))",
-          reason: .notEnoughShadows)
-      }
-      return shadows
     }
+    slaves.reportLate(images.flatMap(\.overtakenSlaves))
+    let complete = images.prefix(while: \.isComplete)
+    if !complete.isEmpty { return complete.map(\.shadows) }
+    if context.remaining == .zero {
+      throw RPCError(.deadlineExceeded, "the deadline passed while shadows were collected")
+    }
+    throw images[0].failure
   }
 
-  /// Puts reachable slaves with good shadows first, and among them those that answer in time. The
-  /// order among equals is random, which spreads the load.
-  func order(_ placements: [ShadowPlacement]) -> [ShadowPlacement] {
+  /// Puts reachable slaves with good shadows first, and among them those that answer in time.
+  ///
+  /// - Parameter seed: Orders equals at random, which spreads the load. Images with the same seed
+  ///   prefer the same slaves, which saves calls.
+  func order(_ placements: [ShadowPlacement], seed: Int = .random(in: 0 ... .max))
+    -> [ShadowPlacement]
+  {
     func rank(_ placement: ShadowPlacement) -> Int {
       if !slaves.isReachable(placement.slave) { return 3 }
       if bad.contains(placement.name, on: placement.slave) { return 2 }
       return slaves.isLate(placement.slave) ? 1 : 0
     }
-    let ranked = placements.shuffled().map { (rank: rank($0), placement: $0) }
-    return (0...3).flatMap { rank in ranked.filter { $0.rank == rank }.map(\.placement) }
+    return placements.map { placement in
+      var hasher = Hasher()
+      hasher.combine(seed)
+      hasher.combine(placement.slave)
+      return (key: (rank(placement), hasher.finalize()), placement: placement)
+    }.sorted { $0.key < $1.key }.map(\.placement)
   }
 
   /// Reads one shadow. A corrupt one is recorded for repair.
   func read(
     _ placement: ShadowPlacement, of image: StoredImage, _ sharing: OpenedSharing,
-    recordsFaults: Bool = true, within context: CallContext
-  ) async -> Arrival {
-    let arrival = await fetch(placement, of: image, sharing, within: context)
-    switch arrival {
-    case .corrupt: if recordsFaults { await recordCorrupt(placement, sharing.id) }
-    case .shadow: bad.remove(placement.name, on: placement.slave)
-    case .failed, .slow: break
-    }
-    return arrival
-  }
-
-  private func fetch(
-    _ placement: ShadowPlacement, of image: StoredImage, _ sharing: OpenedSharing,
     within context: CallContext
   ) async -> Arrival {
-    do {
-      let body = try await body(
-        placement.name, on: placement.slave, of: image,
-        CallOptions(within: context, atMost: .seconds(30)))
-      return await verify(body, placement, image, sharing)
-    } catch {
-      // The slave reports the loss itself: its own checksum failed, or the shadow is missing.
-      if error.code == .dataLoss || error.code == .notFound { return .corrupt(placement) }
-      if error.code == .unavailable { slaves.reportFailure(of: placement.slave, error) }
-      return .failed(placement, error)
-    }
+    let one = Read(placement: placement, image: image, sharing: sharing)
+    return await read([one], on: placement.slave, recordsFaults: true, within: context)[0]
   }
 
-  private func body(
-    _ name: [UInt8], on slave: String, of image: StoredImage, _ options: CallOptions
-  )
-    async throws(RPCError) -> [UInt8]
-  {
-    let call = try await slaves.channel(to: slave).open(SlaveCloudMethods.getShadow, options)
-    try await call.sendLast(GetShadowRequest(name: name))
-    guard let header = try await call.receiveMessage() else {
-      throw RPCError(.dataLoss, "the slave sent no header")
+  /// Returns one arrival for each read.
+  private func read(
+    _ reads: [Read], on slave: String, recordsFaults: Bool, within context: CallContext
+  ) async -> [Arrival] {
+    var arrivals: [Arrival] = []
+    while arrivals.count < reads.count {
+      let rest = reads[arrivals.count...]
+      do {
+        let bodies = try await bodies(
+          rest.map { ($0.placement.name, $0.image) }, on: slave,
+          CallOptions(within: context, atMost: .seconds(30)))
+        for (body, read) in zip(bodies, rest) {
+          arrivals.append(await verify(body, read.placement, read.image, read.sharing))
+        }
+      } catch  where error.code == .dataLoss || error.code == .notFound {
+        // The slave reports the loss itself: its own checksum failed, or the shadow is missing.
+        arrivals.append(.corrupt)
+      } catch {
+        if error.code == .unavailable { slaves.reportFailure(of: slave, error) }
+        arrivals += rest.map { _ in .failed(error) }
+      }
     }
-    return try await call.receiveBulk(count: header.bodyBytes, maximum: Self.maximumBytes(image))
+    for (read, arrival) in zip(reads, arrivals) {
+      switch arrival {
+      case .corrupt: if recordsFaults { await recordCorrupt(read.placement, read.sharing.id) }
+      case .shadow: bad.remove(read.placement.name, on: slave)
+      case .failed: break
+      }
+    }
+    return arrivals
+  }
+
+  /// Returns the bodies of the first shadows, at least one.
+  private func bodies(
+    _ wanted: [(name: [UInt8], image: StoredImage)], on slave: String, _ options: CallOptions
+  ) async throws(RPCError) -> [[UInt8]] {
+    let call = try await slaves.channel(to: slave).open(SlaveCloudMethods.getShadow, options)
+    try await call.sendLast(GetShadowRequest(names: wanted.map(\.name)))
+    var bodies: [[UInt8]] = []
+    for (_, image) in wanted {
+      guard let header = try await call.receiveMessage() else { break }
+      bodies.append(
+        try await call.receiveBulk(count: header.bodyBytes, maximum: Self.maximumBytes(image)))
+    }
+    if bodies.isEmpty { throw RPCError(.dataLoss, "the slave sent no header") }
+    return bodies
   }
 
   /// Returns the placement whose tag the shadow with this name has.
@@ -162,7 +175,7 @@ struct ShadowReader: Sendable {
   ) async throws -> ShadowPlacement? {
     let bytes: [UInt8]
     do {
-      bytes = try await body(name, on: slave, of: image, CallOptions(timeout: .seconds(30)))
+      bytes = try await bodies([(name, image)], on: slave, CallOptions(timeout: .seconds(30)))[0]
     } catch {
       if [.unavailable, .deadlineExceeded].contains(error.code) { throw error }
       return nil
@@ -182,7 +195,7 @@ struct ShadowReader: Sendable {
   private func verify(
     _ body: [UInt8], _ placement: ShadowPlacement, _ image: StoredImage, _ sharing: OpenedSharing
   ) async -> Arrival {
-    let verified: Shadow?? = try? await offload { () -> Shadow? in
+    let verified: Shadow?? = try? await offload(sizeBytes: body.count) { () -> Shadow? in
       let header = try ShadowHeader(
         format: sharing.scheme.format, index: Int(placement.index), epoch: image.epoch,
         imageID: sharing.id, secretByteCount: Int(clamping: image.record.sealedBytes))
@@ -190,7 +203,7 @@ struct ShadowReader: Sendable {
       return constantTimeEqual(shadow.tag(sharing.tags.key), placement.tag) ? shadow : nil
     }
     // Both a malformed header and a wrong tag mean that these are not the stored bytes.
-    guard let shadow = verified.flatMap({ $0 }) else { return .corrupt(placement) }
+    guard let shadow = verified.flatMap({ $0 }) else { return .corrupt }
     return .shadow(shadow)
   }
 

@@ -229,7 +229,7 @@ package struct ImageTable: StateTable {
     return found
   }
 
-  func remainder(of id: [UInt8]) throws(DatabaseError) -> [UInt8] {
+  package func remainder(of id: [UInt8]) throws(DatabaseError) -> [UInt8] {
     try database.first("SELECT remainder FROM remainders WHERE image_id = ?", [.blob(id)]) {
       $0.blob(0)
     } ?? []

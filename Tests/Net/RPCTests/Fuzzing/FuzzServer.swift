@@ -59,7 +59,7 @@ final class FuzzServer {
     }
     router.streaming(SlaveCloudMethods.getShadow) { call in
       let request = try await call.receiveMessage()
-      let header = GetShadowHeader(bodyBytes: UInt64(request.name.first ?? 0) << 10)
+      let header = GetShadowHeader(bodyBytes: UInt64(request.names.first?.first ?? 0) << 10)
       try await call.send(header)
       try await call.send(bulk: [UInt8](repeating: 9, count: Int(header.bodyBytes)))
     }

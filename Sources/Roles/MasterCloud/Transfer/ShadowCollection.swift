@@ -1,0 +1,71 @@
+import MasterState
+import Messages
+import RPC
+import Shadows
+
+/// The search for r verified shadows of one image. ``ShadowReader`` does the reads that it asks for.
+struct ShadowCollection: Sendable {
+  private let image: StoredImage
+  private let sharing: OpenedSharing
+  private let order: [ShadowPlacement]
+  /// Positions in `order`.
+  private var remaining: Range<Int>
+  private var awaited: Set<Int> = []
+  private var lastDelivered = 0
+  /// The number of reads to begin next.
+  private var due: Int
+  private var problems: [String] = []
+  private var corrupt = 0
+  /// Invariant: at most r.
+  private(set) var shadows: [Shadow] = []
+
+  /// - Parameter order: The shadows that may be read, the best first.
+  init(_ image: StoredImage, _ sharing: OpenedSharing, order: [ShadowPlacement]) {
+    (self.image, self.sharing, self.order) = (image, sharing, order)
+    (remaining, due) = (order.indices, sharing.threshold)
+  }
+
+  var isComplete: Bool { shadows.count == sharing.threshold }
+  var hasFailed: Bool { !isComplete && awaited.isEmpty && remaining.isEmpty }
+  var canHedge: Bool { !isComplete && !remaining.isEmpty }
+
+  mutating func takeReads() -> [(position: Int, read: ShadowReader.Read)] {
+    let positions = remaining.prefix(isComplete ? 0 : due)
+    (remaining, due) = (remaining.dropFirst(positions.count), 0)
+    awaited.formUnion(positions)
+    return positions.map { ($0, .init(placement: order[$0], image: image, sharing: sharing)) }
+  }
+
+  /// Asks one more slave.
+  mutating func hedge() { due += 1 }
+
+  mutating func add(_ arrival: ShadowReader.Arrival, at position: Int) {
+    if isComplete { return }
+    awaited.remove(position)
+    let placement = order[position]
+    switch arrival {
+    case .shadow(let shadow):
+      shadows.append(shadow)
+      lastDelivered = max(lastDelivered, position)
+    case .failed(let error):
+      problems.append("\(placement.slave): \(error.message)")
+      due += 1
+    case .corrupt:
+      corrupt += 1
+      problems.append("\(placement.slave): shadow \(placement.index) is lost or corrupt")
+      due += 1
+    }
+  }
+
+  /// Only these slaves count as late: with a large image, all slaves are slow.
+  var overtakenSlaves: [String] { awaited.filter { $0 < lastDelivered }.map { order[$0].slave } }
+
+  var failure: RPCError {
+    // Slaves that do not answer may come back, but corrupt shadows stay corrupt.
+    RPCError(
+      image.placements.count - corrupt < sharing.threshold ? .dataLoss : .unavailable,
+      "image \(sharing.id) has \(shadows.count) of the \(sharing.threshold) shadows that it needs"
+        + " (\(problems.sorted().joined(separator: "; ")))",
+      reason: .notEnoughShadows)
+  }
+}
