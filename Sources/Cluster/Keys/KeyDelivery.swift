@@ -92,8 +92,7 @@ public enum KeyDelivery {
         operation: "deliver the keys",
         RPCError(
           .keyStoreBehind,
-          "its key store is an older copy; if no node returns the keys, see the runbook key-store-old"
-        ))
+          "its key store is an older copy; if no node returns the keys, see runbook key-store-old"))
     }
     return try open(reply, recipient, identity)
   }

@@ -6,8 +6,8 @@ public func offload<Result: Sendable>(
   try await withTaskExecutorPreference(globalConcurrentExecutor) { try body() }
 }
 
-/// Runs arithmetic over this many bytes. Small work stays on the calling thread, because two changes
-/// of threads would take longer.
+/// Runs arithmetic over this many bytes. Small work stays on the calling thread, because two
+/// changes of threads would take longer.
 public func offload<Result: Sendable>(
   sizeBytes: Int, _ body: @escaping @Sendable () throws -> Result
 ) async throws -> Result {

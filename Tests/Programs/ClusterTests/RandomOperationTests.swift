@@ -205,9 +205,7 @@ private final class Operations {
   /// an erasure, its image is lost, and officers repeat the erasure.
   private func verify(recovered: String?) async throws {
     let deadline = ContinuousClock.now + .seconds(120)
-    while case let status = try await cluster.follow(["sfmedir status --workers"]),
-      status.status != 0
-    {
+    while case let status = try await cluster.follow(["sfmedir status"]), status.status != 0 {
       try #require(.now < deadline, "\(context): \(status.text)")
       if let recovered, status.text.contains("older copy and lacks threshold") {
         try await giveUpThresholdKeys(recovered)

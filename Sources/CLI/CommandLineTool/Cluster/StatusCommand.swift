@@ -109,5 +109,7 @@ struct StatusCommand: ClusterCommand {
       }
     }
     output.print(table)
+    guard !report.isHealthy else { return }
+    output.print(output.styled("the cluster is not healthy; 'sfmedir status' says why", .yellow))
   }
 }

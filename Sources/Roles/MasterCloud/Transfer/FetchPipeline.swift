@@ -12,8 +12,8 @@ struct FetchPipeline: Sendable {
   let state: ClusterState
   let keys: KeySource
 
-  /// Returns the first encrypted images exactly as they were stored, at least one. An error is about
-  /// the first image.
+  /// Returns the first encrypted images exactly as they were stored, at least one. An error is
+  /// about the first image.
   ///
   /// - Parameter mayBeOld: The records may be outdated, so a missing shadow is not counted against
   ///   its slave.

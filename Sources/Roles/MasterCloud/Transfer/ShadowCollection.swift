@@ -3,7 +3,7 @@ import Messages
 import RPC
 import Shadows
 
-/// The search for r verified shadows of one image. ``ShadowReader`` does the reads that it asks for.
+/// The search for r verified shadows of one image. ``ShadowReader`` does the reads for it.
 struct ShadowCollection: Sendable {
   private let image: StoredImage
   private let sharing: OpenedSharing
