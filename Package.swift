@@ -108,9 +108,10 @@ package.targets += layer(
   "Storage",
   .target(name: "CISAL", cSettings: optimized, linkerSettings: [library("isal")]),
   .target(name: "SegmentStore", dependencies: ["Base"], swiftSettings: fast),
+  .target(name: "CZstd", cSettings: [.unsafeFlags(["-O3"])], linkerSettings: [library("zstd")]),
   .target(name: "Shadows", dependencies: ["Base", "CISAL", "CKernels", "COpenSSL"],
     swiftSettings: fast),
-  .target(name: "ImageCipher", dependencies: ["Base", "CKernels"], swiftSettings: fast),
+  .target(name: "ImageCipher", dependencies: ["Base", "CKernels", "CZstd"], swiftSettings: fast),
   // Generic over the identifier: without this its users search through unspecialised code.
   .target(name: "HammingIndex", dependencies: ["CKernels"], swiftSettings: fast +
     [.unsafeFlags(["-cross-module-optimization"])]),
@@ -128,7 +129,7 @@ package.targets += layer(
   .testTarget(name: "SegmentStoreTests", dependencies: ["Base", "CSystem", "SegmentStore",
     "Simulator", "TestScheduling"]),
   .testTarget(name: "ShadowsTests", dependencies: ["Base", "CISAL", "CKernels", "Shadows",
-    "TestScheduling"], resources: [.copy("Resources")]))
+    "TestScheduling"]))
 
 // File formats, both networks and the ranking.
 package.targets += layer(

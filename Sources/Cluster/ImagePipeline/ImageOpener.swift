@@ -4,6 +4,7 @@ import Enrollment
 import ImageCipher
 import Keys
 import Messages
+import RPC
 
 /// A record whose seals have been verified. Owner and tags are authentic.
 public struct OpenedRecord: Sendable {
@@ -16,6 +17,20 @@ public struct OpenedRecord: Sendable {
   public var tags: ImageTags { contents.tags }
   /// Nil at other sites.
   public var identity: ImageIdentity? { contents.identity }
+
+  var cipher: StripeCipher { StripeCipher(key: dataKey, fileBytes: Int(contents.shared.fileBytes)) }
+
+  /// Whether its file is read in parts by a daemon with this limit for whole files.
+  public func isLarge(for wholeFileBytes: Int) -> Bool {
+    // An original is rebuilt in memory. Only the own site's owners make such records.
+    contents.shared.fileBytes > (contents.needsRemainder ? 512 << 20 : wholeFileBytes)
+  }
+
+  /// The memory for the encrypted image, its plain form, and the original of a pseudonymised file.
+  public func memoryBytes(for wholeFileBytes: Int) -> Int {
+    isLarge(for: wholeFileBytes)
+      ? LargeFile.memoryBytes : (contents.needsRemainder ? 3 : 2) * cipher.fileBytes
+  }
 }
 
 /// Decrypts records and images from the masters. Nothing in a record is trusted before its seal is
@@ -60,19 +75,42 @@ public struct ImageOpener: Sendable {
     return image
   }
 
+  /// Decrypts a file, or prepares to read a large one in parts.
+  ///
+  /// - Parameter sealed: the encrypted image, if it has come with its record.
+  public func file(
+    of record: OpenedRecord, sealed: [UInt8]? = nil, from source: @escaping SealedSource,
+    wholeFileBytes: Int
+  ) async throws -> PlainFile {
+    let cipher = record.cipher
+    guard record.sealedBytes <= cipher.maximumSealedBytes, record.sealedBytes > 0 else {
+      throw PipelineError.malformedRecord("it claims \(record.sealedBytes) encrypted bytes")
+    }
+    let count = Int(record.sealedBytes)
+    guard !record.isLarge(for: wholeFileBytes) else {
+      if record.contents.needsRemainder {
+        throw PipelineError.malformedRecord("a file of this size has no remainder")
+      }
+      return .large(
+        LargeFile(
+          cipher: cipher, sealedBytes: count, digest: record.contents.shared.fileDigest,
+          source: source))
+    }
+    let image = if let sealed { sealed } else { try await source(0..<count).next(count) }
+    // The size of the file does not bound the work on a remainder.
+    return .whole(
+      try await offload(sizeBytes: record.contents.needsRemainder ? .max : cipher.fileBytes) {
+        try file(from: image, of: record)
+      })
+  }
+
   /// Decrypts the file that the record's tags describe. This takes time in proportion to its size,
   /// so do not call it on an event loop.
   public func file(
     from sealed: [UInt8], of record: OpenedRecord
   ) throws(PipelineError) -> [UInt8] {
     let file: [UInt8]
-    do throws(ImageCipherError) {
-      file = try QMS1.decrypt(sealed, key: record.dataKey)
-    } catch .sealBroken {
-      throw .sealBroken("the encrypted image")
-    } catch {
-      throw .malformedRecord("\(error)")
-    }
+    do { file = try record.cipher.open(sealed) } catch { throw PipelineError(error) }
     guard sha256(file) == record.contents.shared.fileDigest else { throw .digestMismatch }
     guard record.contents.needsRemainder else { return file }
     guard let original = try? Pseudonymiser.restore(file, remainder: record.contents.remainder),
@@ -109,11 +147,6 @@ public struct ImageOpener: Sendable {
     contents.remainder = try opened(record.sealedRemainder, .remainder)
   }
 
-  /// Size of the encrypted form of the largest accepted file.
-  public static func maximumSealedBytes(maximumImageBytes: Int) -> Int {
-    QMS1.containerBytes(plaintextBytes: maximumImageBytes)
-  }
-
   private func dataKey(
     of record: ImageRecord, _ imageID: ImageID
   ) throws(PipelineError) -> SecretBytes {
@@ -133,9 +166,6 @@ public struct ImageOpener: Sendable {
       try DataKeyWrap.unwrap(record.wrappedDataKey, under: key, imageID: imageID)
     }
   }
-
-  /// Lists add up the sizes of files. This limit prevents an overflow.
-  private static let maximumFileBytes: UInt64 = 1 << 40
 
   private func tags(
     of record: ImageRecord, _ dataKey: SecretBytes
@@ -157,7 +187,7 @@ public struct ImageOpener: Sendable {
     guard tags.fileDigest.count == 32 else {
       throw .malformedRecord("its tags have a digest of \(tags.fileDigest.count) bytes")
     }
-    guard tags.fileBytes <= Self.maximumFileBytes else {
+    guard tags.fileBytes <= StripeCipher.maximumFileBytes else {
       throw .malformedRecord("its tags claim a file of \(tags.fileBytes) bytes")
     }
     do throws(PipelineError) {

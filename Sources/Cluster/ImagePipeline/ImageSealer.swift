@@ -5,12 +5,15 @@ import ImageCipher
 import Keys
 import Messages
 import PictureReading
+import RPC
 import Similarity
 
 /// A file to upload, before encryption.
 public struct PlainImage: Sendable {
-  public let bytes: [UInt8]
-  /// SHA-256 of `bytes`.
+  /// Of a spooled file only the first ones.
+  package let bytes: [UInt8]
+  let spooled: SpooledFile?
+  /// SHA-256 of the file.
   public let digest: [UInt8]
   /// Whether sealing inflates the file. That may take seconds even if the file is small.
   public let isDeflated: Bool
@@ -23,11 +26,23 @@ public struct PlainImage: Sendable {
   public init(
     bytes: [UInt8], path: String, labels: [Label]
   ) throws(PipelineError) {
+    try self.init(bytes, nil, path: path, labels: labels)
+  }
+
+  public init(_ spooled: SpooledFile, path: String, labels: [Label]) throws(PipelineError) {
+    try self.init(spooled.head, spooled, path: path, labels: labels)
+  }
+
+  public var file: PlainFile { spooled.map { .large($0.file) } ?? .whole(bytes) }
+
+  private init(_ bytes: [UInt8], _ spooled: SpooledFile?, path: String, labels: [Label])
+    throws(PipelineError)
+  {
     fileName = try FileName.last(in: path)
     try labels.check()
     self.labels = [Label]().changed(by: labels.map { Label(key: $0.key, value: $0.value) })
-    self.bytes = bytes
-    digest = sha256(bytes)
+    (self.bytes, self.spooled) = (bytes, spooled)
+    digest = spooled?.file.digest ?? sha256(bytes)
     isDeflated = (try? DicomObject(prefix: bytes))?.transferSyntax == TransferSyntax.deflated
   }
 }
@@ -36,7 +51,9 @@ public struct PlainImage: Sendable {
 /// image.
 public struct SealedImage: Sendable {
   public var record: ImageRecord
+  /// Empty if the file is spooled.
   public let bytes: [UInt8]
+  let spooled: SpooledFile?
   /// The tags in plain text, for the owner's reply to the client.
   public let tags: ImageTags
   /// Warnings about the picture, for the person who uploads it.
@@ -44,6 +61,13 @@ public struct SealedImage: Sendable {
   public let effects: StudyEffects
   /// The sealed ``NetworkInputs``, which stay at the owner. Empty if none are kept.
   public let inputs: [UInt8]
+
+  /// Passes on the encrypted image.
+  public func forEachPiece(_ take: ([UInt8]) async throws -> Void) async throws {
+    guard let file = spooled?.file else { return try await take(bytes) }
+    let reader = file.source(0..<file.sealedBytes)
+    while reader.remaining > 0 { try await take(reader.next(StripeCipher.stripeBytes)) }
+  }
 }
 
 /// Encrypts files, and creates the records that masters and slaves may see.
@@ -54,10 +78,6 @@ public struct ImageSealer: Sendable {
   private let pseudonymises: Bool
   private let keepsInputs: Bool
   private let entropy: any Entropy
-
-  /// Larger images are encrypted on all cores. Smaller ones use one core each, in parallel with
-  /// each other.
-  private static let parallelBytes = 8 << 20
 
   /// - Parameter owner: the owner's node name.
   public init(
@@ -88,7 +108,7 @@ public struct ImageSealer: Sendable {
     let prepared = try PreparedFile(file, reading, naming: naming, pseudonymises: pseudonymises)
     let tokens = SubjectTokens(
       of: prepared.contents, owner: owner, imageID: imageID, naming: naming)
-    let dataKey = SecretBytes(randomCount: QMS1.keyBytes, entropy: entropy)
+    let dataKey = file.spooled?.dataKey ?? SecretBytes(randomCount: QMS1.keyBytes, entropy: entropy)
     var record = ImageRecord(
       imageID: imageID.bytes, owner: owner,
       wrappedDataKey: DataKeyWrap.wrap(
@@ -109,19 +129,20 @@ public struct ImageSealer: Sendable {
       // The middle frame speaks for the file.
       if found.frame <= reading.frameCount / 2 { remarks = description.remarks }
     }
-    let shared = prepared.contents.shared
-    let sealed = QMS1.encrypt(
-      plaintext: prepared.bytes, key: dataKey, width: shared.width, height: shared.height,
-      channels: 1,
-      bitsPerSample: reading.pictures.last?.bitsPerSample ?? 0, digest: shared.fileDigest,
-      entropy: entropy,
-      cores: file.bytes.count > Self.parallelBytes ? QMS1.availableCores : 1)
-    record.sealedBytes = UInt64(sealed.count)
-    record.sealedTag = Array(sealed[(sealed.count - QMS1.tagBytes)...])
+    var sealed: [UInt8] = []
+    if let spooled = file.spooled {
+      (record.sealedBytes, record.sealedTag) = (UInt64(spooled.file.sealedBytes), spooled.sealedTag)
+    } else {
+      sealed = StripeCipher(key: dataKey, fileBytes: prepared.bytes.count)
+        .seal(prepared.bytes, entropy: entropy)
+      record.sealedBytes = UInt64(sealed.count)
+      record.sealedTag = Array(sealed[(sealed.count - QMS1.tagBytes)...])
+    }
     try prepared.contents.seal(
       into: &record, imageID, dataKey: dataKey, keys: keys, entropy: entropy)
     return SealedImage(
-      record: record, bytes: sealed, tags: prepared.contents.tags, remarks: remarks,
+      record: record, bytes: sealed, spooled: file.spooled, tags: prepared.contents.tags,
+      remarks: remarks,
       effects: prepared.effects,
       inputs: inputs.canvases.isEmpty
         ? [] : inputs.sealed(of: imageID, dataKey: dataKey, entropy: entropy))

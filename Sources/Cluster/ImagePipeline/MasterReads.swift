@@ -1,3 +1,5 @@
+import Base
+import Messages
 import RPC
 
 /// Read requests to the masters. The leader has the current state. Any other master has a slightly
@@ -35,6 +37,43 @@ public struct MasterReads: Sendable {
         where error.code == .unavailable
       {
         throw old.code == .unavailable ? error : old
+      }
+    }
+  }
+
+  /// Fetches parts of an encrypted image. After a failure it continues where it was.
+  ///
+  /// - Parameter context: is asked for each part.
+  public func source(
+    of imageID: [UInt8], maximumAgeMilliseconds: UInt64 = 0,
+    within context: @escaping @Sendable () -> CallContext
+  ) -> SealedSource {
+    { range in
+      let (rest, context) = (Locked(range), context())
+      let running = Locked<ClientCall<FetchImageRequest, FetchImageHeader>?>(nil)
+      @Sendable func open(_ master: ServiceClient) async throws
+        -> ClientCall<FetchImageRequest, FetchImageHeader>
+      {
+        if let call = running.withLock({ $0.take() }) { return call }
+        let call = try await master.open(
+          MasterCloudMethods.fetchImage, CallOptions(within: context))
+        try await call.sendLast(
+          FetchImageRequest(
+            imageIDs: [imageID], maximumAgeMilliseconds: maximumAgeMilliseconds,
+            range: ByteRange(rest.withLock { $0 })))
+        _ = try await call.receiveMessage()
+        return call
+      }
+      return BulkReader(count: range.count) {
+        try await ask(maximumAgeMilliseconds: maximumAgeMilliseconds, within: context) { master in
+          let call = try await open(master)
+          guard case .bulk(let piece) = try await call.receive() else {
+            throw RPCError(.internalError, "the master sent too little of \(imageID.hex)")
+          }
+          running.withLock { $0 = call }
+          rest.withLock { $0 = $0.dropFirst(piece.count) }
+          return piece
+        }
       }
     }
   }

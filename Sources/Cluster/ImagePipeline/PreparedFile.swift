@@ -22,19 +22,26 @@ struct PreparedFile {
     _ file: PlainImage, _ reading: Reading, naming: ImageNaming, pseudonymises: Bool
   ) throws(PipelineError) {
     // A reader must not decide whether a file is pseudonymised, so the format is not its word.
+    let isLarge = file.spooled != nil
     guard let format = ImageFormat.sniffed(from: file.bytes),
-      format == .dicom || reading.failure == nil
+      format == .dicom || isLarge || reading.failure == nil
     else { throw .undecodable(reading.failure ?? .crashed) }
     bytes = file.bytes
     contents = RecordContents(
       shared: ImageTags(
         fileName: file.fileName, format: format.rawValue, frames: reading.frameCount,
-        fileBytes: UInt64(bytes.count), fileDigest: file.digest,
+        fileBytes: UInt64(file.file.byteCount), fileDigest: file.digest,
         frameSpacingMicrometres: reading.frameCount > 1 ? reading.frameSpacingMicrometres : 0))
     let id = naming.imageID(fileDigest: file.digest)
     if format == .dicom {
-      try describeDicom(pixels: reading.pixelDigest, naming)
-      if pseudonymises { pseudonymise(as: id, naming) }
+      // The frames of a large file are not all decoded, so only the same file counts as a copy.
+      let pixels = isLarge && reading.failure == nil ? file.digest : reading.pixelDigest
+      try describeDicom(pixels: pixels, isLarge: isLarge, naming)
+      if pseudonymises, isLarge {
+        keepAtSite("it is too large to be pseudonymised")
+      } else if pseudonymises {
+        pseudonymise(as: id, naming)
+      }
     }
     describePictures(reading)
     if ![.png, .jpeg, .dicom].contains(format) {
@@ -58,20 +65,21 @@ struct PreparedFile {
     contents.identity?.tags?.noCase = exclusion ?? reading.failure?.description ?? noCase
   }
 
-  private mutating func describeDicom(pixels: [UInt8]?, _ naming: ImageNaming)
+  private mutating func describeDicom(pixels: [UInt8]?, isLarge: Bool, _ naming: ImageNaming)
     throws(PipelineError)
   {
-    let whole = try? DicomObject(bytes)
+    let whole = isLarge ? nil : try? DicomObject(bytes)
     guard let object = whole ?? (try? DicomObject(prefix: bytes)) else { return }
     guard !object.dataSet.isAnswer else { throw .ownAnswer }
     let summary = object.summary
     contents.shared.dicom = DicomTags(summary)
     contents.shared.position = summary.position
     contents.shared.burntInText = object.mayShowText
-    contents.shared.mayShowFace = summary.isHead && summary.hasPixels
+    contents.shared.mayShowFace = summary.isHead && (isLarge || summary.hasPixels)
     contents.identity = ImageIdentity(
       tags: contents.shared,
-      contentDigest: pixels ?? sha256(Array(bytes.dropFirst(object.dataSetOffset))),
+      contentDigest: pixels
+        ?? (isLarge ? contents.shared.fileDigest : sha256(Array(bytes[object.dataSetOffset...]))),
       subjectDigest: naming.token(
         [[11]] + object.dataSet.correctableValues.map { Array($0.utf8) }, byteCount: 16),
       // A damaged copy has lost something too.

@@ -30,16 +30,11 @@ public struct RecordEmbedder: Sendable {
   }
 
   /// A frame that cannot be decoded gets no embedding, so that it does not stay in the backlog.
-  /// - Parameters:
-  ///   - record: with its remainder.
-  ///   - sealed: the encrypted image.
   public func embedded(
-    _ record: ImageRecord, frames: [UInt32], from sealed: [UInt8], by readers: ReaderPool
+    _ record: ImageRecord, frames: [UInt32], from file: PlainFile, by readers: ReaderPool
   )
     async throws -> RecodedImage
   {
-    let opener = ImageOpener(keys: keys)
-    let file = try await offload { try opener.file(from: sealed, of: opener.open(record)) }
     let (id, key) = try record.sealingKey(in: keys)
     let job = ReadJob(.listed, frames: frames, withEncoderInputs: true)
     var result = skipped(record)

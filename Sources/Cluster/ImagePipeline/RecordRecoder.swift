@@ -41,23 +41,22 @@ public struct RecordRecoder: Sendable {
     let canvases = frames.compactMap { inputs.canvases[$0] }
     guard canvases.count == frames.count else { return nil }
     let bytes = canvases.flatMap { $0.samples.map { UInt8(truncatingIfNeeded: $0) } }
-    return try await recoded(.canvases, of: bytes, by: readers).image
+    return try await recoded(.canvases, of: .whole(bytes), by: readers).image
   }
 
   /// Also returns the sealed inputs for the next time. Throws ``Unreadable`` if the file is.
-  public func recoded(fromImage sealed: [UInt8], by readers: ReaderPool) async throws
+  public func recoded(from file: PlainFile, by readers: ReaderPool) async throws
     -> (image: RecodedImage, inputs: [UInt8])
   {
-    let file = try await offload { try ImageOpener(keys: keys).file(from: sealed, of: opened) }
     let (image, inputs) = try await recoded(.listed, of: file, by: readers)
     return (image, inputs.sealed(of: id, dataKey: opened.dataKey, entropy: entropy))
   }
 
-  private func recoded(_ choice: FrameChoice, of bytes: [UInt8], by readers: ReaderPool)
+  private func recoded(_ choice: FrameChoice, of file: PlainFile, by readers: ReaderPool)
     async throws -> (image: RecodedImage, inputs: NetworkInputs)
   {
     let job = ReadJob(choice, frames: record.pictures.map(\.frame), models: models)
-    let reading = try await readers.read(bytes, job, for: nil, inBackground: true)
+    let reading = try await readers.read(file, job, for: nil, inBackground: true)
     if let failure = reading.failure { throw failure }
     return try recoded(reading.pictures)
   }

@@ -15,13 +15,12 @@
 
 enum {
   PRIME = FIELD65537_PRIME,
-  LANES = FIELD65537_LANES,
-  ORDER = FIELD65537_ORDER,
+  LANES = 16,
   MAXIMUM_RANK = FIELD65537_MAXIMUM_RANK,
   HALF = PRIME / 2,
 };
 
-typedef int32_t vec __attribute__((vector_size(64)));
+typedef int32_t vec __attribute__((vector_size(64), aligned(4), may_alias));
 typedef uint32_t uvec __attribute__((vector_size(64)));
 typedef uint16_t words __attribute__((vector_size(32)));
 
@@ -67,92 +66,19 @@ typedef uint16_t words __attribute__((vector_size(32)));
 // Loose, within terms * 2^17 of zero.
 #define COLLECT(low, high) ((vec)((low) - ((uvec)(high) << 16)) - (high))
 
-INLINE void transpose(vec *rows) {
-  vec pairs[16], quads[16];
-  for (int k = 0; k < 16; k += 2) {
-    vec a = rows[k], b = rows[k + 1];
-    pairs[k] =
-        __builtin_shufflevector(a, b, 0, 16, 1, 17, 4, 20, 5, 21, 8, 24, 9, 25, 12, 28, 13, 29);
-    pairs[k + 1] =
-        __builtin_shufflevector(a, b, 2, 18, 3, 19, 6, 22, 7, 23, 10, 26, 11, 27, 14, 30, 15, 31);
-  }
-  for (int k = 0; k < 16; k += 4) {
-    for (int h = 0; h < 2; h++) {
-      vec a = pairs[k + h], b = pairs[k + 2 + h];
-      quads[k + 2 * h] =
-          __builtin_shufflevector(a, b, 0, 1, 16, 17, 4, 5, 20, 21, 8, 9, 24, 25, 12, 13, 28, 29);
-      quads[k + 2 * h + 1] =
-          __builtin_shufflevector(a, b, 2, 3, 18, 19, 6, 7, 22, 23, 10, 11, 26, 27, 14, 15, 30, 31);
-    }
-  }
-  for (int c = 0; c < 4; c++) {
-    vec a = quads[c], b = quads[4 + c], d = quads[8 + c], e = quads[12 + c];
-    vec front =
-        __builtin_shufflevector(a, b, 0, 1, 2, 3, 4, 5, 6, 7, 16, 17, 18, 19, 20, 21, 22, 23);
-    vec back =
-        __builtin_shufflevector(a, b, 8, 9, 10, 11, 12, 13, 14, 15, 24, 25, 26, 27, 28, 29, 30, 31);
-    vec front2 =
-        __builtin_shufflevector(d, e, 0, 1, 2, 3, 4, 5, 6, 7, 16, 17, 18, 19, 20, 21, 22, 23);
-    vec back2 =
-        __builtin_shufflevector(d, e, 8, 9, 10, 11, 12, 13, 14, 15, 24, 25, 26, 27, 28, 29, 30, 31);
-    rows[c] = __builtin_shufflevector(front, front2, 0, 1, 2, 3, 8, 9, 10, 11, 16, 17, 18, 19, 24,
-                                      25, 26, 27);
-    rows[4 + c] = __builtin_shufflevector(front, front2, 4, 5, 6, 7, 12, 13, 14, 15, 20, 21, 22, 23,
-                                          28, 29, 30, 31);
-    rows[8 + c] = __builtin_shufflevector(back, back2, 0, 1, 2, 3, 8, 9, 10, 11, 16, 17, 18, 19, 24,
-                                          25, 26, 27);
-    rows[12 + c] = __builtin_shufflevector(back, back2, 4, 5, 6, 7, 12, 13, 14, 15, 20, 21, 22, 23,
-                                           28, 29, 30, 31);
-  }
-}
+// From any 32-bit number to centred.
+#define REDUCE(x)             \
+  ({                          \
+    vec whole_ = (x);         \
+    vec rest_ = FOLD(whole_); \
+    CENTRE(rest_);            \
+  })
 
-INLINE uint32_t bits(const vec *flags, size_t lane_count) {
-  uint32_t mask = 0;
-  for (size_t lane = 0; lane < lane_count; lane++) mask |= (uint32_t)((*flags)[lane] != 0) << lane;
-  return mask;
-}
+// Whether one of the canonical elements that were or-ed together is 65536.
+#define HAS_65536(seen) (__builtin_reduce_or(seen) >> 16)
 
-size_t field65537_draw(field65537_lanes *lanes, size_t rank, size_t lane_limit,
-                       const uint8_t *bytes, size_t byte_count, size_t *consumed) {
-  size_t element_count = rank * ORDER;
-  uint16_t slots[MAXIMUM_RANK * ORDER];
-  for (size_t n = 0; n < element_count; n++)
-    slots[n] = (uint16_t)((n % rank * ORDER + n / rank) * LANES);
-  // Reads four bytes for each three, so the last candidate needs one more byte than it has.
-  size_t last = byte_count < 4 ? 0 : byte_count - 3;
-  size_t at = 0;
-  for (size_t lane = 0; lane < lane_limit; lane++) {
-    int32_t *base = &lanes->matrix[0][lane];
-    size_t n = 0;
-    // About half of all candidates are rejected at random. A branch would be mispredicted half of
-    // the time.
-    while (n < element_count && at < last) {
-      uint32_t candidate;
-      memcpy(&candidate, bytes + at, 4);
-      candidate &= 0x1FFFF;
-      base[slots[n]] = (int32_t)candidate;
-      n += candidate < PRIME;
-      at += 3;
-    }
-    if (n < element_count) return lane;
-    consumed[lane] = at;
-  }
-  return lane_limit;
-}
-
-CLONES void field65537_load(field65537_lanes *lanes, size_t rank, size_t lane_count,
-                            const uint8_t *const *vectors) {
-  for (size_t column = 0; column < rank; column++) {
-    vec rows[LANES];
-    for (size_t lane = 0; lane < LANES; lane++) {
-      words loaded = {0};
-      if (lane < lane_count) memcpy(&loaded, vectors[column] + lane * sizeof loaded, sizeof loaded);
-      rows[lane] = __builtin_convertvector(loaded, vec);
-    }
-    transpose(rows);
-    memcpy(lanes->matrix[column * ORDER], rows, sizeof rows);
-  }
-}
+// The sixteen elements of a column from this row on.
+#define AT(column, row) (*(vec *)((column) + (row)))
 
 // x^(p - 2), where p - 2 = 2^16 - 1. Each step doubles the run of ones in the exponent.
 #define INVERT(x)                                                                \
@@ -166,207 +92,174 @@ CLONES void field65537_load(field65537_lanes *lanes, size_t rank, size_t lane_co
     power_;                                                                      \
   })
 
-// Computes the orthogonal columns u of the matrix (Gram and Schmidt) without square roots. Then P =
-// sum of u u^T / (u . u), and no r x r inverse is needed. Marks a lane if some u . u is zero: its
-// leading minors are not all invertible, although A^T A may still be.
-INLINE void orthogonalise(field65537_lanes *lanes, const size_t rank, vec *isotropic) {
-  const vec *matrix = (const vec *)lanes->matrix;
-  vec *orthogonal = (vec *)lanes->orthogonal, *scaled = (vec *)lanes->scaled;
-  vec marked = {0};
+size_t field65537_draw(field65537_block *block, const uint8_t *bytes, size_t byte_count) {
+  size_t count = block->order * block->rank, n = 0, at = 0;
+  // Reads four bytes for each three, so the last candidate needs one more byte than it has.
+  size_t last = byte_count < 4 ? 0 : byte_count - 3;
+  // About half of all candidates are rejected at random. A branch would be mispredicted half of the
+  // time.
+  while (n < count && at < last) {
+    uint32_t candidate;
+    memcpy(&candidate, bytes + at, 4);
+    candidate &= 0x1FFFF;
+    block->drawn[n] = (int32_t)candidate;
+    n += candidate < PRIME;
+    at += 3;
+  }
+  if (n < count) return 0;
+  for (size_t k = 0, rank = block->rank, order = block->order; k < rank; k++) {
+    for (size_t row = 0; row < order; row++) block->matrix[k][row] = block->drawn[row * rank + k];
+  }
+  return at;
+}
+
+CLONES void field65537_load(field65537_block *block, const uint8_t *const *vectors, size_t offset) {
+  for (size_t k = 0; k < block->rank; k++) {
+    for (size_t row = 0; row < block->order; row += LANES) {
+      words loaded;
+      memcpy(&loaded, vectors[k] + offset + 2 * row, sizeof loaded);
+      AT(block->matrix[k], row) = __builtin_convertvector(loaded, vec);
+    }
+  }
+}
+
+// The centred inner product of two centred columns.
+INLINE int32_t dot(const int32_t *a, const int32_t *b, size_t order) {
+  uvec low = {0};
+  vec high = {0};
+  for (size_t row = 0; row < order; row += LANES) ACCUMULATE(low, high, AT(a, row), AT(b, row));
+  int32_t sum = __builtin_reduce_add(COLLECT(low, high));
+  sum = FOLD(sum);
+  return sum - (sum > HALF) * PRIME;
+}
+
+// Gauss-Jordan elimination without divisions, so that one inversion serves all rows. Each vector is
+// a row of (G | I), and becomes that of (I | G^-1). Returns 0 if G has no inverse.
+INLINE int eliminate(vec *rows, size_t rank) {
   for (size_t column = 0; column < rank; column++) {
-    const vec *a = matrix + column * ORDER;
-    vec *u = orthogonal + column * ORDER;
-    for (size_t row = 0; row < ORDER; row++) u[row] = CENTRE(a[row]);
-    vec factors[MAXIMUM_RANK];
-    for (size_t earlier = 0; earlier < column; earlier++) {
+    size_t found = column;
+    while (found < rank && rows[found][column] == 0) found++;
+    if (found == rank) return 0;
+    vec pivot = rows[found];
+    rows[found] = rows[column];
+    for (size_t j = 0; j < rank; j++)
+      rows[j] = REDUCE(MULTIPLY(rows[j], pivot[column]) - MULTIPLY(pivot, rows[j][column]));
+    rows[column] = pivot;
+  }
+  vec diagonal = {0};
+  for (size_t j = 0; j < rank; j++) diagonal[j] = rows[j][j];
+  diagonal = INVERT(diagonal);
+  for (size_t j = 0; j < rank; j++) rows[j] = MULTIPLY(rows[j], diagonal[j]);
+  return 1;
+}
+
+CLONES int field65537_project(field65537_block *block) {
+  size_t order = block->order, rank = block->rank;
+  vec *rows = (vec *)block->elimination;
+  memset(block->elimination, 0, sizeof block->elimination);
+  for (size_t j = 0; j < rank; j++) {
+    for (size_t row = 0; row < order; row += LANES)
+      AT(block->right[j], row) = CENTRE(AT(block->matrix[j], row));
+    for (size_t k = 0; k <= j; k++) {
+      block->elimination[j][k] = block->elimination[k][j] =
+          dot(block->right[j], block->right[k], order);
+    }
+    block->elimination[j][MAXIMUM_RANK + j] = 1;
+  }
+  if (!eliminate(rows, rank)) return 0;
+  int32_t trace = 0;
+  for (size_t k = 0; k < rank; k++) {
+    for (size_t row = 0; row < order; row += LANES) {
       uvec low = {0};
       vec high = {0};
-      for (size_t row = 0; row < ORDER; row++)
-        ACCUMULATE(low, high, u[row], scaled[earlier * ORDER + row]);
-      vec dot = COLLECT(low, high);
-      dot = FOLD(dot);
-      factors[earlier] = -CENTRE(dot);
+      for (size_t j = 0; j < rank; j++)
+        ACCUMULATE(low, high, AT(block->right[j], row), block->elimination[j][MAXIMUM_RANK + k]);
+      AT(block->left[k], row) = REDUCE(COLLECT(low, high));
     }
-    uvec low_square = {0};
-    vec high_square = {0};
-    for (size_t row = 0; row < ORDER; row++) {
-      uvec low = {0};
-      vec high = {0};
-      for (size_t earlier = 0; earlier < column; earlier++) {
-        ACCUMULATE(low, high, factors[earlier], orthogonal[earlier * ORDER + row]);
-      }
-      vec value = COLLECT(low, high) + u[row];
-      value = FOLD(value);
-      value = CENTRE(value);
-      u[row] = value;
-      ACCUMULATE(low_square, high_square, value, value);
-    }
-    vec square = COLLECT(low_square, high_square);
-    square = FOLD(square);
-    square = CENTRE(square);
-    marked |= square == 0;
-    vec inverse = INVERT(square);
-    for (size_t row = 0; row < ORDER; row++)
-      scaled[column * ORDER + row] = MULTIPLY(u[row], inverse);
+    trace += dot(block->left[k], block->right[k], order);
   }
-  *isotropic = marked;
+  return (trace - (int32_t)rank) % PRIME == 0;
 }
 
-INLINE void project(field65537_lanes *lanes, const size_t rank, vec *isotropic) {
-  orthogonalise(lanes, rank, isotropic);
-  const vec *orthogonal = (const vec *)lanes->orthogonal, *scaled = (const vec *)lanes->scaled;
-  vec *projection = (vec *)lanes->projection;
-  for (size_t row = 0; row < ORDER; row++) {
-    vec left[MAXIMUM_RANK];
-    for (size_t k = 0; k < rank; k++) left[k] = scaled[k * ORDER + row];
-    for (size_t column = row; column < ORDER; column++) {
-      uvec low = {0};
-      vec high = {0};
-      for (size_t k = 0; k < rank; k++)
-        ACCUMULATE(low, high, left[k], orthogonal[k * ORDER + column]);
-      vec value = COLLECT(low, high);
-      value = FOLD(value);
-      value = CANONICAL(value);
-      projection[row * ORDER + column] = value;
-      projection[column * ORDER + row] = value;
-    }
-  }
-}
+// Sixteen loose elements of a row of the projection.
+#define PROJECTION(block, rank, row, column)                                          \
+  ({                                                                                  \
+    uvec low_ = {0};                                                                  \
+    vec high_ = {0};                                                                  \
+    for (size_t k_ = 0; k_ < (rank); k_++)                                            \
+      ACCUMULATE(low_, high_, AT((block)->right[k_], column), (block)->left[k_][row]); \
+    COLLECT(low_, high_);                                                             \
+  })
 
-// The rank is a constant in each case, so that the compiler unrolls the innermost loops.
-CLONES static uint32_t project_lanes(field65537_lanes *lanes, size_t rank, size_t lane_count) {
-  vec isotropic = {0};
-  switch (rank) {
-    case 2:
-      project(lanes, 2, &isotropic);
-      break;
-    case 3:
-      project(lanes, 3, &isotropic);
-      break;
-    case 4:
-      project(lanes, 4, &isotropic);
-      break;
-    case 5:
-      project(lanes, 5, &isotropic);
-      break;
-    case 6:
-      project(lanes, 6, &isotropic);
-      break;
-    case 7:
-      project(lanes, 7, &isotropic);
-      break;
-    case 8:
-      project(lanes, 8, &isotropic);
-      break;
-    default:
-      __builtin_trap();
-  }
-  return bits(&isotropic, lane_count);
-}
-
-uint32_t field65537_project(field65537_lanes *lanes, size_t rank, size_t lane_count) {
-  uint32_t isotropic = project_lanes(lanes, rank, lane_count);
-  uint32_t singular = 0;
-  // About rank blocks in 65537 need this.
-  for (size_t lane = 0; isotropic >> lane; lane++) {
-    if (!(isotropic >> lane & 1)) continue;
-    uint32_t matrix[ORDER * MAXIMUM_RANK], projection[ORDER * ORDER];
-    for (size_t row = 0; row < ORDER; row++) {
-      for (size_t k = 0; k < rank; k++)
-        matrix[row * rank + k] = (uint32_t)lanes->matrix[k * ORDER + row][lane];
-    }
-    if (!field65537_project_one(ORDER, rank, matrix, projection)) {
-      singular |= 1u << lane;
-      continue;
-    }
-    for (size_t n = 0; n < ORDER * ORDER; n++) lanes->projection[n][lane] = (int32_t)projection[n];
-  }
-  return singular;
-}
-
-CLONES uint32_t field65537_wrong_traces(const field65537_lanes *lanes, size_t rank,
-                                        size_t lane_count) {
-  const vec *projection = (const vec *)lanes->projection;
-  vec trace = {0};
-  for (size_t row = 0; row < ORDER; row++) trace += projection[row * (ORDER + 1)];
-  trace = FOLD(trace);
-  trace = CANONICAL(trace);
-  vec wrong = trace != (int32_t)rank;
-  return bits(&wrong, lane_count);
-}
-
-// output = input + sign * projection, word by word.
-INLINE uint32_t shift_blocks(const field65537_lanes *lanes, size_t lane_count, const uint8_t *input,
-                             uint8_t *output, const int sign) {
-  const vec *projection = (const vec *)lanes->projection;
-  vec seen[LANES];
-  memset(seen, 0, sizeof seen);
-  for (size_t row = 0; row < ORDER; row++) {
-    vec rows[LANES];
-    memcpy(rows, projection + row * ORDER, sizeof rows);
-    transpose(rows);
-    for (size_t lane = 0; lane < lane_count; lane++) {
-      size_t offset = lane * FIELD65537_BLOCK_BYTES + row * sizeof(words);
+INLINE int shift(const field65537_block *restrict block, const size_t rank, int32_t sign,
+                 const uint8_t *input, uint8_t *output) {
+  size_t order = block->order;
+  int32_t flip = sign < 0 ? -1 : 0;
+  vec seen = {0};
+  for (size_t row = 0; row < order; row++) {
+    for (size_t column = 0; column < order; column += LANES) {
+      size_t offset = 2 * (row * order + column);
       words loaded;
       memcpy(&loaded, input + offset, sizeof loaded);
-      vec value = __builtin_convertvector(loaded, vec);
-      value = sign < 0 ? value - rows[lane] : value + rows[lane];
-      value = CANONICAL(value);
-      seen[lane] |= value;
+      vec value = (PROJECTION(block, rank, row, column) ^ flip) - flip;
+      value += __builtin_convertvector(loaded, vec);
+      value = CANONICAL(FOLD(value));
+      seen |= value;
       words stored = __builtin_convertvector(value, words);
       memcpy(output + offset, &stored, sizeof stored);
     }
   }
-  uint32_t mask = 0;
-  for (size_t lane = 0; lane < lane_count; lane++) {
-    uint32_t any = 0;
-    for (size_t n = 0; n < ORDER; n++) any |= (uint32_t)seen[lane][n];
-    mask |= (any >> 16 & 1) << lane;
+  return HAS_65536(seen);
+}
+
+CLONES int field65537_shift(const field65537_block *block, int32_t sign, const uint8_t *input,
+                            uint8_t *output) {
+  // The rank is a constant in each case, so that the compiler unrolls the innermost loop.
+#define CASE(rank) \
+  case rank:       \
+    return shift(block, rank, sign, input, output)
+  switch (block->rank) {
+    CASE(2);
+    CASE(3);
+    CASE(4);
+    CASE(5);
+    CASE(6);
+    CASE(7);
+    CASE(8);
+    default:
+      __builtin_trap();
   }
-  return mask;
 }
 
-CLONES uint32_t field65537_subtract(const field65537_lanes *lanes, size_t lane_count,
-                                    const uint8_t *secret, uint8_t *remainder) {
-  return shift_blocks(lanes, lane_count, secret, remainder, -1);
-}
-
-CLONES uint32_t field65537_add(const field65537_lanes *lanes, size_t lane_count,
-                               const uint8_t *remainder, uint8_t *secret) {
-  return shift_blocks(lanes, lane_count, remainder, secret, 1);
-}
-
-CLONES uint32_t field65537_share(const field65537_lanes *lanes, size_t rank, size_t lane_count,
-                                 uint32_t x, uint8_t *vectors) {
-  const vec *matrix = (const vec *)lanes->matrix;
-  vec rows[ORDER];
+CLONES int field65537_share(const field65537_block *block, uint32_t x, uint8_t *vector) {
   vec seen = {0};
-  for (size_t row = 0; row < ORDER; row++) {
+  for (size_t row = 0; row < block->order; row += LANES) {
     // Horner's rule. x <= 255 keeps every step far below 2^31.
-    vec value = matrix[(rank - 1) * ORDER + row];
-    for (size_t column = rank - 1; column-- > 0;) {
-      value = value * (int32_t)x + matrix[column * ORDER + row];
+    vec value = AT(block->matrix[block->rank - 1], row);
+    for (size_t k = block->rank - 1; k-- > 0;) {
+      value = value * (int32_t)x + AT(block->matrix[k], row);
       value = FOLD(value);
     }
     value = CANONICAL(value);
     seen |= value;
-    rows[row] = value;
+    words stored = __builtin_convertvector(value, words);
+    memcpy(vector + 2 * row, &stored, sizeof stored);
   }
-  transpose(rows);
-  for (size_t lane = 0; lane < lane_count; lane++) {
-    words stored = __builtin_convertvector(rows[lane], words);
-    memcpy(vectors + lane * sizeof stored, &stored, sizeof stored);
-  }
-  seen >>= 16;
-  return bits(&seen, lane_count);
+  return HAS_65536(seen);
 }
 
-void field65537_triangle(const field65537_lanes *lanes, size_t lane, uint32_t *triangle) {
-  for (size_t row = 0; row < ORDER; row++) {
-    for (size_t column = row; column < ORDER; column++) {
-      *triangle++ = (uint32_t)lanes->projection[row * ORDER + column][lane];
+CLONES const uint32_t *field65537_triangle(field65537_block *block) {
+  uint32_t *target = block->triangle;
+  for (size_t row = 0; row < block->order; row++) {
+    // `drawn` is free, and is cleared with the block.
+    for (size_t column = row / LANES * LANES; column < block->order; column += LANES) {
+      vec value = PROJECTION(block, block->rank, row, column);
+      AT(block->drawn, column) = CANONICAL(FOLD(value));
     }
+    memcpy(target, block->drawn + row, 4 * (block->order - row));
+    target += block->order - row;
   }
+  return block->triangle;
 }
 
 CLONES int field65537_combine(size_t count, const uint32_t *coefficients,
@@ -396,6 +289,5 @@ CLONES int field65537_combine(size_t count, const uint32_t *coefficients,
     memcpy(output + 2 * at, &stored, sizeof stored);
     at += LANES;
   }
-  seen >>= 16;
-  return bits(&seen, LANES) != 0;
+  return HAS_65536(seen);
 }

@@ -1,5 +1,4 @@
-// The field and the projection in plain scalar code. Tests compare the vector kernels with it, and
-// these use it for rare blocks that they cannot compute.
+// The field and the projection in plain scalar code. Tests compare the vector kernels with it.
 #include "field65537.h"
 
 enum { PRIME = FIELD65537_PRIME, MAXIMUM_RANK = FIELD65537_MAXIMUM_RANK };

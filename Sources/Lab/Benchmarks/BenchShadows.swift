@@ -16,17 +16,11 @@ struct BenchShadowsCommand: ToolCommand {
       EXAMPLES
         sfmedir-lab bench shadows --json
         sfmedir-lab bench shadows --scheme krawczyk -r 3 -s 5 --bytes 524288 --seconds 0.5
-        sfmedir-lab bench shadows --stream --dir /var/tmp --scheme bai -r 6 -s 10 --bytes 1073741824
-
-      Splits and repairs read memory and discard each piece. --stream works through files \
-      instead, once and without synchronizing them, and reports the peak memory usage: it splits \
-      the secret into files, joins the last r of them, and repairs the first.
 
       JSON: one line with bai_split_mbps, bai_join_mbps, bai_repair_mbps, krawczyk_split_mbps, \
       krawczyk_join_mbps, krawczyk_repair_mbps (the slowest cell of each), cells (for each scheme, \
-      threshold, shadows, bytes: split_mbps, split_without_tags_mbps, \
-      join_mbps, repair_mbps; with --stream split_mbps, join_mbps, repair_mbps, \
-      peak_memory_bytes), build, version, date, machine. MB are 10^6 bytes of the secret; rates \
+      threshold, shadows, bytes: split_mbps, split_without_tags_mbps, join_mbps, repair_mbps), \
+      build, version, date, machine. MB are 10^6 bytes of the secret; rates \
       are those of the median run by wall-clock time.
       """)
 
@@ -45,16 +39,6 @@ struct BenchShadowsCommand: ToolCommand {
   var bytes: Int?
   @Option(help: "Minimum duration of each measurement.")
   var seconds = 1.0
-  @Flag(help: "Work through files, in constant memory.")
-  var stream = false
-  @Option(
-    help: ArgumentHelp(
-      "Folder for the files of --stream; they are removed afterwards.", valueName: "folder"),
-    completion: .directory)
-  var dir = "."
-
-  static let tagKey = SecretBytes(
-    randomCount: ShadowTags.keyByteCount, entropy: SystemEntropy())
 
   struct Cell {
     var scheme: any ShadowScheme
@@ -74,20 +58,18 @@ struct BenchShadowsCommand: ToolCommand {
       throw ValidationError("-r and -s must be given together")
     }
     if let threshold, let shadows,
-      !BaiScheme().supports(threshold: threshold, shadowCount: shadows)
+      !ThresholdPolicy(liveSlaveCount: 255, spareSlaves: 0).allowed.contains(
+        Sharing(threshold: threshold, shadowCount: shadows))
     {
       throw ValidationError("no scheme supports -r \(threshold) -s \(shadows)")
     }
-    let largest = stream ? BaiScheme.maximumSecretBytes : 256 << 20
-    guard (1...largest).contains(bytes ?? 1), (0.01...60).contains(seconds) else {
-      throw ValidationError(
-        "--bytes must be 1 byte to 256 MiB (1 GiB with --stream), --seconds 0.01 to 60")
+    guard (1...256 << 20).contains(bytes ?? 1), (0.01...60).contains(seconds) else {
+      throw ValidationError("--bytes must be 1 byte to 256 MiB, --seconds 0.01 to 60")
     }
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
     output.warnOfDebugBuild()
-    if stream { return try measureStreams(chosenCells(), output) }
     var table = Table([
       .init("scheme"), .init("r", .right), .init("s", .right), .init("size", .right),
       .init("split MB/s", .right), .init("without tags", .right),
@@ -110,10 +92,6 @@ struct BenchShadowsCommand: ToolCommand {
       }
     }
     line["cells"] = .array(results.map { .object(Self.line($0.rates, of: $0.cell)) })
-    return show(table, line, output)
-  }
-
-  func show(_ table: Table, _ line: JSONObject, _ output: Output) -> ExitStatus {
     output.emit(BenchContext.added(to: line))
     output.print(table)
     output.print("MB/s of the secret, one core, \(BenchContext.text)")
@@ -160,35 +138,32 @@ struct BenchShadowsCommand: ToolCommand {
       try RepeatedMeasurement(repeats: 3, minimumSeconds: seconds, body)
         .megabytesPerSecond(cell.byteCount)
     }
-    func split(tagKey: SecretBytes?, _ take: ([[UInt8]]) -> Void) throws -> ShadowSplitter {
-      let splitter = try scheme.splitter(
-        secret: secret, sharing: sharing, imageID: imageID, epoch: 1, entropy: SystemEntropy(),
-        tagKey: tagKey)
-      while let pieces = try splitter.next() { take(pieces) }
-      return splitter
+    let layout = try StripeLayout(
+      scheme: scheme, secretByteCount: UInt64(secret.count), threshold: sharing.threshold)
+    let key = SecretBytes(randomCount: ShadowCodec.tagKeyBytes, entropy: SystemEntropy())
+    let codec = ShadowCodec(layout, imageID: imageID, epoch: 1, tagKey: key)
+    let stripes = layout.stripes.map { $0..<$0 + 1 }
+    func split(_ stripe: Range<Int>) -> [Shadow] {
+      codec.split(
+        secret[layout.secretRange(of: stripe)], stripes: stripe, shadowCount: sharing.shadowCount,
+        entropy: SystemEntropy())
     }
-    let bare = try rate { _ = try split(tagKey: nil) { _ in } }
-    let tagged = try rate { _ = try split(tagKey: Self.tagKey) { _ in }.finish() }
-    var bodies = [[UInt8]](repeating: [], count: sharing.shadowCount)
-    let splitter = try split(tagKey: Self.tagKey) { pieces in
-      for index in bodies.indices { bodies[index] += pieces[index] }
+    func verified(_ shadows: [Shadow]) -> [Shadow] {
+      shadows.compactMap { codec.verify($0.body, index: $0.index, stripes: $0.stripes) }
     }
-    let tags = ShadowTags(
-      key: Self.tagKey, tags: Dictionary(uniqueKeysWithValues: zip(1..., splitter.finish())))
-    let kept = zip(splitter.headers, bodies).suffix(sharing.threshold).map {
-      Shadow(header: $0, body: $1)
+    let plain = stripes.map { Array(secret[layout.secretRange(of: $0)]) }
+    let bare = rate {
+      for bytes in plain {
+        _ = scheme.shares(of: bytes, sharing, imageID: imageID, entropy: SystemEntropy())
+      }
     }
-    var joined: [UInt8] = []
-    let join = try rate {
-      joined = try scheme.join(
-        shadows: kept, threshold: sharing.threshold, expectedTags: tags)
-    }
-    precondition(joined == secret, "\(cell.byteCount) bytes were not restored")
+    let tagged = rate { for stripe in stripes { _ = split(stripe) } }
+    let kept = stripes.map { Array(split($0).suffix(sharing.threshold)) }
+    let joined = try kept.map { try codec.join($0) }
+    precondition(joined == plain, "\(cell.byteCount) bytes were not restored")
+    let join = try rate { for shadows in kept { _ = try codec.join(verified(shadows)) } }
     let repair = try rate {
-      let repairer = try scheme.repairer(
-        lost: 1, headers: kept.map(\.header), threshold: sharing.threshold, expectedTags: tags)
-      while repairer.nextByteCount > 0 { _ = try repairer.next(from: kept) }
-      try repairer.finish()
+      for shadows in kept { _ = try codec.repair(1, from: verified(shadows)) }
     }
     return ["split": tagged, "split_without_tags": bare, "join": join, "repair": repair]
   }

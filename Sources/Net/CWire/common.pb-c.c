@@ -52,6 +52,51 @@ void   sfmedir__v1__empty__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__empty__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   sfmedir__v1__byte_range__init
+                     (Sfmedir__V1__ByteRange         *message)
+{
+  static const Sfmedir__V1__ByteRange init_value = SFMEDIR__V1__BYTE_RANGE__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__byte_range__get_packed_size
+                     (const Sfmedir__V1__ByteRange *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__byte_range__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__byte_range__pack
+                     (const Sfmedir__V1__ByteRange *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__byte_range__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__byte_range__pack_to_buffer
+                     (const Sfmedir__V1__ByteRange *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__byte_range__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__ByteRange *
+       sfmedir__v1__byte_range__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__ByteRange *)
+     protobuf_c_message_unpack (&sfmedir__v1__byte_range__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__byte_range__free_unpacked
+                     (Sfmedir__V1__ByteRange *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__byte_range__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   sfmedir__v1__masked_code__init
                      (Sfmedir__V1__MaskedCode         *message)
 {
@@ -563,6 +608,57 @@ const ProtobufCMessageDescriptor sfmedir__v1__empty__descriptor =
   sfmedir__v1__empty__field_indices_by_name,
   0,  sfmedir__v1__empty__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__empty__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__byte_range__field_descriptors[2] =
+{
+  {
+    "offset",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ByteRange, offset),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "length",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ByteRange, length),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__byte_range__field_indices_by_name[] = {
+  1,   /* field[1] = length */
+  0,   /* field[0] = offset */
+};
+static const ProtobufCIntRange sfmedir__v1__byte_range__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__byte_range__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ByteRange",
+  "ByteRange",
+  "Sfmedir__V1__ByteRange",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ByteRange),
+  2,
+  sfmedir__v1__byte_range__field_descriptors,
+  sfmedir__v1__byte_range__field_indices_by_name,
+  1,  sfmedir__v1__byte_range__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__byte_range__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__masked_code__field_descriptors[5] =

@@ -2652,7 +2652,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__search_result__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__search_result__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__fetch_image_request__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__fetch_image_request__field_descriptors[4] =
 {
   {
     "image_ids",
@@ -2690,16 +2690,29 @@ static const ProtobufCFieldDescriptor sfmedir__v1__fetch_image_request__field_de
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "range",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FetchImageRequest, range),
+    &sfmedir__v1__byte_range__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__fetch_image_request__field_indices_by_name[] = {
   0,   /* field[0] = image_ids */
   1,   /* field[1] = maximum_age_milliseconds */
+  3,   /* field[3] = range */
   2,   /* field[2] = without_image */
 };
 static const ProtobufCIntRange sfmedir__v1__fetch_image_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__fetch_image_request__descriptor =
 {
@@ -2709,7 +2722,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__fetch_image_request__descriptor =
   "Sfmedir__V1__FetchImageRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__FetchImageRequest),
-  3,
+  4,
   sfmedir__v1__fetch_image_request__field_descriptors,
   sfmedir__v1__fetch_image_request__field_indices_by_name,
   1,  sfmedir__v1__fetch_image_request__number_ranges,

@@ -1987,7 +1987,7 @@ void   sfmedir__v1__check_join_reply__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__check_join_reply__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
-static const ProtobufCFieldDescriptor sfmedir__v1__shadow_placement__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__shadow_placement__field_descriptors[3] =
 {
   {
     "index",
@@ -2025,29 +2025,16 @@ static const ProtobufCFieldDescriptor sfmedir__v1__shadow_placement__field_descr
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
-  {
-    "tag",
-    4,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ShadowPlacement, tag),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
 };
 static const unsigned sfmedir__v1__shadow_placement__field_indices_by_name[] = {
   0,   /* field[0] = index */
   2,   /* field[2] = name */
   1,   /* field[1] = slave */
-  3,   /* field[3] = tag */
 };
 static const ProtobufCIntRange sfmedir__v1__shadow_placement__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 3 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__shadow_placement__descriptor =
 {
@@ -2057,7 +2044,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__shadow_placement__descriptor =
   "Sfmedir__V1__ShadowPlacement",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ShadowPlacement),
-  4,
+  3,
   sfmedir__v1__shadow_placement__field_descriptors,
   sfmedir__v1__shadow_placement__field_indices_by_name,
   1,  sfmedir__v1__shadow_placement__number_ranges,

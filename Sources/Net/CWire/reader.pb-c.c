@@ -187,7 +187,7 @@ void   sfmedir__v1__reader_reply__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__reader_reply__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
-static const ProtobufCFieldDescriptor sfmedir__v1__reader_request__field_descriptors[7] =
+static const ProtobufCFieldDescriptor sfmedir__v1__reader_request__field_descriptors[8] =
 {
   {
     "choice",
@@ -273,11 +273,24 @@ static const ProtobufCFieldDescriptor sfmedir__v1__reader_request__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "is_excerpt",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReaderRequest, is_excerpt),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__reader_request__field_indices_by_name[] = {
   0,   /* field[0] = choice */
   5,   /* field[5] = encoder */
   1,   /* field[1] = frames */
+  7,   /* field[7] = is_excerpt */
   2,   /* field[2] = models */
   3,   /* field[3] = preview_side */
   4,   /* field[4] = with_encoder_inputs */
@@ -286,7 +299,7 @@ static const unsigned sfmedir__v1__reader_request__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__reader_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__reader_request__descriptor =
 {
@@ -296,7 +309,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__reader_request__descriptor =
   "Sfmedir__V1__ReaderRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ReaderRequest),
-  7,
+  8,
   sfmedir__v1__reader_request__field_descriptors,
   sfmedir__v1__reader_request__field_indices_by_name,
   1,  sfmedir__v1__reader_request__number_ranges,

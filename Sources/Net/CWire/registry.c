@@ -25,6 +25,7 @@
 
 static const sfm_registered_message messages[] = {
   {"common", &sfmedir__v1__empty__descriptor},
+  {"common", &sfmedir__v1__byte_range__descriptor},
   {"common", &sfmedir__v1__masked_code__descriptor},
   {"common", &sfmedir__v1__code_origin__descriptor},
   {"common", &sfmedir__v1__coding__descriptor},

@@ -649,7 +649,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__put_shadow_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__put_shadow_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__get_shadow_request__field_descriptors[1] =
+static const ProtobufCFieldDescriptor sfmedir__v1__get_shadow_request__field_descriptors[2] =
 {
   {
     "names",
@@ -663,14 +663,27 @@ static const ProtobufCFieldDescriptor sfmedir__v1__get_shadow_request__field_des
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "range",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GetShadowRequest, range),
+    &sfmedir__v1__byte_range__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__get_shadow_request__field_indices_by_name[] = {
   0,   /* field[0] = names */
+  1,   /* field[1] = range */
 };
 static const ProtobufCIntRange sfmedir__v1__get_shadow_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 1 }
+  { 0, 2 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__get_shadow_request__descriptor =
 {
@@ -680,7 +693,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__get_shadow_request__descriptor =
   "Sfmedir__V1__GetShadowRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__GetShadowRequest),
-  1,
+  2,
   sfmedir__v1__get_shadow_request__field_descriptors,
   sfmedir__v1__get_shadow_request__field_indices_by_name,
   1,  sfmedir__v1__get_shadow_request__number_ranges,

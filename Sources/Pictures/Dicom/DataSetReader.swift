@@ -105,6 +105,16 @@ struct DataSetReader {
     return dataSet
   }
 
+  /// Skips the attributes before the integer pixel data, and returns the length in their header.
+  mutating func skipToPixels(_ encoding: Encoding) throws(DicomError) -> Int {
+    while true {
+      let header = try readHeader(encoding)
+      if header.tag == .pixelData { return header.length }
+      var skipped = DataSet()
+      try readValue(header, encoding, into: &skipped)
+    }
+  }
+
   private typealias Header = (tag: DicomTag, length: Int)
 
   private mutating func take(_ count: Int) throws(DicomError) -> ArraySlice<UInt8> {

@@ -2,7 +2,7 @@
 public struct DicomObject: Sendable {
   /// Group 0002; empty if the file has no header.
   public let meta: DataSet
-  public let dataSet: DataSet
+  public private(set) var dataSet: DataSet
   /// If the header names the wrong uncompressed syntax or none, this is the one of the content.
   public let transferSyntax: String
   /// The offset of the data set in the file. C-STORE sends the bytes from here on.
@@ -28,6 +28,13 @@ public struct DicomObject: Sendable {
       ? EncodingProbe(reader.rest).syntax(claimed: claimed) : claimed
     dataSet = try DataSet(
       reader.rest, transferSyntax: transferSyntax, isPrefix: isPrefix, inflatedLimit: inflatedLimit)
+  }
+
+  /// The same object, but it states one frame.
+  package var withOneFrame: DicomObject {
+    var copy = self
+    copy.dataSet.set(.numberOfFrames, 1)
+    return copy
   }
 
   /// Whether a file has the magic word (PS3.10, section 7.1), or starts with valid elements.

@@ -6,23 +6,31 @@ struct DicomFile: FrameSource {
   let samples: DicomSamples
   let exclusion: Exclusion?
   private let rendering: DicomRendering
+  private let isExcerpt: Bool
 
-  var frameCount: Int { samples.stored.frames }
+  let frameCount: Int
   var frameSpacing: Double? { rendering.frameSpacing }
 
   /// Parses the file, and checks the size of the picture and the length of the pixel data.
-  init(_ bytes: [UInt8], limits: ImageLimits = .default) throws(ImageError) {
+  ///
+  /// - Parameter isExcerpt: the file has the pixels of one frame, which stand for any that is
+  ///   asked.
+  init(_ bytes: [UInt8], limits: ImageLimits = .default, isExcerpt: Bool = false) throws(ImageError)
+  {
     let object: DicomObject
     do { object = try DicomObject(bytes, inflatedLimit: limits.maximumInflatedBytes) } catch {
       throw error == .truncated ? .truncated : .corrupt(error.description)
     }
-    samples = try DicomSamples(object, limits: limits)
+    samples = try DicomSamples(isExcerpt ? object.withOneFrame : object, limits: limits)
+    (self.isExcerpt, frameCount) = (
+      isExcerpt, (StoredPixels(object.dataSet) ?? samples.stored).frames
+    )
     exclusion = Exclusion(object)
     rendering = try DicomRendering(object, samples, exclusion: exclusion)
   }
 
   func frame(_ index: Int) throws(ImageError) -> Frame {
-    try rendering.frame(index, samples.decode(index))
+    try rendering.frame(index, samples.decode(isExcerpt ? 0 : index))
   }
 
   /// Decodes all frames once, and returns their digest.

@@ -18,6 +18,11 @@ public struct PictureFile: Sendable {
     source = try format.codec.open(bytes, limits)
   }
 
+  /// Reads a DICOM file that has the pixels of one frame only. Ask for no other frame.
+  public init(excerpt bytes: [UInt8]) throws(ImageError) {
+    (format, source) = (.dicom, try DicomFile(bytes, isExcerpt: true))
+  }
+
   /// The frames of DICOM, the pages of TIFF, or the slices of the first NIfTI volume. At least 1.
   public var frameCount: Int { source.frameCount }
 

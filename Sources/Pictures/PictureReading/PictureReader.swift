@@ -12,6 +12,12 @@ package struct PictureReader {
   static let maximumIndexed = 64
   static let canvasBytes = ModelInput.canvasSide * ModelInput.canvasSide
 
+  /// Evenly spread frames.
+  static func indexed(of count: Int) -> [Int] {
+    let chosen = min(count, maximumIndexed)
+    return (0..<chosen).map { (2 * $0 + 1) * count / (2 * chosen) }
+  }
+
   /// Answers requests until the daemon closes the socket.
   ///
   /// - Parameter failure: why the process is not confined. It reads no request then.
@@ -70,15 +76,16 @@ private struct Answer {
 
   mutating func read(_ bytes: [UInt8]) {
     let file: PictureFile
-    do { file = try PictureFile(bytes) } catch { return recordFailure(error) }
+    do { file = try request.isExcerpt ? PictureFile(excerpt: bytes) : PictureFile(bytes) } catch {
+      return recordFailure(error)
+    }
     let count = file.frameCount
     (reply.frameCount, reply.exclusion) = (UInt32(clamping: count), file.exclusion?.rawValue ?? "")
     reply.frameSpacingMicrometres =
       UInt32(exactly: (1000 * (file.frameSpacing ?? 0)).rounded()) ?? 0
     var wanted = request.choice == .listed ? request.frames.map { Int($0) } : [count / 2]
     if request.choice == .indexed {
-      let chosen = file.exclusion == nil ? min(count, PictureReader.maximumIndexed) : 1
-      wanted = (0..<chosen).map { (2 * $0 + 1) * count / (2 * chosen) }
+      if file.exclusion == nil { wanted = PictureReader.indexed(of: count) }
       do {
         let digest = try file.read(frames: wanted) { add($1, at: $0) }
         reply.pixelDigest = digest ?? []

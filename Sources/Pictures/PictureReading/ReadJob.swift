@@ -4,7 +4,7 @@ import Similarity
 
 /// What a daemon wants to know about a file.
 public struct ReadJob: Sendable {
-  let request: ReaderRequest
+  private(set) var request: ReaderRequest
   let models: [HashModel]
   let encoder: EncoderModel?
 
@@ -25,6 +25,15 @@ public struct ReadJob: Sendable {
   init(_ encoder: EncoderModel) {
     (models, self.encoder) = ([], encoder)
     request = ReaderRequest(choice: .encoderInput, encoder: encoder.version)
+  }
+
+  /// The same job for a file that has the pixels of this frame only.
+  func excerpt(ofFrame frame: Int) -> ReadJob {
+    var job = self
+    (job.request.choice, job.request.frames, job.request.isExcerpt) = (
+      .listed, [UInt32(frame)], true
+    )
+    return job
   }
 
   /// The processor time of its networks for one frame, at most about.

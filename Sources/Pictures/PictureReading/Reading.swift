@@ -14,7 +14,7 @@ public struct Reading: Sendable {
     public let bitsPerSample: UInt8
     public let exclusion: Exclusion?
     /// One for each model of the job. Empty for an excluded frame of the choice `indexed`.
-    public let descriptions: [PictureDescription]
+    public fileprivate(set) var descriptions: [PictureDescription]
     /// Empty unless the job has asked for it.
     public fileprivate(set) var encoderInput: [UInt8] = []
   }
@@ -37,12 +37,36 @@ public struct Reading: Sendable {
   /// The only result of a job for the encoder.
   private(set) var tokens: [Float] = []
 
-  init(_ failure: Unreadable) { self.failure = failure }
+  public init(_ failure: Unreadable) { self.failure = failure }
 
   init(ofUnknown file: [UInt8]) {
     failure =
       file.isEmpty
       ? .damaged("\(ImageError.empty)") : .noPicture("\(ImageError.unrecognisedFormat)")
+  }
+
+  /// Does a job frame by frame, for a file that is too large for a reader.
+  ///
+  /// - Parameter read: gets a frame and the job for its excerpt.
+  public init(
+    of job: ReadJob, frameCount count: Int, read: (Int, ReadJob) async throws -> Reading
+  ) async throws {
+    let isIndexed = job.request.choice == .indexed
+    let listed = job.request.choice == .middle ? [count / 2] : job.request.frames.map { Int($0) }
+    for frame in isIndexed ? PictureReader.indexed(of: count) : listed {
+      let one = try await read(frame, job.excerpt(ofFrame: frame))
+      let earlier = (pictures: pictures, failure: failure)
+      if pictures.isEmpty { self = one }
+      (pictures, failure) = (earlier.pictures + one.pictures, earlier.failure ?? one.failure)
+      if isIndexed, exclusion != nil { break }
+      // Each further frame could take as long.
+      if case .tooSlow = one.failure { break }
+    }
+    for at in pictures.indices where isIndexed && pictures[at].exclusion != nil {
+      pictures[at].descriptions = []
+    }
+    frameCount = UInt32(clamping: count)
+    if pictures.isEmpty, failure == nil { failure = .crashed }
   }
 
   /// The first picture. Throws if the file has none.

@@ -143,8 +143,7 @@ package final class GatewayService: NodeService {
   ) async throws {
     let header = try await call.receiveMessage()
     call.context.audit(images: [header.imageID])
-    let wrongSize = RPCError(.invalidArgument, "the file is too large, or not as announced")
-    guard header.fileBytes <= Refill.maximumBytes else { throw wrongSize }
+    let wrongSize = RPCError(.invalidArgument, "the file is not as long as announced")
     try await withArchive(header.pacs, call.context) { archive in
       let draft = try await offload { [context] in try Spool.Draft(in: context.spool) }
       defer { withExtendedLifetime(draft) {} }

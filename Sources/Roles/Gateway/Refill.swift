@@ -25,7 +25,7 @@ final class Refill: Sendable {
 
   /// The message id of these moves. It identifies a copy that arrives after its call has ended.
   static let moveID = 0x5246
-  static let maximumBytes: UInt64 = 448 << 20
+  private static let maximumComparedBytes: UInt64 = 448 << 20
 
   init(_ context: GatewayContext) { self.context = context }
 
@@ -73,6 +73,9 @@ final class Refill: Sendable {
     }
     if try await offload({ try file.hasSameBytes(as: copy.content) }) {
       return SendInstanceReply(sameBytes: true)
+    }
+    guard file.sizeBytes <= Self.maximumComparedBytes else {
+      throw RPCError(.pacsDiffers, "the PACS returns other bytes, too many to compare their values")
     }
     let isSame = try await comparing.run(for: nil) {
       try await offload { try file.hasSameValues(as: copy.content) }

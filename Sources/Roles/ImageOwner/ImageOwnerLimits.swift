@@ -2,8 +2,10 @@ import Glibc
 
 /// Limits on the work of an owner's daemon.
 public struct ImageOwnerLimits: Sendable {
-  /// Size of the largest file, in bytes.
-  public var maximumImageBytes = 256 << 20
+  /// Size of the largest file that is held in memory, in bytes.
+  public var wholeFileBytes = 256 << 20
+  /// Where the encrypted copies of larger files wait.
+  public var spoolFolder = "/var/tmp"
   /// Number of processors. The places for uploads and readers follow from it.
   public var workers = max(1, Int(sysconf(Int32(_SC_NPROCESSORS_ONLN))))
   /// Number of uploads that may wait. Further uploads are refused.
@@ -20,7 +22,7 @@ public struct ImageOwnerLimits: Sendable {
   var imagesInWork: Int { max(16, workers * 4) }
 
   /// Limit for files and encrypted images in memory. Decoded pictures are in the readers.
-  var memoryBytes: Int { max(1 << 30, Self.memoryBytes(ofFile: maximumImageBytes)) }
+  var memoryBytes: Int { max(1 << 30, Self.memoryBytes(ofFile: wholeFileBytes)) }
 
   /// Memory for the file, its pseudonymised form and its encrypted form during an upload.
   static func memoryBytes(ofFile sizeBytes: Int) -> Int { 3 * sizeBytes + (1 << 20) }

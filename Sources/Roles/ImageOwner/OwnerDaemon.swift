@@ -17,7 +17,7 @@ extension NodeDaemon {
     let sealKey = try file.sealKey(defaultIn: settings.stateDirectory)
     let modelPath = try file.absolutePath("model")
     let encoderPath = try file.optionalAbsolutePath("encoder")
-    let limits = try ImageOwnerLimits(file)
+    let limits = try ImageOwnerLimits(file, spoolFolder: settings.stateDirectory)
     let rules = try file.tables("rules").map { try CollectionRule($0) }
     let pseudonymises = try file.boolean("pseudonymise", default: true)
     let inputs = InputCache(
@@ -95,10 +95,11 @@ private struct OwnerServices: NodeService {
 }
 
 extension ImageOwnerLimits {
-  fileprivate init(_ file: ConfigurationFile) throws(ConfigurationError) {
+  fileprivate init(_ file: ConfigurationFile, spoolFolder: String) throws(ConfigurationError) {
     self.init()
-    maximumImageBytes = try file.integer(
-      "maximum_image_bytes", default: maximumImageBytes, in: 1...(448 << 20))
+    self.spoolFolder = spoolFolder
+    wholeFileBytes = try file.integer(
+      "whole_file_bytes", default: wholeFileBytes, in: (1 << 20)...(448 << 20))
     workers = try file.integer("workers", default: workers, in: 1...1024)
     recodePerSecond = try file.integer(
       "recode_per_second", default: recodePerSecond, in: 1...10_000)

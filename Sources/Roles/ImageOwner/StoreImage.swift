@@ -1,5 +1,6 @@
 import Base
 import Enrollment
+import ImageCipher
 import ImagePipeline
 import Keys
 import Logging
@@ -15,22 +16,17 @@ extension ImageOwner {
     guard !call.context.isFromGateway || (header.collection.isEmpty && header.labels.isEmpty) else {
       throw RPCError(.permissionDenied, "a gateway may choose neither a collection nor labels")
     }
-    guard header.fileBytes <= UInt64(limits.maximumImageBytes) else {
+    guard header.fileBytes <= StripeCipher.maximumFileBytes else {
       throw PipelineError.imageTooLarge(
-        sizeBytes: header.fileBytes, maximumBytes: limits.maximumImageBytes)
+        sizeBytes: header.fileBytes, maximumBytes: Int(StripeCipher.maximumFileBytes))
     }
     uploads.begin()
     defer {
       uploads.end()
       if models.set.encoder != nil { models.work.signal() }
     }
-    let (bytes, pass) = try await call.receiveBulk(
-      count: header.fileBytes, maximum: limits.maximumImageBytes, entering: imagesInWork,
-      workBytes: ImageOwnerLimits.memoryBytes(ofFile: Int(header.fileBytes)))
+    let (file, pass) = try await receive(header, from: call)
     defer { pass.leave() }
-    let file = try await offload {
-      try PlainImage(bytes: bytes, path: header.fileName, labels: header.labels)
-    }
     let reply: StoreImageReply
     do {
       reply = try await store(file, into: header.collection, call.context)
@@ -44,6 +40,31 @@ extension ImageOwner {
       return try await call.send(StoreImageReply(dropped: refusal.message))
     }
     try await call.send(reply)
+  }
+
+  private func receive(
+    _ header: StoreImageHeader, from call: ServerCall<StoreImageHeader, StoreImageReply>
+  ) async throws -> (PlainImage, AdmissionPass) {
+    let count = Int(header.fileBytes)
+    guard count > limits.wholeFileBytes else {
+      let (bytes, pass) = try await call.receiveBulk(
+        count: header.fileBytes, maximum: count, entering: imagesInWork,
+        workBytes: ImageOwnerLimits.memoryBytes(ofFile: count))
+      return try await offload {
+        (try PlainImage(bytes: bytes, path: header.fileName, labels: header.labels), pass)
+      }
+    }
+    // A wrong name or label must not show only after gigabytes.
+    _ = try PlainImage(bytes: [], path: header.fileName, labels: header.labels)
+    let pass = try await imagesInWork.enter(
+      sizeBytes: LargeFile.memoryBytes, for: call.context.caller)
+    let spooled = try await withTaskExecutorPreference(globalConcurrentExecutor) {
+      try await SpooledFile(
+        from: call.bulkReader(count: count), in: limits.spoolFolder, entropy: entropy)
+    }
+    return try await offload {
+      (try PlainImage(spooled, path: header.fileName, labels: header.labels), pass)
+    }
   }
 
   /// - Parameter requested: a collection. If it is empty, the rules decide.
@@ -89,7 +110,7 @@ extension ImageOwner {
     let sealer = ImageSealer(
       owner: identity.node, models: models.set, keys: try await ring(with: collection),
       pseudonymises: pseudonymises, keepsInputs: inputs?.isOn ?? false, entropy: entropy)
-    let reading = try await readers.read(file.bytes, sealer.job, for: caller)
+    let reading = try await readers.read(file.file, sealer.job, for: caller)
     guard file.isDeflated else {
       return try await offload { try sealer.seal(file, reading, into: collection) }
     }
@@ -120,7 +141,7 @@ extension ImageOwner {
             images: removed, detail: "in \(image.record.collection), replaces another copy")
         }
         return StoreImageReply(
-          imageID: image.record.imageID, sealedBytes: UInt64(image.bytes.count),
+          imageID: image.record.imageID, sealedBytes: image.record.sealedBytes,
           shadowBytes: answer.shadowBytes,
           tags: image.tags, remarks: image.remarks, removedIDs: removed)
       } catch let refusal as RPCError {
@@ -198,11 +219,11 @@ extension ImageOwner {
     try await Retry.untilDeadline.run(within: context) { [master] in
       let call = try await master.open(
         MasterCloudMethods.putImage, CallOptions(within: context))
-      do throws(RPCError) {
+      do {
         try await call.send(PutImageHeader(record: image.record, replaces: replaced))
-        try await call.send(bulk: image.bytes)
+        try await image.forEachPiece { try await call.send(bulk: $0) }
         try await call.finishSending()
-      } catch {
+      } catch let error as RPCError {
         // If the image exists, the master replies before it has received all bytes and cancels the
         // rest of the upload. Its reply counts.
         guard error.code == .cancelled, !Task.isCancelled else { throw error }

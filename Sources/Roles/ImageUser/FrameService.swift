@@ -1,4 +1,5 @@
 import Base
+import ImagePipeline
 import Imaging
 import Messages
 import PictureReading
@@ -69,11 +70,16 @@ struct FrameService {
   private func open(_ id: ImageID, _ context: CallContext) async throws -> ImageUser.Opened {
     let recent = user.recentFiles.withLock { $0.file(id) }
     // The masters check grants and consent for each frame, also if the file is here.
-    var opened = try await user.fetch(id, 0, withFile: recent == nil, context)
+    let isHere = if case .whole = recent { true } else { false }
+    var opened = try await user.fetch(id, 0, withFile: !isHere, isForOneFrame: true, context)
     guard !opened.sealed.withheld, opened.match?.isFalse != true else {
       throw RPCError(.noSuchImage, "this case is no longer available")
     }
-    if let recent {
+    if case .large(let earlier) = recent, case .large(let file) = opened.file {
+      let outline = earlier.outline.withLock { $0 }
+      file.outline.withLock { $0 = outline }
+    }
+    if let recent, isHere {
       opened.file = recent
     } else if opened.record.tags.frames > 1 {
       user.recentFiles.withLock { $0.keep(opened.file, as: id) }
@@ -88,16 +94,20 @@ struct RecentFiles {
   private static let life = Duration.seconds(120)
 
   /// The oldest first.
-  private var entries: [(id: ImageID, file: [UInt8], end: ContinuousClock.Instant)] = []
+  private var entries: [(id: ImageID, file: PlainFile, end: ContinuousClock.Instant)] = []
 
-  func file(_ id: ImageID) -> [UInt8]? { entries.first { $0.id == id }?.file }
+  func file(_ id: ImageID) -> PlainFile? { entries.first { $0.id == id }?.file }
 
-  mutating func keep(_ file: [UInt8], as id: ImageID) {
+  mutating func keep(_ file: PlainFile, as id: ImageID) {
     entries.removeAll { $0.id == id }
     entries.append((id, file, .now + Self.life))
     while entries.count > Self.maximumFiles
-      || entries.reduce(0, { $0 + $1.file.count }) > Self.maximumBytes
+      || entries.reduce(0, { $0 + Self.memoryBytes($1.file) }) > Self.maximumBytes
     { entries.removeFirst() }
+  }
+
+  private static func memoryBytes(_ file: PlainFile) -> Int {
+    if case .whole(let bytes) = file { bytes.count } else { LargeFile.memoryBytes }
   }
 
   mutating func removeExpired() { entries.removeAll { $0.end <= .now } }

@@ -10,7 +10,7 @@ extension ImageUser {
     /// As the masters sent it.
     let sealed: ImageRecord
     /// The original file. Empty if only the record was requested.
-    var file: [UInt8] = []
+    var file = PlainFile.whole([])
     /// Released after the file has been sent.
     var memory: AdmissionPass?
     /// Nil if this daemon has not checked the record since its start.
@@ -29,41 +29,46 @@ extension ImageUser {
     defer { opened.memory?.leave() }
     let header = GetImageHeader(
       imageID: imageID.bytes, owner: opened.record.owner, tags: opened.record.tags,
-      fileBytes: UInt64(opened.file.count))
+      fileBytes: UInt64(opened.file.byteCount))
     try await call.send(header)
-    try await call.send(bulk: opened.file)
+    try await opened.file.forEachPiece { try await call.send(bulk: $0) }
   }
 
   /// Fetches an image's record and, if requested, its original file.
   func fetch(
-    _ imageID: ImageID, _ maximumAgeMilliseconds: UInt64, withFile: Bool, _ context: CallContext
+    _ imageID: ImageID, _ maximumAgeMilliseconds: UInt64, withFile: Bool,
+    isForOneFrame: Bool = false, _ context: CallContext
   ) async throws -> Opened {
     let batch = try await SealedBatch(
       [imageID], maximumAgeMilliseconds, withFiles: withFile, for: self, context)
-    var opened = try await open(batch.records[0], batch.images.first)
+    var opened = try await open(batch.records[0], batch.images.first, isForOneFrame: isForOneFrame)
     opened.memory = batch.memory
     return opened
   }
 
   /// Decrypts a record. If the image is given, decrypts it too and compares the two.
-  func open(_ sealed: ImageRecord, _ image: [UInt8]?) async throws -> Opened {
+  func open(_ sealed: ImageRecord, _ image: SealedBatch.Image?, isForOneFrame: Bool = false)
+    async throws -> Opened
+  {
     let opener = await ImageOpener(for: sealed, keys: keys)
     let record = try opener.open(sealed)
     guard let image else {
       return Opened(record: record, sealed: sealed, match: checks.result(for: sealed))
     }
-    let file: [UInt8]
+    let file: PlainFile
     do {
-      // The size of the image does not bound the work on a remainder.
-      file = try await offload(sizeBytes: sealed.sealedRemainder.isEmpty ? image.count : .max) {
-        try opener.file(from: image, of: record)
-      }
+      file = try await opener.file(
+        of: record, sealed: image.bytes, from: image.source, wholeFileBytes: limits.wholeFileBytes)
     } catch {
       // Only the owner can seal a file that is not the one in its tags.
       if error as? PipelineError == .digestMismatch {
-        _ = try await checks.check(sealed, file: [], keys: keys)
+        _ = try await checks.check(sealed, file: .whole([]), keys: keys)
       }
       throw error
+    }
+    // The check reads up to 64 frames, and this site's own owners hold its keys anyway.
+    if case .large = file, isForOneFrame, Identity.site(of: record.owner) == site {
+      return Opened(record: record, sealed: sealed, file: file, match: checks.result(for: sealed))
     }
     return Opened(
       record: record, sealed: sealed, file: file,

@@ -185,8 +185,4 @@ public final class ImageUser: Sendable {
   }
 
   var site: String { identity.site }
-
-  var maximumSealedBytes: Int {
-    ImageOpener.maximumSealedBytes(maximumImageBytes: limits.maximumImageBytes)
-  }
 }

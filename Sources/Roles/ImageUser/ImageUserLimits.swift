@@ -2,8 +2,8 @@ import Glibc
 
 /// Limits on the work of a user's daemon.
 public struct ImageUserLimits: Sendable {
-  /// Size of the largest file in a query or a result, in bytes.
-  public var maximumImageBytes = 256 << 20
+  /// Size of the largest query, and of the largest file that is opened as a whole, in bytes.
+  public var wholeFileBytes = 256 << 20
   /// Number of processors. The places for readers follow from it.
   public var workers = max(1, Int(sysconf(Int32(_SC_NPROCESSORS_ONLN))))
   /// Number of calls that may wait. Further calls are refused.
@@ -20,5 +20,5 @@ public struct ImageUserLimits: Sendable {
   static let maximumCount: UInt32 = 1000
 
   /// Limit for queries, encrypted images and originals in memory, over all calls.
-  var memoryBytes: Int { max(leastMemoryBytes, 4 * maximumImageBytes) }
+  var memoryBytes: Int { max(leastMemoryBytes, 4 * wholeFileBytes) }
 }

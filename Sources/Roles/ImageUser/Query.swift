@@ -70,9 +70,9 @@ extension Query {
     guard !(opened.sealed.withheld && header.filter?.consented == true) else {
       throw RPCError(.noSuchImage, "this case is no longer available")
     }
-    let query = try await Query(
-      file: opened.file, header, previewSide: previewSide, at: user, for: context.caller)
-    self.init(analysed: query.analysed, tags: opened.record.tags, stored: (id, opened.record.owner))
+    let analysed = try await user.analyse(
+      opened.file, header, previewSide: previewSide, for: context.caller)
+    self.init(analysed: analysed, tags: opened.record.tags, stored: (id, opened.record.owner))
   }
 
   init(
@@ -80,7 +80,7 @@ extension Query {
     for caller: Identity?
   ) async throws {
     analysed = try await user.analyse(
-      file, header, previewSide: previewSide, for: caller)
+      .whole(file), header, previewSide: previewSide, for: caller)
     let summary = try await offload {
       ImageFormat.sniffed(from: file) == .dicom ? try? DicomObject(prefix: file).summary : nil
     }

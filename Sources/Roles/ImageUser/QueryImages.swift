@@ -68,12 +68,12 @@ extension ImageUser {
     _ fileBytes: UInt64, of call: ServerCall<Request, Reply>,
     read: ([UInt8]) async throws -> Value
   ) async throws -> Value {
-    guard fileBytes <= UInt64(limits.maximumImageBytes) else {
+    guard fileBytes <= UInt64(limits.wholeFileBytes) else {
       throw PipelineError.imageTooLarge(
-        sizeBytes: fileBytes, maximumBytes: limits.maximumImageBytes)
+        sizeBytes: fileBytes, maximumBytes: limits.wholeFileBytes)
     }
     let (bytes, memory) = try await call.receiveBulk(
-      count: fileBytes, maximum: limits.maximumImageBytes, entering: imagesInMemory,
+      count: fileBytes, maximum: limits.wholeFileBytes, entering: imagesInMemory,
       workBytes: 2 * Int(fileBytes))
     defer { memory.leave() }
     return try await read(bytes)
@@ -95,7 +95,7 @@ extension ImageUser {
   ///   - header: its frame, its region and its way of ranking count.
   ///   - previewSide: 0 asks for no preview.
   func analyse(
-    _ file: [UInt8], _ header: QueryImagesHeader, previewSide: Int, for caller: Identity?
+    _ file: PlainFile, _ header: QueryImagesHeader, previewSide: Int, for caller: Identity?
   )
     async throws -> AnalysedQuery
   {

@@ -74,7 +74,7 @@ final class RecordChecks: Sendable {
     return results.withLock { $0.matching.contains(digest) ? .matches : $0.mismatching[digest] }
   }
 
-  func check(_ record: ImageRecord, file: [UInt8], keys: KeySource) async throws -> RecordMatch {
+  func check(_ record: ImageRecord, file: PlainFile, keys: KeySource) async throws -> RecordMatch {
     if let known = result(for: record) { return known }
     let needs = record.pictures.flatMap(\.codes).map {
       KeyNeed.key(.index, version: $0.indexKeyVersion)
@@ -117,7 +117,7 @@ final class RecordChecks: Sendable {
   /// Embeds one key slice again. That takes as long as a query, so of this site's own owners, which
   /// hold its keys anyway, it checks only the first records and then a sample.
   private func hasFalseEmbedding(
-    _ record: ImageRecord, _ file: [UInt8], _ encoder: EncoderModel, _ keys: KeyRing
+    _ record: ImageRecord, _ file: PlainFile, _ encoder: EncoderModel, _ keys: KeyRing
   )
     async throws -> Bool
   {

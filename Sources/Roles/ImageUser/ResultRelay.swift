@@ -19,7 +19,7 @@ struct ResultRelay: Sendable {
       case gone
       case catalogue
       case masters
-      case sealed(ImageRecord, image: [UInt8]?)
+      case sealed(ImageRecord, image: SealedBatch.Image?)
       case failed(RPCError)
     }
 
@@ -32,7 +32,7 @@ struct ResultRelay: Sendable {
 
   /// Consecutive items that need no further call, and the pass for their memory.
   private typealias Batch = (items: [Item], memory: AdmissionPass?)
-  private typealias Answer = (result: QueryResult, file: [UInt8])
+  private typealias Answer = (result: QueryResult, file: PlainFile?)
 
   private var needsFiles: Bool { header.withImages || header.withPreviews }
 
@@ -146,7 +146,7 @@ struct ResultRelay: Sendable {
         // The entry of the search names the first candidates already.
         if item.number >= Int(header.count) { context.audit(images: [answer.result.imageID]) }
         try await call.send(QueryReply(content: .result(answer.result)))
-        try await call.send(bulk: answer.file)
+        try await answer.file?.forEachPiece { try await call.send(bulk: $0) }
       }
       return rank
     }
@@ -160,7 +160,7 @@ struct ResultRelay: Sendable {
     do {
       switch item.source {
       case .gone, .masters: return nil
-      case .catalogue: return (result, [])
+      case .catalogue: return (result, nil)
       case .failed(let failure): throw failure
       case .sealed(let record, let image):
         let opened = try await user.open(record, image)
@@ -170,8 +170,8 @@ struct ResultRelay: Sendable {
           result.preview = Preview(
             try await user.picture(of: opened, candidate.frame, side: Preview.side))
         }
-        let file = header.withImages ? opened.file : []
-        result.fileBytes = UInt64(file.count)
+        let file = header.withImages ? opened.file : nil
+        result.fileBytes = UInt64(file?.byteCount ?? 0)
         return (result, file)
       }
     } catch {
@@ -183,7 +183,7 @@ struct ResultRelay: Sendable {
       if needsFiles, result.tags == nil, let record = try? await record(of: item) {
         (result.owner, result.tags) = (record.owner, record.tags)
       }
-      return (result, [])
+      return (result, nil)
     }
   }
 

@@ -5,10 +5,16 @@ import RPC
 
 /// One answer of the masters: the first of the requested images, still encrypted.
 struct SealedBatch: Sendable {
+  struct Image: Sendable {
+    /// Nil if it must be fetched from `source`.
+    var bytes: [UInt8]?
+    let source: SealedSource
+  }
+
   /// In the requested order. Invariant: not empty.
   var records: [ImageRecord]
   /// One for each record, or none if only records were requested.
-  var images: [[UInt8]] = []
+  var images: [Image] = []
   /// Counts the images, and the files that are made of them.
   var memory: AdmissionPass?
 }
@@ -28,7 +34,7 @@ extension SealedBatch {
       return try await withTaskExecutorPreference(call.executor) {
         try await call.sendLast(request)
         var batch = try SealedBatch(try await call.receiveMessage(), answering: request)
-        if withFiles { try await batch.receiveImages(from: call, for: user, context.caller) }
+        if withFiles { try await batch.receiveImages(of: request, from: call, for: user, context) }
         return batch
       }
     }
@@ -45,27 +51,36 @@ extension SealedBatch {
   }
 
   private mutating func receiveImages(
-    from call: ClientCall<FetchImageRequest, FetchImageHeader>, for user: ImageUser,
-    _ caller: Identity?
+    of request: FetchImageRequest, from call: ClientCall<FetchImageRequest, FetchImageHeader>,
+    for user: ImageUser, _ context: CallContext
   ) async throws {
-    let maximum = user.maximumSealedBytes
-    guard records[0].sealedBytes <= maximum else {
-      throw PipelineError.imageTooLarge(sizeBytes: records[0].sealedBytes, maximumBytes: maximum)
-    }
-    // The master's sizes are not trusted. An image that is too large begins the next batch.
-    var room = FetchBatch.imageBytes
-    records =
-      [records[0]]
-      + records.dropFirst().prefix {
-        guard $0.sealedBytes <= min(room, UInt64(maximum)) else { return false }
-        room -= $0.sealedBytes
-        return true
-      }
-    // For the encrypted image, its plain form, and the original of a pseudonymised file.
-    let sizes = records.map { ($0.sealedRemainder.isEmpty ? 2 : 3) * Int($0.sealedBytes) }
-    memory = try await user.imagesInMemory.enter(sizeBytes: sizes.reduce(0, +), for: caller)
+    // Only the sealed tags tell how large a file becomes. One that does not fit begins the next
+    // batch.
+    var (count, sealedRoom, memoryBytes) = (0, FetchBatch.imageBytes, 0)
     for record in records {
-      images.append(try await call.receiveBulk(count: record.sealedBytes, maximum: maximum))
+      let opened = try? await ImageOpener(for: record, keys: user.keys).open(record)
+      let needed =
+        opened?.memoryBytes(for: user.limits.wholeFileBytes)
+        ?? Int(min(record.sealedBytes, sealedRoom))
+      let fits = record.sealedBytes <= sealedRoom && memoryBytes + needed <= Self.memoryBytes
+      guard fits || count == 0 else { break }
+      (count, memoryBytes) = (count + 1, memoryBytes + needed)
+      guard fits else { break }
+      sealedRoom -= record.sealedBytes
+    }
+    records.removeLast(records.count - count)
+    memory = try await user.imagesInMemory.enter(sizeBytes: memoryBytes, for: context.caller)
+    for record in records {
+      var image = Image(
+        source: user.reads.source(
+          of: record.imageID, maximumAgeMilliseconds: request.maximumAgeMilliseconds
+        ) { context })
+      if record.sealedBytes <= FetchBatch.imageBytes {
+        image.bytes = try await call.receiveBulk(count: record.sealedBytes, maximum: .max)
+      }
+      images.append(image)
     }
   }
+
+  private static let memoryBytes = 24 << 20
 }

@@ -74,7 +74,7 @@ private struct UserService: NodeService {
 extension ImageUserLimits {
   fileprivate init(_ file: ConfigurationFile) throws(ConfigurationError) {
     self.init()
-    maximumImageBytes = try file.integer(
-      "maximum_image_bytes", default: maximumImageBytes, in: 1...(448 << 20))
+    wholeFileBytes = try file.integer(
+      "whole_file_bytes", default: wholeFileBytes, in: (1 << 20)...(448 << 20))
   }
 }

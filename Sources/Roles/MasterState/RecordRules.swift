@@ -20,6 +20,8 @@ package enum RecordRules {
   static let maximumKeySlices = 32
   package static let patientTokenBytes = 16
   static let maximumIdentityBytes = 64 << 10
+  /// Quotas are the limit that operators set.
+  static let maximumSealedBytes: UInt64 = 1 << 41
   static let maximumRejected = 10_000
   static let maximumRecoded = 1000
   static let maximumRecodedBytes = 256 << 10
@@ -31,9 +33,7 @@ package enum RecordRules {
     return id
   }
 
-  package static func check(
-    _ record: ImageRecord, maximumImageBytes: Int, maximumSealedBytes: Int
-  ) throws(RPCError) -> ImageID {
+  package static func check(_ record: ImageRecord) throws(RPCError) -> ImageID {
     let id = try imageID(record.imageID)
     try check(record.pictures)
     try checkSharing(record)
@@ -61,10 +61,10 @@ package enum RecordRules {
       )
     }
     guard record.sealedBytes > 0 else { throw RPCError(.invalidArgument, "the image is empty") }
-    guard record.sealedBytes <= UInt64(maximumSealedBytes) else {
+    guard record.sealedBytes <= maximumSealedBytes else {
       throw RPCError(
         .imageTooLarge,
-        "the image has \(record.sealedBytes) bytes, at most \(maximumImageBytes)")
+        "the image has \(record.sealedBytes) bytes, at most \(maximumSealedBytes)")
     }
     return id
   }

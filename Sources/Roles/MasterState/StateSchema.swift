@@ -6,7 +6,7 @@ struct StateSchema {
   private let database: Database
 
   /// The version of these tables. A state with any other version is refused.
-  static let version: Int64 = 12
+  static let version: Int64 = 13
 
   init(_ database: Database) { self.database = database }
 
@@ -68,7 +68,7 @@ struct StateSchema {
     ) WITHOUT ROWID;
     CREATE TABLE placements (
       image_id BLOB NOT NULL, epoch INTEGER NOT NULL, shadow INTEGER NOT NULL,
-      slave TEXT NOT NULL, name BLOB NOT NULL, tag BLOB NOT NULL,
+      slave TEXT NOT NULL, name BLOB NOT NULL,
       PRIMARY KEY (image_id, epoch, shadow)
     ) WITHOUT ROWID;
     CREATE INDEX placements_by_slave ON placements (slave, name);

@@ -12,11 +12,6 @@ package struct StoredImage: Sendable, Equatable {
   package var places: [ImageSharing.Place] {
     placements.map { ImageSharing.Place(index: $0.index, slave: $0.slave, name: $0.name) }
   }
-
-  /// The tags of the shadows by index.
-  package var tags: [Int: [UInt8]] {
-    Dictionary(uniqueKeysWithValues: placements.map { (Int($0.index), $0.tag) })
-  }
 }
 
 package struct PendingUpload: Hashable, Sendable {

@@ -41,6 +41,7 @@ final class ReopenableStore: Sendable {
 
   var store: SegmentStore { state.withLock { $0.store } }
   var trash: Trash { state.withLock { $0.trash } }
+  var parts: ShadowParts { trash.parts }
   var report: RecoveryReport { state.withLock { $0.report } }
   var instance: UInt64 { state.withLock { $0.instance } }
 

@@ -38,8 +38,8 @@ struct ScrubState: Sendable {
 
   static let maximumBadNames = 100_000
 
-  mutating func addBad(_ name: [UInt8]) {
-    if name.count == SlaveService.nameBytes, badNames.count < Self.maximumBadNames {
+  mutating func addBad(_ key: [UInt8]) {
+    if let name = ShadowParts.name(ofKey: key), badNames.count < Self.maximumBadNames {
       badNames.insert(name)
     }
   }

@@ -47,8 +47,6 @@ private struct SlaveSettings: Sendable {
       try file.optionalAbsolutePath("data_directory") ?? common.stateDirectory + "/segments"
     segments.maximumSegmentSizeBytes = try file.integer(
       "segment_bytes", default: 256 << 20, in: 1 << 20...2 << 30)
-    segments.maximumPayloadSizeBytes = try file.integer(
-      "maximum_shadow_bytes", default: 256 << 20, in: 1 << 16...1 << 30)
     segments.preallocationBytes =
       try file.integer("preallocate_mib", default: 0, in: 0...2048) << 20
     segments.verifiesAtOpen = try file.boolean("verify_at_start", default: false)

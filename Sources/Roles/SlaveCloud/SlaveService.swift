@@ -8,8 +8,7 @@ import SegmentStore
 
 /// A slave stores opaque shadows under opaque names in append-only segments.
 ///
-/// It has no keys and no thresholds. It cannot find out which shadows belong together either,
-/// because the master removes a shadow's header before sending it.
+/// It has no keys and no thresholds. A shadow names neither its image nor its index.
 public final class SlaveService: Sendable {
   let node: String
   public let directory: String
@@ -21,12 +20,12 @@ public final class SlaveService: Sendable {
   private let bulletin = Locked<Bulletin?>(nil)
   private let massDeletion: LossAlarm
   private let clock: any Clock
-  private let maximumShadowBytes: Int
   private let shadowsInMemory: AdmissionGate
   private let reserveBytes: UInt64
   private let logger: Logger
 
   public static let nameBytes = 16
+  private static let maximumShadowBytes: UInt64 = 1 << 41
   private static let maximumListed = 10_000
   private static let maximumShadowsInMemory = 1024
 
@@ -43,10 +42,9 @@ public final class SlaveService: Sendable {
     self.directory = directory
     self.disk = disk
     self.logger = logger
-    maximumShadowBytes = configuration.maximumPayloadSizeBytes
     shadowsInMemory = AdmissionGate(
       name: "shadows being stored", places: Self.maximumShadowsInMemory,
-      bytes: max(1 << 30, 2 * maximumShadowBytes), queueLimit: Self.maximumShadowsInMemory)
+      bytes: 1 << 30, queueLimit: Self.maximumShadowsInMemory)
     segments = try ReopenableStore(
       directory: directory, disk: disk, configuration: configuration, logger: logger)
     marks = MasterMarks(in: segments.store)
@@ -118,47 +116,53 @@ public final class SlaveService: Sendable {
     try check(header.name)
     if let mark = header.mark { marks.see(mark, from: call.context.identity.node) }
     try await checkFreeSpace(for: header.bodyBytes)
-    let (body, memory) = try await call.receiveBulk(
-      count: header.bodyBytes, maximum: maximumShadowBytes, entering: shadowsInMemory,
-      workBytes: Int(clamping: header.bodyBytes))
-    defer { memory.leave() }
-    var reply = PutShadowReply()
+    guard header.bodyBytes <= Self.maximumShadowBytes else {
+      throw RPCError(.invalidShadow, "no shadow has \(header.bodyBytes) bytes")
+    }
     do {
-      if store.contains(key: header.name) {
-        // A name is used once. The same bytes are a repeated call; other bytes are an
-        // error.
-        guard !segments.trash.contains(header.name), try await isStored(body, as: header.name)
-        else {
-          throw RPCError(.shadowNameTaken, "another shadow has this name")
-        }
-        reply.existed = true
-      } else {
-        _ = try await store.append(key: header.name, payload: body)
-      }
+      let isNew = try await receive(Int(header.bodyBytes), as: header.name, from: call)
+      try await call.send(PutShadowReply(existed: !isNew))
     } catch let error as SegmentStoreError {
       throw error.rpcError(node)
     }
-    try await call.send(reply)
   }
 
-  private func isStored(
-    _ body: [UInt8], as name: [UInt8]
-  ) async throws(SegmentStoreError) -> Bool {
-    guard let stream = try await store.stream(key: name), stream.payloadSizeBytes == body.count
-    else { return false }
-    while true {
-      let start = stream.position
-      guard let piece = try await stream.next() else { return true }
-      guard body[start..<start + piece.count].elementsEqual(piece) else { return false }
+  /// Returns false if the shadow was stored already.
+  private func receive(
+    _ count: Int, as name: [UInt8], from call: ServerCall<PutShadowHeader, PutShadowReply>
+  ) async throws -> Bool {
+    func write(_ bytes: [UInt8], as part: Int) async throws -> Bool {
+      if segments.trash.contains(name) { throw ShadowParts.nameTaken }
+      return try await segments.parts.write(bytes, as: part, of: name)
     }
+    if count <= SegmentStore.pieceSizeBytes {
+      let (body, memory) = try await call.receiveBulk(
+        count: UInt64(count), maximum: count, entering: shadowsInMemory, workBytes: count)
+      defer { memory.leave() }
+      return try await write(body, as: 0)
+    }
+    let memory = try await shadowsInMemory.enter(
+      sizeBytes: min(count, ShadowParts.partBytes), for: call.context.caller)
+    defer { memory.leave() }
+    // A long shadow arrives r times as slowly as its image reaches the master.
+    let reader = call.bulkReader(count: count, mayBeSlow: true)
+    var isNew = false
+    for part in 0...count / ShadowParts.partBytes {
+      let bytes = try await reader.next(ShadowParts.partBytes)
+      // Other shadows may have filled the disk meanwhile.
+      if part > 0 { try await checkFreeSpace(for: UInt64(bytes.count)) }
+      if try await write(bytes, as: part) { isNew = true }
+    }
+    return isNew
   }
 
   private func getShadow(_ call: ServerCall<GetShadowRequest, GetShadowHeader>) async throws {
-    let names = try await call.receiveMessage().names
+    let request = try await call.receiveMessage()
+    let names = request.names
     try checkCount(names)
     for name in names { try check(name) }
     guard let name = names.first else { throw RPCError(.invalidArgument, "no shadow is named") }
-    var rest = names[...]
+    var rest = request.range == nil ? names[...] : []
     while case let bodies = await store.readFirst(of: rest), !bodies.isEmpty {
       rest.removeFirst(bodies.count)
       for body in bodies {
@@ -167,13 +171,22 @@ public final class SlaveService: Sendable {
       }
     }
     // A failure makes the caller drop what it has not read, so only the first shadow may fail.
-    guard rest.count == names.count else { return }
+    guard request.range != nil || rest.count == names.count else { return }
+    let missing = RPCError(.noSuchShadow, "\(node) has no such shadow")
     do {
-      guard let stream = try await store.stream(key: name) else {
-        throw RPCError(.noSuchShadow, "\(node) has no such shadow")
+      var range = request.range?.within(Int(Self.maximumShadowBytes)) ?? 0..<0
+      if request.range == nil {
+        guard let size = segments.parts.sizeBytes(of: name) else { throw missing }
+        // A short one has failed its checksum above. This gives the reason.
+        if size <= SegmentStore.pieceSizeBytes { _ = try await store.read(key: name) }
+        range = 0..<size
       }
-      try await call.send(GetShadowHeader(bodyBytes: UInt64(stream.payloadSizeBytes)))
-      while let piece = try await stream.next() { try await call.send(bulk: piece) }
+      try await call.send(GetShadowHeader(bodyBytes: UInt64(range.count)))
+      while !range.isEmpty {
+        guard let piece = try await segments.parts.read(name, range) else { throw missing }
+        try await call.send(bulk: piece)
+        range = range.dropFirst(piece.count)
+      }
     } catch let error as SegmentStoreError {
       if case .damaged = error { segments.scrub.withLock { $0.addBad(name) } }
       logger.error("shadow cannot be read", metadata: ["reason": "\(error)"])
@@ -215,7 +228,8 @@ public final class SlaveService: Sendable {
   private func checkTrash(after master: String) async {
     let deleted = segments.trash.totals.count
     try? await massDeletion.check(
-      UInt64(deleted), of: UInt64(max(deleted, store.statistics().keys - deleted)),
+      UInt64(deleted),
+      of: UInt64(max(deleted, store.statistics().keys - segments.parts.furtherCount - deleted)),
       "shadows are deleted, the last ones by \(master); they are kept for"
         + " \(maintenance.configuration.undoDays) days")
   }
@@ -259,7 +273,9 @@ public final class SlaveService: Sendable {
       case let keys = store.keys(after: after.isEmpty ? nil : after, limit: limit + 1),
       let last = keys.last
     {
-      names += keys.filter { $0.count == Self.nameBytes && !trash.contains($0) }
+      names += keys.filter {
+        $0.count == Self.nameBytes && !trash.contains($0) && trash.parts.sizeBytes(of: $0) != nil
+      }
       after = last
     }
     return ListShadowsReply(names: Array(names.prefix(limit)), more: names.count > limit)
@@ -281,7 +297,8 @@ public final class SlaveService: Sendable {
       store.statistics(), segments.trash.totals, marks.status
     )
     var reply = SlaveStatusReply(
-      node: node, shadows: UInt64(max(0, statistics.keys - 2 * trash.count)),
+      node: node,
+      shadows: UInt64(max(0, statistics.keys - segments.parts.furtherCount - 2 * trash.count)),
       storedBytes: statistics.liveSizeBytes - min(statistics.liveSizeBytes, trash.sizeBytes),
       diskBytes: statistics.totalSizeBytes, freeBytes: free ?? 0, reserveBytes: reserveBytes,
       instance: segments.instance, mark: mark, version: Build.version,

@@ -9,9 +9,9 @@ import SegmentStore
 /// (docs/formats/segment.md).
 final class Trash: Sendable {
   private struct State {
-    /// The time of each deletion by this slave's clock, in milliseconds since 1970.
-    var times: [[UInt8]: UInt64] = [:]
-    /// The size of these shadows and their markers in the store.
+    /// The time of each deletion by this slave's clock, in milliseconds since 1970, and the size of
+    /// the shadow and its marker in the store.
+    var entries: [[UInt8]: (time: UInt64, sizeBytes: UInt64)] = [:]
     var sizeBytes: UInt64 = 0
   }
 
@@ -20,27 +20,32 @@ final class Trash: Sendable {
   /// The store queues a limited number of writes.
   static let maximumNames = 1000
 
+  let parts: ShadowParts
   private let store: SegmentStore
   private let state = Locked(State())
   /// One change runs at a time, so that an expiry cannot overtake a restoration.
   private let changes = AdmissionGate(name: "deletions", places: 1, bytes: 1, queueLimit: 64)
 
   init(in store: SegmentStore) {
-    self.store = store
+    (self.store, parts) = (store, ShadowParts(in: store))
     for marker in store.keys(after: Self.markerPrefix, limit: store.statistics().keys) {
-      guard let time = UInt64(bigEndian: marker, at: Self.markerPrefix.count) else { continue }
+      guard ShadowParts.name(ofKey: marker) == nil,
+        let time = UInt64(bigEndian: marker, at: Self.markerPrefix.count)
+      else { continue }
       remember(Array(marker.suffix(SlaveService.nameBytes)), time)
     }
   }
 
-  var totals: (count: Int, sizeBytes: UInt64) { state.withLock { ($0.times.count, $0.sizeBytes) } }
+  var totals: (count: Int, sizeBytes: UInt64) {
+    state.withLock { ($0.entries.count, $0.sizeBytes) }
+  }
 
-  func contains(_ name: [UInt8]) -> Bool { state.withLock { $0.times[name] != nil } }
+  func contains(_ name: [UInt8]) -> Bool { state.withLock { $0.entries[name] != nil } }
 
   /// Returns how many of the shadows were neither missing nor deleted before.
   func add(_ names: Set<[UInt8]>, at now: UInt64) async throws -> Int {
     try await changes.run(for: nil) {
-      let new = names.filter { store.contains(key: $0) && !contains($0) }
+      let new = names.filter { !parts.keys(of: $0).isEmpty && !contains($0) }
       _ = try await store.append(new.map { (Self.marker($0, now), []) })
       for name in new { remember(name, now) }
       return new.count
@@ -52,14 +57,14 @@ final class Trash: Sendable {
     try await changes.run(for: nil) {
       let deleted = names.filter(contains)
       try await remove(deleted, withShadows: false)
-      return deleted.filter(store.contains(key:)).map { $0 }
+      return deleted.filter { parts.sizeBytes(of: $0) != nil }.map { $0 }
     }
   }
 
   /// Destroys shadows, whether they were deleted or not. Returns how many there were.
   func destroy(_ names: Set<[UInt8]>) async throws -> Int {
     try await changes.run(for: nil) {
-      let present = names.filter(store.contains(key:))
+      let present = names.filter { !parts.keys(of: $0).isEmpty }
       try await remove(present, withShadows: true)
       return present.count
     }
@@ -70,7 +75,7 @@ final class Trash: Sendable {
     while try await changes.run(
       for: nil,
       {
-        let old = state.withLock { $0.times }.lazy.filter { $0.value <= time }
+        let old = state.withLock { $0.entries }.lazy.filter { $0.value.time <= time }
         let names = Set(old.prefix(Self.maximumNames).map(\.key))
         try await remove(names, withShadows: true)
         return !names.isEmpty
@@ -84,13 +89,10 @@ final class Trash: Sendable {
     return key + name
   }
 
-  private func sizeBytes(_ name: [UInt8], _ time: UInt64) -> UInt64 {
-    store.sizeBytes(ofKey: name) + store.sizeBytes(ofKey: Self.marker(name, time))
-  }
-
   private func remember(_ name: [UInt8], _ time: UInt64) {
-    let size = sizeBytes(name, time)
-    state.withLock { ($0.times[name], $0.sizeBytes) = (time, $0.sizeBytes + size) }
+    let keys = parts.keys(of: name) + [Self.marker(name, time)]
+    let size = keys.reduce(0) { $0 + store.sizeBytes(ofKey: $1) }
+    state.withLock { ($0.entries[name], $0.sizeBytes) = ((time, size), $0.sizeBytes + size) }
   }
 
   /// Works concurrently, so that the tombstones share their flushes.
@@ -98,13 +100,11 @@ final class Trash: Sendable {
     try await withThrowingTaskGroup(of: Void.self) { group in
       for name in names {
         group.addTask { [self] in
-          let time = state.withLock { $0.times[name] }
-          let size = time.map { sizeBytes(name, $0) } ?? 0
           // The shadow goes first: without its marker, a crash would bring it back.
-          if withShadows { try await store.delete(key: name) }
-          guard let time else { return }
+          if withShadows { try await parts.delete(name) }
+          guard let (time, size) = state.withLock({ $0.entries[name] }) else { return }
           try await store.delete(key: Self.marker(name, time))
-          state.withLock { ($0.times[name], $0.sizeBytes) = (nil, $0.sizeBytes - size) }
+          state.withLock { ($0.entries[name], $0.sizeBytes) = (nil, $0.sizeBytes - size) }
         }
       }
       try await group.waitForAll()

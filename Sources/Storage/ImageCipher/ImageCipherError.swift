@@ -12,9 +12,15 @@ public enum ImageCipherError: Error, Equatable, Sendable, CustomStringConvertibl
   case lengthMismatch(declaredPlaintextBytes: UInt64, containerBytes: Int)
   /// The container was altered, or the key belongs to another image.
   case sealBroken
+  /// The table of an encrypted image does not fit its length or that of the file.
+  case wrongTable
+  /// The stripe is authentic, but does not expand to its part of the file.
+  case wrongStripe(Int)
 
   public var description: String {
     switch self {
+    case .wrongTable: "the table of stripes does not fit the encrypted image"
+    case .wrongStripe(let number): "stripe \(number) does not expand to its declared size"
     case .notAContainer:
       "not an encrypted image: the bytes do not begin with \"QMS1\""
     case .unknownVersion(let version):

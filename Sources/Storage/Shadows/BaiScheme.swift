@@ -1,72 +1,182 @@
 import Base
 import CKernels
+import COpenSSL
 
-/// Bai's projection scheme over the field with 65537 elements, with blocks of 16 x 16 words of 16
-/// bits.
+/// Bai's projection scheme over the field with 65537 elements, with blocks of m x m words of 16
+/// bits (docs/formats/shadow.md).
 ///
 /// Each block S gets a new random matrix A. With P = A (A^T A)^-1 A^T, the remainder is S - P, and
-/// shadow i contains the vector A (1, i, i^2, ...)^T. Any r vectors span the columns of A and
+/// share i contains the vector A (1, i, i^2, ...)^T. Any r vectors span the columns of A and
 /// determine P. The remainders of all blocks are masked with a key derived from P, then
-/// erasure-coded. So each shadow contains 1/r of them, and fewer than r shadows reveal nothing of
-/// them.
-///
-/// The shadows have |secret| (s/16 + s/r) bytes. A split needs a scratch as large as the secret,
-/// and about 0.5 MiB for each core. The format is in `docs/formats/shadow-bai1.md`.
-public struct BaiScheme: EngineScheme {
-  /// 1 GiB, the largest secret. Checked before anything is allocated.
-  public static let maximumSecretBytes = 1 << 30
-  /// Half the order of a block. Bai's condition m > 2 (r - 1) - 1 and the limit of the leakage both
-  /// require it.
+/// erasure-coded. So each share contains 1/r of them, and fewer than r shares reveal nothing of
+/// them. All shares together have s/m + s/r times the bytes of the stripe.
+public struct BaiScheme: ShadowScheme {
+  /// Half the order of a small block. Bai's condition m > 2 (r - 1) - 1 and the limit of the
+  /// leakage both require it.
   public static let maximumThreshold = Int(FIELD65537_MAXIMUM_RANK)
 
   public let name = "bai"
-  public let format = ShadowFormat.bai1
-  let coreCount: Int
-  /// Returns a source of the matrices' random bytes, one for each core.
-  private let makeSource: @Sendable (any Entropy) -> any MatrixByteSource
-
-  public init(coreCount: Int = 1) {
-    self.init(coreCount: coreCount) { CounterModeBytes(entropy: $0) }
+  /// Longer stripes have m = 64. Shorter ones have m = 16, because they would be mostly padding.
+  private var largestWithSmallBlocks = 32 << 10
+  private var makeSource: @Sendable (any Entropy) -> any MatrixByteSource = {
+    CounterModeBytes(entropy: $0)
   }
 
-  package init(
-    coreCount: Int = 1, makeSource: @escaping @Sendable (any Entropy) -> any MatrixByteSource
+  public init() {}
+
+  /// For test vectors.
+  package init(order: Int, source: some MatrixByteSource) {
+    (largestWithSmallBlocks, makeSource) = (order == 16 ? .max : -1, { _ in source })
+  }
+
+  private func layout(_ stripeByteCount: Int, _ threshold: Int) -> BaiLayout {
+    BaiLayout(
+      order: stripeByteCount > largestWithSmallBlocks ? 64 : 16, stripeByteCount: stripeByteCount,
+      threshold: threshold)
+  }
+
+  public func shareByteCount(stripeByteCount: Int, threshold: Int) -> Int {
+    let layout = layout(stripeByteCount, threshold)
+    return layout.vectorByteCount + layout.shardByteCount
+  }
+
+  public func split(
+    _ stripe: UnsafeRawBufferPointer, of imageID: ImageID, threshold: Int,
+    into shares: [UnsafeMutablePointer<UInt8>], entropy: any Entropy
   ) {
-    precondition(coreCount >= 1, "\(coreCount) cores")
-    self.coreCount = coreCount
-    self.makeSource = makeSource
-  }
-
-  func splitEngine(
-    _ layout: BaiLayout, secret: any RandomAccessBytes, scratch: any RandomAccessScratch,
-    headers: [ShadowHeader], entropy: some Entropy
-  ) -> any SplitEngine {
-    BaiSplitEngine(
-      layout: layout, secret: secret, scratch: scratch, shadowCount: headers.count,
-      imageID: headers[0].imageID, coreCount: coreCount
-    ) { makeSource(entropy) }
-  }
-
-  func join(
-    _ shadows: [Shadow], _ layout: BaiLayout, into secret: UnsafeMutableRawBufferPointer
-  ) throws(ShadowError) {
-    try withBodies(shadows) { bodies throws(ShadowError) in
-      let stored = zip(shadows, bodies).map { shadow, body in
-        let bytes = UnsafeRawBufferPointer(start: body, count: layout.bodyByteCount)
-        return StoredShadow(
-          header: shadow.header, body: BorrowedBytes(bytes: bytes), bodyByteCount: bytes.count)
+    let layout = layout(stripe.count, threshold)
+    let work = BaiWorkspace(layout)
+    var stream = MatrixStream(source: makeSource(entropy))
+    defer { stream.release() }
+    // The last block of the stripe is padded, and random blocks may follow.
+    let wholeCount = stripe.count / layout.blockBytes
+    var tail = Array(stripe[(wholeCount * layout.blockBytes)...])
+    let padding = layout.remainderByteCount - stripe.count
+    tail += repeatElement(0, count: padding)
+    let randomBytes = (layout.blockCount - layout.filledBlockCount) * layout.blockBytes
+    tail.withUnsafeMutableBytes { tail in
+      if randomBytes > 0 { stream.fillDirectly(.init(rebasing: tail.suffix(randomBytes))) }
+      for block in 0..<layout.blockCount {
+        let secret =
+          block < wholeCount
+          ? stripe.baseAddress! + block * layout.blockBytes
+          : UnsafeRawPointer(tail.baseAddress!) + (block - wholeCount) * layout.blockBytes
+        repeat { stream.draw(into: work.block) } while !work.split(secret, block, into: shares)
+        if block < layout.keyedBlockCount { work.addToKey() }
       }
-      try BaiJoinEngine(layout: layout, shadows: stored, coreCount: coreCount).joinAll(into: secret)
     }
+    work.applyMask(salt: imageID)
+    ShardTransform.spread(
+      work.remainder, threshold: threshold, over: shares.map { $0 + layout.vectorByteCount })
   }
 
-  func joinEngine(
-    _ shadows: [StoredShadow], _ layout: BaiLayout
-  ) throws(ShadowError) -> any JoinEngine {
-    try BaiJoinEngine(layout: layout, shadows: shadows, coreCount: coreCount)
+  public func join(
+    _ shares: [UnsafePointer<UInt8>], indices: [Int], of imageID: ImageID,
+    into stripe: UnsafeMutableRawBufferPointer
+  ) -> Bool {
+    let layout = layout(stripe.count, shares.count)
+    let work = BaiWorkspace(layout)
+    func project(_ block: Int) -> Bool {
+      field65537_load(work.block, shares, block * layout.vectorBytesPerBlock)
+      return field65537_project(work.block) == 1
+    }
+    for block in 0..<layout.keyedBlockCount {
+      guard project(block) else { return false }
+      work.addToKey()
+    }
+    ShardTransform.gather(
+      shares.map { $0 + layout.vectorByteCount }, indices: indices, into: work.remainder)
+    work.applyMask(salt: imageID)
+    for block in 0..<layout.filledBlockCount {
+      let words = work.words(of: block)
+      guard project(block), field65537_shift(work.block, 1, words, words) == 0 else { return false }
+    }
+    stripe.copyMemory(from: UnsafeRawBufferPointer(rebasing: work.remainder[..<stripe.count]))
+    return true
   }
 
-  func repairEngine(_ layout: BaiLayout, lost: Int, indices: [Int]) -> any RepairEngine {
-    BaiRepairEngine(layout: layout, lost: lost, indices: indices)
+  /// Interpolates the lost vectors, which are values of one polynomial in the index.
+  public func repair(
+    _ lost: Int, from shares: [UnsafePointer<UInt8>], indices: [Int], stripeByteCount: Int,
+    into share: UnsafeMutablePointer<UInt8>
+  ) -> Bool {
+    let layout = layout(stripeByteCount, shares.count)
+    ShardTransform(available: indices.map { $0 - 1 }, wanted: [lost - 1]).apply(
+      shares.map { $0 + layout.vectorByteCount }, [share + layout.vectorByteCount],
+      byteCount: layout.shardByteCount)
+    let coefficients = lagrangeCoefficients(at: lost, nodes: indices)
+    return field65537_combine(shares.count, coefficients, shares, layout.vectorByteCount / 2, share)
+      == 0
+  }
+}
+
+/// The memory for one stripe. The matrices are cleared at the end. The remainder is masked by then,
+/// or has become the stripe again.
+private final class BaiWorkspace {
+  let block = UnsafeMutablePointer<field65537_block>.allocate(capacity: 1)
+  /// All r data shards.
+  let remainder: UnsafeMutableRawBufferPointer
+  private let layout: BaiLayout
+  private var hasher = SHA256Hasher()
+
+  init(_ layout: BaiLayout) {
+    self.layout = layout
+    remainder = .allocate(byteCount: layout.threshold * layout.shardByteCount, alignment: 64)
+    remainder[layout.remainderByteCount...].initializeMemory(as: UInt8.self, repeating: 0)
+    (block.pointee.order, block.pointee.rank) = (layout.order, layout.threshold)
+  }
+
+  deinit {
+    sfm_zero(block, MemoryLayout<field65537_block>.size)
+    block.deallocate()
+    remainder.deallocate()
+  }
+
+  func words(of number: Int) -> UnsafeMutablePointer<UInt8> {
+    (remainder.baseAddress! + number * layout.blockBytes).assumingMemoryBound(to: UInt8.self)
+  }
+
+  /// Writes remainder and vectors of a block. Returns false if the matrix must be drawn again.
+  func split(_ secret: UnsafeRawPointer, _ number: Int, into shares: [UnsafeMutablePointer<UInt8>])
+    -> Bool
+  {
+    let offset = number * layout.vectorBytesPerBlock
+    for at in shares.indices where field65537_share(block, UInt32(at + 1), shares[at] + offset) != 0
+    { return false }
+    return field65537_project(block) == 1
+      && field65537_shift(block, -1, secret.assumingMemoryBound(to: UInt8.self), words(of: number))
+        == 0
+  }
+
+  func addToKey() {
+    let count = 2 * layout.order * (layout.order + 1)
+    hasher.update(UnsafeRawBufferPointer(start: field65537_triangle(block), count: count))
+  }
+
+  /// Masks or unmasks the remainder with AES-256-CTR under K_R.
+  func applyMask(salt: ImageID) {
+    var digest = exchange(&hasher, with: SHA256Hasher()).finalize()
+    var key = HKDF.derive(
+      salt: salt.bytes, inputKeyMaterial: digest, info: "SFMedIR/bai1/Rd", byteCount: 32)
+    AES256CTR.apply(
+      inPlace: .init(rebasing: remainder[..<layout.remainderByteCount]), key: key,
+      counter: counterBlock(0))
+    zero(&digest)
+    zero(&key)
+  }
+}
+
+/// Returns the coefficients c with f(x) = sum of c[j] f(nodes[j]) mod 65537 for every polynomial f
+/// whose degree is less than the number of nodes.
+package func lagrangeCoefficients(at x: Int, nodes: [Int]) -> [UInt32] {
+  let prime = Int(FIELD65537_PRIME)
+  return nodes.map { node in
+    var numerator = 1
+    var denominator = 1
+    for other in nodes where other != node {
+      numerator = numerator * (x - other + prime) % prime
+      denominator = denominator * (node - other + prime) % prime
+    }
+    return UInt32(numerator * Int(field65537_invert(UInt32(denominator))) % prime)
   }
 }

@@ -29,7 +29,7 @@ public struct EncryptedThreshold: Equatable, Sendable {
   /// Key version, nonce, cipher text and tag.
   public static let byteCount = 4 + AES256GCM.nonceBytes + plainByteCount + AES256GCM.tagBytes
   private static let thresholdByteCount = 16
-  private static let plainByteCount = thresholdByteCount + ShadowTags.keyByteCount
+  private static let plainByteCount = thresholdByteCount + ShadowCodec.tagKeyBytes
 
   /// The version of K_rEK that opens it.
   public let keyVersion: UInt32
@@ -43,7 +43,7 @@ public struct EncryptedThreshold: Equatable, Sendable {
   ) {
     precondition((2...255).contains(threshold), "threshold \(threshold)")
     precondition(
-      tagKey.count == ShadowTags.keyByteCount, "the key of the tags has \(tagKey.count) bytes")
+      tagKey.count == ShadowCodec.tagKeyBytes, "the key of the tags has \(tagKey.count) bytes")
     var plain = [UInt8](repeating: 0, count: Self.thresholdByteCount)
     plain.reserveCapacity(Self.plainByteCount)
     plain[0] = UInt8(threshold)

@@ -1,108 +1,80 @@
 import Base
 
-/// Krawczyk's "secret sharing made short": encrypts the secret with AES-256-CTR under a new key,
+/// Krawczyk's "secret sharing made short": encrypts the stripe with AES-256-CTR under a new key,
 /// cuts it into r data shards, computes s - r parity shards, and shares the key with Shamir's
-/// scheme.
+/// scheme (docs/formats/shadow.md).
 ///
-/// A body has 32 bytes and 1/r of the secret. Fewer than r shadows contain no information about the
-/// key; AES-256 protects their part of the cipher text. The format is in
-/// `docs/formats/shadow-krw1.md`.
+/// A share has 32 bytes and 1/r of the stripe. Fewer than r shares contain no information about the
+/// key; AES-256 protects their part of the cipher text.
 ///
 /// Source: H. Krawczyk, Secret sharing made short, CRYPTO '93.
-public struct KrawczykScheme: EngineScheme {
+public struct KrawczykScheme: ShadowScheme {
   public let name = "krawczyk"
-  public let format = ShadowFormat.krawczyk1
-  let coreCount: Int
 
-  public init(coreCount: Int = 1) {
-    precondition(coreCount >= 1, "\(coreCount) cores")
-    self.coreCount = coreCount
+  private static let keyBytes = 32
+
+  public init() {}
+
+  /// A multiple of 16.
+  private func shardBytes(_ stripeByteCount: Int, _ threshold: Int) -> Int {
+    max(1, (stripeByteCount + 16 * threshold - 1) / (16 * threshold)) * 16
   }
 
-  /// Writes nothing to the scratch.
-  func splitEngine(
-    _ layout: KrawczykLayout, secret: any RandomAccessBytes, scratch: any RandomAccessScratch,
-    headers: [ShadowHeader], entropy: some Entropy
-  ) -> any SplitEngine {
-    KrawczykSplitEngine(
-      layout: layout, secret: secret, shadowCount: headers.count, coreCount: coreCount,
-      entropy: entropy)
+  public func shareByteCount(stripeByteCount: Int, threshold: Int) -> Int {
+    Self.keyBytes + shardBytes(stripeByteCount, threshold)
   }
 
-  func join(
-    _ shadows: [Shadow], _ layout: KrawczykLayout, into secret: UnsafeMutableRawBufferPointer
+  public func split(
+    _ stripe: UnsafeRawBufferPointer, of imageID: ImageID, threshold: Int,
+    into shares: [UnsafeMutablePointer<UInt8>], entropy: any Entropy
   ) {
-    withBodies(shadows) { bodies in
-      KrawczykJoin(
-        layout: layout, shards: shadows.map { $0.index - 1 }, bodies: bodies,
-        key: KrawczykLayout.key(from: bodies, indices: shadows.map(\.index)), secret: secret
-      ).run(coreCount: coreCount)
-    }
-  }
-
-  func joinEngine(
-    _ shadows: [StoredShadow], _ layout: KrawczykLayout
-  ) throws(ShadowError) -> any JoinEngine {
-    try KrawczykJoinEngine(layout: layout, shadows: shadows, coreCount: coreCount)
-  }
-
-  func repairEngine(_ layout: KrawczykLayout, lost: Int, indices: [Int]) -> any RepairEngine {
-    KrawczykRepairEngine(lost: lost, indices: indices)
-  }
-}
-
-/// A join of bodies in memory. Cores write different pieces of the secret.
-///
-/// Computes all missing shards of a place while the sources are in the cache.
-/// ``KrawczykJoinEngine`` cannot, because it goes through the secret from front to back.
-private struct KrawczykJoin: @unchecked Sendable {
-  let layout: KrawczykLayout
-  /// The index of each body's shadow, minus one.
-  let shards: [Int]
-  let bodies: [UnsafePointer<UInt8>]
-  let key: SecretBytes
-  let secret: UnsafeMutableRawBufferPointer
-
-  func run(coreCount: Int) {
-    let missing = (0..<layout.threshold).filter { !shards.contains($0) }
-    let recoveries = missing.map { ShardTransform(available: shards, wanted: [$0]) }
-    let parts = layout.parts(coreCount: coreCount)
-    onCores(parts.count) { part in
-      for piece in parts[part] {
-        let sources = bodies.map { $0 + KrawczykLayout.keyByteCount + piece.lowerBound }
-        for (shard, source) in zip(shards, sources) where shard < layout.threshold {
-          if let target = target(shard, piece) {
-            open(UnsafeRawPointer(source), target, shard, piece)
-          }
-        }
-        for (shard, recovery) in zip(missing, recoveries) {
-          guard let target = target(shard, piece), let start = target.baseAddress else { continue }
-          recovery.apply(
-            sources, [start.assumingMemoryBound(to: UInt8.self)], byteCount: target.count)
-          open(UnsafeRawPointer(start), target, shard, piece)
-        }
-      }
-    }
-  }
-
-  /// Returns the place of a piece of a data shard in the secret, or nil if the piece is padding.
-  private func target(_ shard: Int, _ piece: Range<Int>) -> UnsafeMutableRawBufferPointer? {
-    let count = layout.secretByteCount(
-      shard: shard, offset: piece.lowerBound, byteCount: piece.count)
-    let start = shard * layout.shardByteCount + piece.lowerBound
-    return count > 0
-      ? UnsafeMutableRawBufferPointer(rebasing: secret[start..<start + count]) : nil
-  }
-
-  private func open(
-    _ source: UnsafeRawPointer, _ target: UnsafeMutableRawBufferPointer, _ shard: Int,
-    _ piece: Range<Int>
-  ) {
-    let counter = layout.counter(shard: shard, offset: piece.lowerBound)
-    key.withBytes {
+    var key = entropy.bytes(Self.keyBytes)
+    defer { zero(&key) }
+    let parts = KeySharing.split(
+      key, threshold: threshold, shadowCount: shares.count, entropy: entropy)
+    for (share, part) in zip(shares, parts) { share.update(from: part, count: part.count) }
+    let count = threshold * shardBytes(stripe.count, threshold)
+    withUnsafeTemporaryAllocation(byteCount: count, alignment: 16) { data in
+      data[stripe.count...].initializeMemory(as: UInt8.self, repeating: 0)
       AES256CTR.apply(
-        UnsafeRawBufferPointer(start: source, count: target.count), into: target, key: $0,
-        counter: counter)
+        stripe, into: .init(rebasing: data[..<stripe.count]), key: key, counter: counterBlock(0))
+      ShardTransform.spread(data, threshold: threshold, over: shares.map { $0 + Self.keyBytes })
     }
+  }
+
+  public func join(
+    _ shares: [UnsafePointer<UInt8>], indices: [Int], of imageID: ImageID,
+    into stripe: UnsafeMutableRawBufferPointer
+  ) -> Bool {
+    var key = keyShare(0, from: shares, indices)
+    defer { zero(&key) }
+    let count = shares.count * shardBytes(stripe.count, shares.count)
+    withUnsafeTemporaryAllocation(byteCount: count, alignment: 16) { data in
+      ShardTransform.gather(shares.map { $0 + Self.keyBytes }, indices: indices, into: data)
+      AES256CTR.apply(
+        UnsafeRawBufferPointer(rebasing: data[..<stripe.count]), into: stripe, key: key,
+        counter: counterBlock(0))
+    }
+    return true
+  }
+
+  public func repair(
+    _ lost: Int, from shares: [UnsafePointer<UInt8>], indices: [Int], stripeByteCount: Int,
+    into share: UnsafeMutablePointer<UInt8>
+  ) -> Bool {
+    share.update(from: keyShare(lost, from: shares, indices), count: Self.keyBytes)
+    ShardTransform(available: indices.map { $0 - 1 }, wanted: [lost - 1]).apply(
+      shares.map { $0 + Self.keyBytes }, [share + Self.keyBytes],
+      byteCount: shardBytes(stripeByteCount, shares.count))
+    return true
+  }
+
+  /// The part of the key with this index; for 0 the key itself.
+  private func keyShare(_ index: Int, from shares: [UnsafePointer<UInt8>], _ indices: [Int])
+    -> [UInt8]
+  {
+    KeySharing.value(
+      at: UInt8(index), indices: indices,
+      shares: shares.map { Array(UnsafeBufferPointer(start: $0, count: Self.keyBytes)) })
   }
 }

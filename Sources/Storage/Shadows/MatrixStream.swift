@@ -9,10 +9,10 @@ package protocol MatrixByteSource: Sendable {
 
 /// The key stream of AES-256-CTR under 32 new random bytes.
 ///
-/// The matrices need as many random bytes as the secret has, and the kernel's generator gives only
-/// a few hundred MB/s. So a split asks the kernel once, for a key. If AES-256 is a pseudorandom
-/// permutation, which the mask of the remainder needs as well, the stream cannot be distinguished
-/// from random bytes.
+/// The matrices need up to as many random bytes as the stripe has, and the kernel's generator gives
+/// only a few hundred MB/s. So a split asks the kernel once, for a key. If AES-256 is a
+/// pseudorandom permutation, which the mask of the remainder needs as well, the stream cannot be
+/// distinguished from random bytes.
 package struct CounterModeBytes: MatrixByteSource {
   private let key: SecretBytes
   private var nextBlock: UInt64 = 0
@@ -39,67 +39,34 @@ func counterBlock(_ block: UInt64) -> [UInt8] {
   return bytes
 }
 
-/// Draws random matrices for up to sixteen blocks at a time, in the order of the byte source.
-///
-/// The blocks take their elements from the stream one after the other. A block that is drawn again
-/// takes the elements directly after the rejected ones. The lanes are filled before it is known
-/// which blocks are rejected, so the elements after a rejected lane are read again.
+/// Draws the matrices of the blocks from a source, one after the other.
 struct MatrixStream {
   private var source: any MatrixByteSource
-  private let buffer: UnsafeMutableRawBufferPointer
+  /// The largest matrix takes 3 KiB on average.
+  private let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: 16 << 10, alignment: 64)
   private var position: Int
-  /// The end of each lane of the last draw, in bytes from `position`.
-  private var consumed = [Int](repeating: 0, count: Int(FIELD65537_LANES))
 
-  /// Sixteen lanes of rank 8 take 12 KiB on average.
-  private static let bufferBytes = 64 * 1024
-
-  /// Allocates a buffer. Call ``release()`` at the end.
-  init(source: any MatrixByteSource) {
-    self.source = source
-    buffer = .allocate(byteCount: Self.bufferBytes, alignment: 64)
-    position = buffer.count
-  }
+  /// Call ``release()`` at the end.
+  init(source: any MatrixByteSource) { (self.source, position) = (source, buffer.count) }
 
   func release() {
     sfm_zero(buffer.baseAddress, buffer.count)
     buffer.deallocate()
   }
 
-  /// Fills `target` with random bytes for other uses. They come before those that are buffered
-  /// here.
+  /// Fills `target` with random bytes for other uses.
   mutating func fillDirectly(_ target: UnsafeMutableRawBufferPointer) { source.fill(target) }
 
-  /// Fills up to `limit` lanes and returns their number, at least one.
-  mutating func draw(
-    into lanes: UnsafeMutablePointer<field65537_lanes>, rank: Int, limit: Int
-  ) -> Int {
-    var drawn = attempt(lanes, rank, limit)
-    if drawn < limit {
-      refill()
-      drawn = attempt(lanes, rank, limit)
+  mutating func draw(into block: UnsafeMutablePointer<field65537_block>) {
+    let start = buffer.baseAddress!.assumingMemoryBound(to: UInt8.self)
+    var used = field65537_draw(block, start + position, buffer.count - position)
+    if used == 0 {
+      let kept = buffer.count - position
+      buffer.copyMemory(from: UnsafeRawBufferPointer(rebasing: buffer[position...]))
+      source.fill(UnsafeMutableRawBufferPointer(rebasing: buffer[kept...]))
+      (position, used) = (0, field65537_draw(block, start, buffer.count))
     }
-    precondition(drawn > 0, "\(buffer.count) random bytes hold no \(rank * 16) field elements")
-    return drawn
-  }
-
-  /// Advances after the first `lanes` lanes of the last draw.
-  mutating func consume(lanes: Int) {
-    position += consumed[lanes - 1]
-  }
-
-  private mutating func attempt(
-    _ lanes: UnsafeMutablePointer<field65537_lanes>, _ rank: Int, _ limit: Int
-  ) -> Int {
-    guard position < buffer.count else { return 0 }
-    let bytes = buffer.baseAddress!.advanced(by: position).assumingMemoryBound(to: UInt8.self)
-    return field65537_draw(lanes, rank, limit, bytes, buffer.count - position, &consumed)
-  }
-
-  private mutating func refill() {
-    let kept = buffer.count - position
-    buffer.copyMemory(from: UnsafeRawBufferPointer(rebasing: buffer[position...]))
-    source.fill(UnsafeMutableRawBufferPointer(rebasing: buffer[kept...]))
-    position = 0
+    precondition(used > 0, "\(buffer.count) random bytes hold no matrix")
+    position += used
   }
 }

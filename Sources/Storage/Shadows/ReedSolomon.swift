@@ -30,4 +30,33 @@ struct ShardTransform {
     if wantedCount == 0 { return }
     sfm_rs_apply(dataShardCount, wantedCount, tables, byteCount, sources, destinations)
   }
+
+  /// Cuts the data into r shards of equal length, and computes the other shards.
+  static func spread(
+    _ data: UnsafeMutableRawBufferPointer, threshold: Int,
+    over shards: [UnsafeMutablePointer<UInt8>]
+  ) {
+    let count = data.count / threshold
+    for at in 0..<threshold {
+      UnsafeMutableRawPointer(shards[at]).copyMemory(
+        from: data.baseAddress! + at * count, byteCount: count)
+    }
+    ShardTransform(available: Array(0..<threshold), wanted: Array(threshold..<shards.count)).apply(
+      shards[..<threshold].map { UnsafePointer($0) }, Array(shards[threshold...]), byteCount: count)
+  }
+
+  /// Restores the data from the shards of r shadows.
+  static func gather(
+    _ shards: [UnsafePointer<UInt8>], indices: [Int], into data: UnsafeMutableRawBufferPointer
+  ) {
+    let (count, available) = (data.count / shards.count, indices.map { $0 - 1 })
+    let start = data.baseAddress!.assumingMemoryBound(to: UInt8.self)
+    for (number, shard) in zip(available, shards) where number < shards.count {
+      (start + number * count).update(from: shard, count: count)
+    }
+    let missing = shards.indices.filter { !available.contains($0) }
+    if missing.isEmpty { return }
+    ShardTransform(available: available, wanted: missing).apply(
+      shards, missing.map { start + $0 * count }, byteCount: count)
+  }
 }

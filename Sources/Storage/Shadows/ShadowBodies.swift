@@ -1,23 +1,14 @@
-import Base
-
-/// Returns `byteCount` bytes, all of them written by `fill`.
-func makeBytes(
-  _ byteCount: Int, fill: (UnsafeMutableRawBufferPointer) throws(ShadowError) -> Void
-) throws(ShadowError) -> [UInt8] {
-  var failure: ShadowError?
+/// Returns `byteCount` bytes, all of them written by `fill`. Nil if it returns false.
+func makeBytes(_ byteCount: Int, fill: (UnsafeMutableRawBufferPointer) -> Bool) -> [UInt8]? {
+  var isFilled = false
   let bytes = [UInt8](unsafeUninitializedCapacity: byteCount) { buffer, count in
-    preferLargePages(UnsafeMutableRawBufferPointer(buffer))
-    // After an error, no byte counts as written.
-    do throws(ShadowError) {
-      try fill(UnsafeMutableRawBufferPointer(buffer))
-      count = byteCount
-    } catch { failure = error }
+    isFilled = fill(UnsafeMutableRawBufferPointer(start: buffer.baseAddress, count: byteCount))
+    count = isFilled ? byteCount : 0
   }
-  if let failure { throw failure }
-  return bytes
+  return isFilled ? bytes : nil
 }
 
-/// Returns `count` arrays of `byteCount` bytes. `fill` writes every byte that is used later.
+/// Returns `count` arrays of `byteCount` bytes, all of them written by `fill`.
 ///
 /// Each array is created inside the initializer of the previous one, so that no byte is written
 /// twice.
@@ -29,7 +20,6 @@ func makeBodies(
     if pointers.count == count { return fill(pointers) }
     bodies.append(
       [UInt8](unsafeUninitializedCapacity: byteCount) { buffer, initialized in
-        preferLargePages(UnsafeMutableRawBufferPointer(buffer))
         next(pointers + [buffer.baseAddress!])
         initialized = byteCount
       })
@@ -39,31 +29,11 @@ func makeBodies(
   return bodies.reversed()
 }
 
-/// Lends the bodies of all shadows at once. None of them may be empty.
-func withBodies<Failure: Error>(
-  _ shadows: [Shadow], _ body: ([UnsafePointer<UInt8>]) throws(Failure) -> Void
-) throws(Failure) {
-  try withArrays(shadows.map(\.body), body)
-}
-
 /// Lends several arrays at once. None of them may be empty.
-func withArrays<Result, Failure: Error>(
-  _ arrays: [[UInt8]], _ body: ([UnsafePointer<UInt8>]) throws(Failure) -> Result
-) throws(Failure) -> Result {
-  func next(_ pointers: [UnsafePointer<UInt8>]) throws(Failure) -> Result {
-    if pointers.count == arrays.count { return try body(pointers) }
-    return try arrays[pointers.count].withUnsafeBufferPointer { array throws(Failure) in
-      try next(pointers + [array.baseAddress!])
-    }
+func withArrays<Result>(_ arrays: [[UInt8]], _ body: ([UnsafePointer<UInt8>]) -> Result) -> Result {
+  func next(_ pointers: [UnsafePointer<UInt8>]) -> Result {
+    if pointers.count == arrays.count { return body(pointers) }
+    return arrays[pointers.count].withUnsafeBufferPointer { next(pointers + [$0.baseAddress!]) }
   }
-  return try next([])
-}
-
-extension UnsafeMutableRawBufferPointer {
-  /// Returns a part of the buffer, shortened at its end.
-  func part(from start: Int, byteCount: Int) -> UnsafeMutableRawBufferPointer {
-    let start = Swift.min(start, count)
-    return UnsafeMutableRawBufferPointer(
-      rebasing: self[start..<Swift.min(start + byteCount, count)])
-  }
+  return next([])
 }

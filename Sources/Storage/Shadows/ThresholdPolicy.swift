@@ -11,6 +11,9 @@ public struct Sharing: Hashable, Sendable {
     self.threshold = threshold
     self.shadowCount = shadowCount
   }
+
+  /// s / r, rounded up.
+  var expansionPercent: Int { (100 * shadowCount + threshold - 1) / threshold }
 }
 
 /// No sharing is allowed with the present number of live slaves.
@@ -35,6 +38,8 @@ public struct ThresholdPolicy: Hashable, Sendable {
   /// The number of live slaves that get no shadow of an image, so that a lost one can be restored
   /// there.
   public var spareSlaves: Int
+  /// The largest s / r in percent. It yields if no sharing within it is usable.
+  public var maximumExpansionPercent = 100 * 255
 
   public init(
     maximumThreshold: Int = 8, minimumTolerance: Int = 1, liveSlaveCount: Int,
@@ -62,12 +67,16 @@ public struct ThresholdPolicy: Hashable, Sendable {
   }
 
   /// Returns one of the ``allowed`` sharings that the caller can use, each with the same
-  /// probability. Throws if there is none.
+  /// probability. If all exceed the limit for s / r, the cheapest ones count. Throws if there is
+  /// none.
   public func draw(
     entropy: some Entropy, where isUsable: (Sharing) -> Bool = { _ in true }
   ) throws(NoSharingAllowed) -> Sharing {
-    let allowed = self.allowed.filter(isUsable)
-    guard !allowed.isEmpty else { throw NoSharingAllowed(policy: self) }
-    return allowed[Int(entropy.uniform(below: UInt64(allowed.count)))]
+    let usable = allowed.filter(isUsable)
+    guard let cheapest = usable.map(\.expansionPercent).min() else {
+      throw NoSharingAllowed(policy: self)
+    }
+    let chosen = usable.filter { $0.expansionPercent <= max(cheapest, maximumExpansionPercent) }
+    return chosen[Int(entropy.uniform(below: UInt64(chosen.count)))]
   }
 }

@@ -138,14 +138,19 @@ final class FormatFuzz {
     let container = QMS1.encrypt(
       plaintext: digest, key: key, width: 8, height: 4, channels: 1, bitsPerSample: 8,
       entropy: SystemEntropy())
-    guard let id = ImageID(Array(0..<16)) else { fatalError("an id has 16 bytes") }
-    let shadow = try ShadowHeader(index: 1, epoch: 1, imageID: id, secretByteCount: 9)
+    let samples = (0..<600).map { UInt8(truncatingIfNeeded: $0 % 2 * $0 / 7) }
+    let stripes = StripeCipher(key: key, fileBytes: samples.count)
     return [
       (order.bytes, { try Order(bytes: $0).uploadBytes }),
       (roster.bytes, { try Roster(bytes: $0, order: order) }),
       (SumMessage.bytes(.join, order: order, session: 1), { try SumMessage($0, order: order) }),
       (container, { try QMS1.decrypt($0, key: key, cores: 1) }),
-      (shadow.bytes + digest, { try Shadow(parsing: $0) }),
+      (stripes.seal(samples, entropy: SystemEntropy()), { try stripes.open($0) }),
+      // An owner of another site can seal any bytes.
+      (
+        Packing.pack(samples[...]),
+        { try Packing.unpack($0, count: samples.count) ?? { throw ImageCipherError.wrongTable }() }
+      ),
     ]
   }
 

@@ -100,7 +100,7 @@ import Testing
   ) throws -> (record: ImageRecord, bytes: [UInt8]) {
     let dataKey = TestImages.key(77)
     let id = try ImageNaming(owner: "mo-1", keys: keys).imageID(fileDigest: digest)
-    var tags = ImageTags(fileDigest: digest)
+    var tags = ImageTags(fileBytes: UInt64(file.count), fileDigest: digest)
     change(&tags)
     let record = ImageRecord(
       imageID: id.bytes, owner: "mo-1",
@@ -109,9 +109,8 @@ import Testing
         entropy: SystemEntropy()),
       sealedTags: SealedTags.seal(
         tags.encoded(), dataKey: dataKey, entropy: SystemEntropy()), collection: "default")
-    let bytes = QMS1.encrypt(
-      plaintext: file, key: dataKey, width: 0, height: 0, channels: 0, bitsPerSample: 0,
-      entropy: SystemEntropy())
+    let bytes = StripeCipher(key: dataKey, fileBytes: file.count).seal(
+      file, entropy: SystemEntropy())
     return (record, bytes)
   }
 

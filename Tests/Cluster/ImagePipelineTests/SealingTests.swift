@@ -59,8 +59,6 @@ import Testing
     #expect((jpeg.format, jpeg.width, jpeg.height) == ("jpeg", 48, 40))
     let dicom = try seal(TestImages.dicom()).tags
     #expect((dicom.format, dicom.width, dicom.height) == ("dicom", 64, 64))
-    let header = try QMS1.Header(of: seal(TestImages.png16()).bytes)
-    #expect((header.width, header.height, header.bitsPerSample) == (64, 64, 16))
   }
 
   /// The reference was computed with Python's hmac and hashlib.

@@ -30,7 +30,7 @@ final class OwnerFixture: Sendable {
     let network = try network ?? TestNetwork()
     self.network = network
     var limits = ImageOwnerLimits()
-    limits.maximumImageBytes = 4 << 20
+    limits.wholeFileBytes = 4 << 20
     change(&limits)
     let owner = ImageOwner(
       identity: try network.identity(.imageOwner, "mo-1"),
@@ -157,14 +157,15 @@ final class OwnerFixture: Sendable {
     await fixture.stop()
   }
 
-  @Test func tooLargeFilesAreRefusedBeforeTheirBytes() async throws {
-    let fixture = try OwnerFixture { $0.maximumImageBytes = 10_000 }
+  @Test(arguments: [(UInt64.max, Reason.imageTooLarge), (1 << 40, .noRoomForUpload)])
+  func tooLargeFilesAreRefusedBeforeTheirBytes(size: UInt64, reason: Reason) async throws {
+    let fixture = try OwnerFixture()
     let call = try await fixture.client.open(
       ImageOwnerMethods.storeImage, CallOptions(timeout: .seconds(300)))
-    try await call.send(StoreImageHeader(fileBytes: 10_001))
+    try await call.send(StoreImageHeader(fileBytes: size))
     // No byte of the file has been sent.
     let error = await refusalOf { _ = try await call.receiveOnly() }
-    #expect((error?.code, error?.reason) == (.resourceExhausted, .imageTooLarge))
+    #expect((error?.code, error?.reason) == (.resourceExhausted, reason))
     #expect(fixture.owner.imagesInWork.load == (0, 0, 0))
     #expect(fixture.master.calls(MasterCloudMethods.putImage) == 0)
     await fixture.stop()

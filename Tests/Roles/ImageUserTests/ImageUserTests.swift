@@ -68,13 +68,10 @@ import Testing
   }
 
   @Test func requestsAreChecked() async throws {
-    let fixture = try UserFixture { $0.maximumImageBytes = 100 }
+    let fixture = try UserFixture()
     #expect(await fixture.refusalOfGet([1, 2])?.code == .invalidArgument)
     let absent = await fixture.refusalOfGet(Array(repeating: 9, count: 16))
     #expect((absent?.code, absent?.reason) == (.notFound, .noSuchImage))
-    let large = try await fixture.store(TestImages.png())
-    let error = await fixture.refusalOfGet(large.bytes)
-    #expect((error?.code, error?.reason) == (.resourceExhausted, .imageTooLarge))
     await fixture.stop()
   }
 

@@ -74,7 +74,7 @@ import Testing
     let byCode = try await fixture.search(query) { $0.byCode = true }.results
     #expect(byCode.count == 3 && byCode.first?.imageID == onlyOld.bytes)
     let images = try (0..<4).map { try ImageDecoder.decode(TestImages.png($0)).image }
-    let analysed = try await fixture.user.analyse(query, .init(), previewSide: 0, for: nil)
+    let analysed = try await fixture.user.analyse(.whole(query), .init(), previewSide: 0, for: nil)
     let matches = try await fixture.user.index.current(timeout: .seconds(300)).index
       .pictures(meeting: Condition(SeriesFilter())).search(for: analysed.descriptor).nearest(
         9, oneFor: .picture

@@ -202,7 +202,7 @@ import Testing
   /// If a later result could hold memory while the first one waits for it, both would wait forever.
   @Test func manyQueriesWithLittleMemoryAllFinish() async throws {
     let fixture = try UserFixture {
-      $0.maximumImageBytes = 16 << 10
+      $0.wholeFileBytes = 16 << 10
       $0.leastMemoryBytes = 1
     }
     for index in 0..<6 { try await fixture.store(TestImages.png(index)) }

@@ -113,18 +113,16 @@ import Testing
     await fixture.stop()
   }
 
-  @Test func tooLargeResultsAreSkipped() async throws {
-    let fixture = try UserFixture { $0.maximumImageBytes = 8000 }
+  @Test func largeResultsAreSentInParts() async throws {
+    let fixture = try UserFixture { $0.wholeFileBytes = 8000 }
     try await fixture.store(TestImages.png(0))
     try await fixture.store(TestImages.dicom(side: 128))
     try await fixture.store(TestImages.png(1))
     #expect(TestImages.png(0).count < 8000)
     let answers = try await fixture.query(TestImages.png(0))
     #expect(answers.count == 3)
-    let statuses = answers.map(\.result.imageStatus)
-    #expect(statuses.filter { $0 == 0 }.count == 2)
-    #expect(statuses.contains(StatusCode.resourceExhausted.rawValue))
-    #expect(Set(answers.map(\.file)) == originals(2).union([[]]))
+    #expect(answers.allSatisfy { $0.result.imageStatus == 0 })
+    #expect(answers.contains { $0.file == TestImages.dicom(side: 128) })
     await fixture.stop()
   }
 

@@ -35,7 +35,7 @@ final class UserFixture: Sendable {
   ) throws {
     self.network = try network ?? TestNetwork()
     var limits = ImageUserLimits()
-    limits.maximumImageBytes = 4 << 20
+    limits.wholeFileBytes = 4 << 20
     change(&limits)
     masterChannel = try self.network.masterChannel(as: .imageOwner, "mo-1")
     self.folder = try folder ?? TemporaryDirectory()
@@ -102,10 +102,14 @@ final class UserFixture: Sendable {
       PlainImage(bytes: bytes, path: name, labels: labels), into: collection)
     if let encoder {
       sealed.record.pictures = try await RecordEmbedder(encoder: encoder, keys: keys).embedded(
-        sealed.record, frames: [0], from: sealed.bytes, by: user.readers
+        sealed.record, frames: [0], from: .whole(bytes), by: user.readers
       ).pictures
     }
     try await forge(&sealed.record)
+    return try await put(sealed, as: owner)
+  }
+
+  func put(_ sealed: SealedImage, as owner: String = "mo-1") async throws -> ImageID {
     let channel = try network.masterChannel(as: .imageOwner, owner)
     defer { channel.close() }
     let call = try await channel.open(MasterCloudMethods.putImage, options)

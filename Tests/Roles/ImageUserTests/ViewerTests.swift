@@ -1,5 +1,6 @@
 import Base
 import Dicom
+import ImagePipeline
 import ImageTestSupport
 import Imaging
 import Messages
@@ -30,6 +31,32 @@ extension UserFixture {
 
 /// What the page needs of the user's daemon.
 @Suite(.calls) struct ViewerTests {
+  @Test func aFrameOfALargeFileComesFromItsOwnStripes() async throws {
+    let fixture = try UserFixture { $0.wholeFileBytes = 1 << 20 }
+    let frames = (0..<12).map { _ in
+      SystemEntropy().bytes(512 << 10).withUnsafeBytes { Array($0.bindMemory(to: UInt16.self)) }
+    }
+    let file = TestFiles.ct(frames: frames, side: 512, number: 1)
+    let sealer = ImageSealer(
+      owner: "mo-1", models: try ModelSet(TestImages.model()), keys: TestImages.keys(),
+      pseudonymises: false)
+    let id = try await fixture.put(sealer.seal(PlainImage(bytes: file, path: "a.dcm", labels: [])))
+    // All stripes are destroyed but the header's, and those of the seventh frame.
+    fixture.master.alter(id) { stored in
+      for stripe in [1, 2, 3, 4, 5, 8, 9, 10, 11] { stored.sealed[stripe << 19 + 9000] ^= 1 }
+    }
+    let (header, bytes) = try await fixture.frame(.imageID(id.bytes), values: true, number: 7)
+    #expect((header.frameNumber, header.frames) == (7, 12))
+    #expect(sha256(bytes) == sha256(frames[6].withUnsafeBytes { Array($0) }))
+    for (number, reason) in [(UInt32(3), Reason.sealBroken), (13, .noSuchFrame)] {
+      let error = await refusalOf {
+        _ = try await fixture.frame(.imageID(id.bytes), number: number)
+      }
+      #expect(error?.reason == reason)
+    }
+    await fixture.stop()
+  }
+
   @Test func aFrameHasTheTrueValuesBeyondItsWindow() async throws {
     let fixture = try UserFixture()
     let file = try scan(

@@ -196,7 +196,6 @@ final class MasterHarness: Sendable {
     configuration.placement.spareSlaves = 0
     configuration.placement.fixedSharing = sharing
     configuration.shadowScheme = scheme
-    configuration.maximumImageBytes = 4 << 20
     // Most tests delete an image to get rid of its shadows.
     configuration.undoDays = 0
     change(&configuration)
@@ -318,6 +317,10 @@ final class MasterHarness: Sendable {
       state: master.state, log: master.log, slaves: master.slaves, bad: bad ?? master.bad,
       trail: trail, logger: logger)
   }
+}
+
+extension ShadowBody {
+  init(_ bytes: [UInt8]) { self.init(byteCount: bytes.count) { bytes } }
 }
 
 extension LogCommand.Command {
@@ -453,14 +456,22 @@ extension Channel {
 }
 
 func fetch(
-  _ id: [UInt8], on channel: Channel, maximumAge: UInt64 = 0, timeout: Duration = .seconds(300)
+  _ id: [UInt8], on channel: Channel, maximumAge: UInt64 = 0, range: Range<Int>? = nil,
+  timeout: Duration = .seconds(300)
 ) async throws(RPCError) -> (record: ImageRecord, bytes: [UInt8]) {
   let call = try await channel.open(MasterCloudMethods.fetchImage, CallOptions(timeout: timeout))
-  try await call.sendLast(FetchImageRequest(imageIDs: [id], maximumAgeMilliseconds: maximumAge))
+  try await call.sendLast(
+    FetchImageRequest(
+      imageIDs: [id], maximumAgeMilliseconds: maximumAge, range: range.map(ByteRange.init)))
   guard let header = try await call.receiveMessage(), let record = header.records.first else {
     throw RPCError(.internalError, "no header")
   }
-  let bytes = try await call.receiveBulk(count: record.sealedBytes, maximum: 1 << 26)
+  if range == nil, record.sealedBytes > FetchBatch.imageBytes {
+    return try await fetch(
+      id, on: channel, maximumAge: maximumAge, range: 0..<Int(record.sealedBytes), timeout: timeout)
+  }
+  let bytes = try await call.receiveBulk(
+    count: range.map { UInt64($0.count) } ?? record.sealedBytes, maximum: 1 << 26)
   guard try await call.receive() == nil else {
     throw RPCError(.internalError, "unexpected data after the image")
   }

@@ -247,9 +247,9 @@ import Testing
       }
       stored.append(try await image.put(on: harness.owner).shadowBytes)
     }
-    // The sizes show the scheme: n 5/3 and five key shares, or n (5/3 + 5/16).
-    #expect(stored[0] == 5 * (32 + 16 * 1042))
-    #expect(stored[3] > 200_000 * 19 / 10)
+    // The sizes show the scheme: n 5/3 and five key shares and tags, or n (5/3 + 5/64).
+    #expect(stored[0] == 5 * (32 + 16 * 1042 + 16))
+    #expect(stored[3] > 200_000 * 174 / 100)
     // Without two slaves, missing shards must be computed.
     for slave in harness.slaves.prefix(2) { await slave.kill() }
     for image in images { #expect(try await harness.returns(image)) }

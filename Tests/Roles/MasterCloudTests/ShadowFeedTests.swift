@@ -1,61 +1,51 @@
 import Base
+import RPC
 import Shadows
 import TestScheduling
-import TestSupport
 import Testing
 
 @testable import MasterCloud
-@testable import MasterState
 
-@Suite(.calls, .teardown) struct ShadowFeedTests {
-  private let sharing = Sharing(threshold: 2, shadowCount: 4)
-  private let key = SecretBytes(randomCount: ShadowTags.keyByteCount, entropy: SystemEntropy())
+@Suite(.calls) struct ShadowFeedTests {
+  private let secret = SystemEntropy().bytes(9 << 20)
+  private let codec: ShadowCodec
 
-  private func splitter() throws -> ShadowSplitter {
-    try BaiScheme().splitter(
-      secret: SystemEntropy().bytes(3 << 20), sharing: sharing,
+  init() throws {
+    codec = ShadowCodec(
+      try StripeLayout(scheme: BaiScheme(), secretByteCount: UInt64(secret.count), threshold: 2),
       imageID: try #require(ImageID(SystemEntropy().bytes(16))), epoch: 1,
-      entropy: SystemEntropy(), tagKey: key)
+      tagKey: SecretBytes(randomCount: ShadowCodec.tagKeyBytes, entropy: SystemEntropy()))
   }
 
-  private func read(_ body: ShadowBody) async throws -> [UInt8] {
-    var bytes: [UInt8] = []
-    while bytes.count < body.byteCount { for piece in try await body.next() { bytes += piece } }
-    return bytes
+  private func feed(isDispensable: Bool) -> ShadowFeed {
+    ShadowFeed(
+      codec, shadowCount: 3, patience: .init(ifDispensable: .zero, atMost: .seconds(300)),
+      read: { secret[$0] }, isDispensable: { _ in isDispensable })
   }
 
-  @Test func onlyPiecesThatASlaveStillNeedsAreHeld() async throws {
-    let feed = ShadowFeed(try splitter())
-    await feed.close(3)
-    let first = try await feed.body(0).next().count
-    #expect(await feed.waiting.map { $0?.count } == [0, first, first, nil])
-    #expect(await feed.tags == nil)
-    // Two slaves take nothing, and the third gets its whole shadow.
-    #expect(try await read(feed.body(1)).count == feed.bodyByteCount)
-  }
-
-  @Test func aRebuiltShadowWithAWrongTagIsNotStored() async throws {
-    let harness = try await MasterHarness(slaves: 1, background: false)
-    let splitter = try splitter()
-    let feed = ShadowFeed(splitter)
-    let sources = [
-      Shadow(header: splitter.headers[0], body: try await read(feed.body(0))),
-      Shadow(header: splitter.headers[1], body: try await read(feed.body(1))),
-    ]
-    let tags = try #require(await feed.tags)
-    for (tag, stored) in [(tags[3], 0), (tags[2], 1)] {
-      let repairer = try BaiScheme().repairer(
-        lost: 3, headers: sources.map(\.header), threshold: 2,
-        expectedTags: ShadowTags(key: key, tags: [1: tags[0], 2: tags[1], 3: tag]))
-      try? await ShadowWriter(slaves: harness.master.slaves).write(
-        ShadowBody(repairer, from: sources), named: tag, to: "scs-1", .init(timeout: .seconds(60)))
-      #expect(try await Int(harness.shadowsOnSlaves()) == stored)
-      #expect(harness.accepts("scs-1", for: .repair))
+  private func read(_ feed: ShadowFeed, _ offset: Int) async throws -> Shadow? {
+    var (body, bytes) = (feed.body(offset), [UInt8]())
+    while bytes.count < body.byteCount {
+      bytes += try await body.next()
+      #expect(await feed.waiting.allSatisfy { $0?.count ?? 0 <= 6 })
     }
+    return codec.verify(bytes, index: offset + 1, stripes: codec.layout.stripes)
   }
 
-  @Test(arguments: ShadowSchemes.names) func largeImagesAreStored(scheme: String) async throws {
-    let harness = try await MasterHarness(sharing: sharing, scheme: scheme)
-    #expect(try await harness.returns(try await harness.store(TestImage(seed: 1, bytes: 3 << 20))))
+  @Test func aStalledSlaveIsDroppedIfTheImageCanDoWithoutIt() async throws {
+    let feed = feed(isDispensable: true)
+    await feed.close(1)
+    #expect(try await read(feed, 0) != nil)
+    #expect(await feed.dropped.first { _ in true } == 2)
+    await #expect(throws: RPCError.slowSlave) { try await feed.body(2).next() }
+  }
+
+  @Test func theFastestSlaveWaitsForOneThatIsNeeded() async throws {
+    let feed = feed(isDispensable: false)
+    await feed.close(1)
+    async let fast = read(feed, 0)
+    while await feed.waiting[2]?.count ?? 6 < 6 { await Task.yield() }
+    let shadows = try await [read(feed, 2), fast].compactMap { $0 }
+    #expect(try codec.join(shadows) == secret)
   }
 }

@@ -21,8 +21,7 @@ import Testing
       state = try ClusterState(path: directory.path("state.sqlite"))
       let placements = (1...2).map { index in
         ShadowPlacement(
-          index: UInt32(index), slave: "scs-\(index)", name: Self.name(index),
-          tag: [UInt8](repeating: 7, count: 16))
+          index: UInt32(index), slave: "scs-\(index)", name: Self.name(index))
       }
       let begin = BeginUpload(
         imageID: id, epoch: 1, placements: placements, owner: "mo-1", sealedBytes: 100)
@@ -102,7 +101,6 @@ import Testing
     #expect(try await stored.places() == ["scs-3/11", "scs-2/2"])
     #expect(try await stored.state.garbage(on: "scs-1", limit: 9) == [Stored.name(1)])
     #expect(try await stored.state.pendingMoves().isEmpty)
-    #expect(try await stored.state.image(stored.id)?.placements[0].tag.first == 7)
     // A second commit has no effect.
     #expect(try await stored.commit(1, as: 11).reason == .moveSwept)
     // The shadow no longer has its old name.

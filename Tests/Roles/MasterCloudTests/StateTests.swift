@@ -18,7 +18,7 @@ import Testing
       let epoch = UInt32(1 + entropy.uniform(below: 5))
       let placement = ShadowPlacement(
         index: 1, slave: "scs-\(entropy.uniform(below: 3))",
-        name: id.prefix(12) + [UInt8(epoch), 0, 0, 0], tag: [UInt8](repeating: 1, count: 16))
+        name: id.prefix(12) + [UInt8(epoch), 0, 0, 0])
       let command: LogCommand.Command
       switch entropy.uniform(below: 9) {
       case 0:
@@ -425,7 +425,8 @@ import Testing
       let error = #expect(throws: DatabaseError.self) { try StateMachine(path: path) }
       #expect(
         error?.description
-          == "the state has format version \(version); this program reads version 12 only")
+          == "the state has format version \(version); this program reads version"
+          + " \(StateSchema.version) only")
     }
   }
 }

@@ -68,8 +68,8 @@ actor CrashingLog: ReplicatedLog {
       deadlineNanoseconds: SystemClock().monotonicNanoseconds() + 60_000_000_000)
     await #expect(throws: RPCError(.unavailable, "killed")) {
       try await uploads.store(
-        image.record, id: ImageID(image.record.imageID)!, sealed: image.sealed, replacing: [],
-        within: context)
+        image.record, id: ImageID(image.record.imageID)!, sealed: ArrivingImage(image.sealed),
+        replacing: [], within: context)
     }
     #expect(try await harnessKeys.shadowsOnSlaves() == 4)
     #expect(try await state.pendingUploads().count == 1)

@@ -1,5 +1,4 @@
 import Base
-import Foundation
 import Shadows
 import TestScheduling
 import Testing
@@ -15,44 +14,57 @@ import Testing
     "265101cd438dd7bff5b2ac36996aa26810ddae2fd96e47a2dde32f095689d7fa",
   ]
 
-  /// The tags under the key 64 65 ... 83 (hexadecimal), from another implementation of AES-GCM.
-  static let tagsHex = [
-    "91a4fc9cb932ba5b4c781a27223b4784", "a51a30c5a573af4b991ac1fd34106f64",
-    "ae5583faaa198eec53a555125321e046", "9f5297912e84944cbb5413bf7bd81ed5",
-    "5c6d7a0081fa4448070b3c6501610717",
-  ]
-
-  static func published(
-    _ source: some MatrixByteSource = ShakeStream(seed: "SFMedIR-bai-test")
-  ) throws -> [Shadow] {
-    try BaiScheme { _ in source }.split(
-      secret: secret, threshold: 3, shadowCount: 5, imageID: sequentialID, epoch: 1,
-      entropy: SystemEntropy())
+  static func published(_ source: some MatrixByteSource = ShakeStream(seed: "SFMedIR-bai-test"))
+    -> [[UInt8]]
+  {
+    BaiScheme(order: 16, source: source).referenceForm(of: secret, 3, 5)
   }
 
   /// Joins every choice of three shadows.
-  private func expectJoins(_ shadows: [Shadow]) throws {
+  private func expectJoins(_ shadows: [[UInt8]]) {
     for chosen in combinations(Array(0..<5), 3) {
-      let joined = try BaiScheme().join(
-        shadows: chosen.map { shadows[$0] }, threshold: 3, expectedTags: tags(of: shadows))
+      let joined = BaiScheme().join(referenceForm: chosen.map { shadows[$0] }, 1500)
       #expect(joined == Self.secret, "from \(chosen)")
     }
   }
 
-  @Test func publishedShadows() throws {
-    let shadows = try Self.published()
-    #expect(shadows.map(\.byteCount) == [644, 644, 644, 644, 644])
-    #expect(shadows.map { sha256($0.bytes).hex } == Self.digestsHex)
-    #expect(shadows.map { $0.tag(tagKey).hex } == Self.tagsHex)
-    try expectJoins(shadows)
+  @Test func publishedShadows() {
+    #expect(Self.published().map { sha256($0).hex } == Self.digestsHex)
+    expectJoins(Self.published())
+  }
+
+  /// Two stripes with m = 64 and their tags, from a program with NumPy that shares no code with
+  /// this one. It drew three blocks again.
+  @Test func publishedStripes() throws {
+    var stream = ShakeStream(seed: "secret")
+    let secret = stream.bytes(362_144)
+    let scheme = BaiScheme(order: 64, source: ShakeStream(seed: "SFMedIR-stripes"))
+    let bodies = try scheme.codec(secret.count, 5).split(secret, 7).map(\.body)
+    #expect(bodies[0].count == 79_521)
+    #expect(Array(bodies[0].suffix(16)).hex == "495b89e29e4e32c4b47a25d6d613c0e7")
+    #expect(
+      sha256(bodies.flatMap { $0 }).hex
+        == "a2770265fec76662719383da134bcb60d6a9ffa0ee4ecc6662bf28841e084c78")
+    let codec = try BaiScheme().codec(secret.count, 5)
+    let shadows = (3...7).compactMap { codec.verify(bodies[$0 - 1], index: $0, stripes: 0..<2) }
+    #expect(try codec.join(shadows) == secret)
+  }
+
+  /// A stripe of one block gets a second, random block; an empty stripe gets two.
+  @Test func lengthsOfShares() {
+    for (byteCount, expected) in [
+      (0, 320), (1, 320), (1024, 320), (1025, 3 * 160), (32_768, 64 * 160), (32_769, 5 * 2176),
+    ] {
+      #expect(BaiScheme().shareByteCount(stripeByteCount: byteCount, threshold: 4) == expected)
+    }
   }
 
   /// Unmasks the data shards with the K_R of the vector. The projections plus the remainder must be
   /// the secret.
   @Test func publishedKey() throws {
     let key = [UInt8](hex: "3c57d927a3d7d89ab4bb37db7122a7f4cbe435e9aedbb95a353959aac08b22cf")!
-    let shadows = try Self.published()
-    var remainder = shadows[0..<3].flatMap { $0.body[96...] }
+    let shadows = Self.published()
+    var remainder = shadows[0..<3].flatMap { $0[(36 + 96)...] }
     remainder.withUnsafeMutableBytes {
       AES256CTR.apply(inPlace: $0, key: key, counter: [UInt8](repeating: 0, count: 16))
     }
@@ -69,22 +81,6 @@ import Testing
       let open = UInt32(remainder[2 * word]) | UInt32(remainder[2 * word + 1]) << 8
       #expect((projection[word] + open) % 65537 == secret, "word \(word)")
     }
-  }
-
-  /// Shadows in a file, so that a change of the format is noticed.
-  @Test func goldenFile() throws {
-    let url = try #require(
-      Bundle.module.url(
-        forResource: "bai1-golden", withExtension: "shadows", subdirectory: "Resources"))
-    let bytes = [UInt8](try Data(contentsOf: url))
-    #expect(bytes.count == 5 * 644)
-    let shadows = try (0..<5).map { try Shadow(parsing: Array(bytes[644 * $0..<644 * ($0 + 1)])) }
-    #expect(shadows.map { sha256($0.bytes).hex } == Self.digestsHex)
-    #expect(shadows == (try Self.published()))
-    let joined = try BaiScheme().join(
-      shadows: [shadows[4], shadows[1], shadows[3]], threshold: 3,
-      expectedTags: tags(of: shadows))
-    #expect(joined == Self.secret)
   }
 
   struct Reference: Sendable, CustomTestStringConvertible {
@@ -114,14 +110,12 @@ import Testing
   ]) func referenceShadows(_ reference: Reference) throws {
     var secretStream = ShakeStream(seed: "secret" + reference.seed)
     let secret = secretStream.bytes(reference.byteCount)
-    let shadows = try BaiScheme { _ in ShakeStream(seed: reference.seed) }.split(
-      secret: secret, threshold: reference.threshold, shadowCount: reference.shadowCount,
-      imageID: ImageID(Array(16..<32))!, epoch: 7, entropy: SystemEntropy())
-    #expect(sha256(shadows.flatMap(\.bytes)).hex == reference.digestHex)
-    let joined = try BaiScheme().join(
-      shadows: shadows.suffix(reference.threshold), threshold: reference.threshold,
-      expectedTags: tags(of: shadows))
-    #expect(joined == secret)
+    let (id, threshold) = (ImageID(Array(16..<32))!, reference.threshold)
+    let scheme = BaiScheme(order: 16, source: ShakeStream(seed: reference.seed))
+    let shadows = scheme.referenceForm(
+      of: secret, threshold, reference.shadowCount, id: id, epoch: 7)
+    #expect(sha256(shadows.flatMap { $0 }).hex == reference.digestHex)
+    #expect(scheme.join(referenceForm: shadows.suffix(threshold), secret.count, id: id) == secret)
   }
 
   static func encoded(_ elements: [UInt32]) -> [UInt8] {
@@ -137,24 +131,24 @@ import Testing
     #expect(FieldTests.projection(order: 16, rank: 3, dependent) == nil)
     #expect(FieldTests.projection(order: 16, rank: 3, tooLarge) != nil)
     for refused in [dependent, tooLarge, dependent + tooLarge + dependent] {
-      let shadows = try Self.published(PrefixedSource(prefix: Self.encoded(refused)))
-      #expect(shadows.map { sha256($0.bytes).hex } == Self.digestsHex)
+      let shadows = Self.published(PrefixedSource(prefix: Self.encoded(refused)))
+      #expect(shadows.map { sha256($0).hex } == Self.digestsHex)
     }
   }
 
-  /// A first column with inner square 0 prevents a Gram-Schmidt step, but the matrix is valid.
+  /// A first column with inner square 0 needs an exchange of rows, but the matrix is valid.
   @Test func isotropicColumns() throws {
     var matrix = (0..<48).map { (n: UInt32) -> UInt32 in (n * n * 977 + 5) % 60_000 }
     for row in 0..<16 { matrix[3 * row] = row == 0 ? 1 : row == 1 ? 256 : 0 }
     #expect(FieldTests.projection(order: 16, rank: 3, matrix) != nil)
-    let shadows = try Self.published(PrefixedSource(prefix: Self.encoded(matrix)))
+    let shadows = Self.published(PrefixedSource(prefix: Self.encoded(matrix)))
     for shadow in shadows {
       let words = (0..<16).map { (i: Int) -> UInt32 in
-        let (low, high) = (UInt32(shadow.body[2 * i]), UInt32(shadow.body[2 * i + 1]))
+        let (low, high) = (UInt32(shadow[36 + 2 * i]), UInt32(shadow[37 + 2 * i]))
         return low | high << 8
       }
-      #expect(words == FieldTests.share(order: 16, rank: 3, matrix, shadow.index))
+      #expect(words == FieldTests.share(order: 16, rank: 3, matrix, Int(shadow[6])))
     }
-    try expectJoins(shadows)
+    expectJoins(shadows)
   }
 }

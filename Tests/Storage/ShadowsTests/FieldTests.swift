@@ -71,73 +71,52 @@ import Testing
     #expect(tried >= 120)
   }
 
-  @Test(arguments: 2...8) func lanesAgreeWithTheTextbook(rank: Int) {
-    let seed = UInt64(977 + rank)
-    let entropy = SeededEntropy(seed: seed)
-    let block = Lanes()
-    // The last lanes have the cases that random matrices hardly ever have.
-    var matrices = (0..<16).map { _ in (0..<16 * rank).map { _ in UInt32(entropy.below(65537)) } }
-    matrices[12] = matrices[12].map { _ in 65536 }
-    for row in 0..<16 { matrices[13][row * rank] = row == 0 ? 1 : row == 1 ? 256 : 0 }
-    for row in 0..<16 { matrices[14][row * rank + 1] = matrices[14][row * rank] }
-    matrices[15] = (0..<16 * rank).map { $0 % 3 == 0 ? 65536 : $0 % 3 == 1 ? 32768 : 32769 }
-    for (lane, matrix) in matrices.enumerated() { block.setMatrix(lane, rank, matrix) }
-    let singular = field65537_project(block.lanes, rank, 16)
-    for (lane, matrix) in matrices.enumerated() {
-      let expected = Self.projection(order: 16, rank: rank, matrix)
-      #expect((singular >> UInt32(lane) & 1 == 1) == (expected == nil), "seed \(seed) lane \(lane)")
-      if let expected { #expect(block.projection(lane) == expected, "seed \(seed) lane \(lane)") }
+  @Test(arguments: [16, 64], 2...8) func kernelsAgreeWithTheTextbook(order: Int, rank: Int) {
+    let entropy = SeededEntropy(seed: UInt64(977 + rank))
+    // The last ones are cases that random matrices hardly ever have.
+    var matrices = (0..<8).map { _ in (0..<order * rank).map { _ in UInt32(entropy.below(65537)) } }
+    matrices[4] = matrices[4].map { _ in 65536 }
+    for row in 0..<order { matrices[5][row * rank] = row == 0 ? 1 : row == 1 ? 256 : 0 }
+    for row in 0..<order { matrices[6][row * rank + 1] = matrices[6][row * rank] }
+    matrices[7] = matrices[7].map { [65536, 32768, 32769][Int($0) % 3] }
+    let block = UnsafeMutablePointer<field65537_block>.allocate(capacity: 1)
+    defer { block.deallocate() }
+    (block.pointee.order, block.pointee.rank) = (order, rank)
+    func words(_ bytes: [UInt8]) -> [UInt32] {
+      stride(from: 0, to: bytes.count, by: 2).map { UInt32(bytes[$0]) | UInt32(bytes[$0 + 1]) << 8 }
     }
-    #expect(singular >> 12 & 1 == 1 && singular >> 13 & 1 == 0 && singular >> 14 & 1 == 1)
-    #expect(field65537_wrong_traces(block.lanes, rank, 16) & ~singular == 0)
-    #expect(field65537_wrong_traces(block.lanes, rank + 1, 16) & 1 == 1)
-
-    for index in [1, 2, 10, 255] {
-      var words = [UInt8](repeating: 0, count: 16 * 32)
-      let overflow = field65537_share(block.lanes, rank, 16, UInt32(index), &words)
-      for (lane, matrix) in matrices.enumerated() {
-        let expected = Self.share(order: 16, rank: rank, matrix, index)
-        #expect((overflow >> UInt32(lane) & 1 == 1) == expected.contains(65536))
-        let stored = (0..<16).map { row in
-          UInt32(words[lane * 32 + 2 * row]) | UInt32(words[lane * 32 + 2 * row + 1]) << 8
+    for (number, matrix) in matrices.enumerated() {
+      // 65537 is no element, and the upper seven bits are ignored.
+      let bytes = [1, 0, 1] + BaiVectorTests.encoded(matrix.map { $0 | 0xFE_0000 }) + [0]
+      #expect(field65537_draw(block, bytes, bytes.count - 2) == 0)
+      #expect(field65537_draw(block, bytes, bytes.count) == bytes.count - 1)
+      for index in [1, 2, 10, 255] {
+        var vector = [UInt8](repeating: 0, count: 2 * order)
+        let expected = Self.share(order: order, rank: rank, matrix, index)
+        #expect((field65537_share(block, UInt32(index), &vector) == 1) == expected.contains(65536))
+        #expect(words(vector) == expected.map { $0 & 0xFFFF })
+      }
+      let projection = Self.projection(order: order, rank: rank, matrix)
+      #expect((field65537_project(block) == 1) == (projection != nil), "matrix \(number)")
+      #expect((projection == nil) == [4, 6].contains(number))
+      guard let projection else { continue }
+      let triangle = projection.indices.filter { $0 % order >= $0 / order }.map { projection[$0] }
+      #expect(
+        Array(UnsafeBufferPointer(start: field65537_triangle(block), count: triangle.count))
+          == triangle)
+      var secret = entropy.bytes(2 * order * order)
+      // In every other block the last remainder is 65536.
+      let last = UInt16(truncatingIfNeeded: projection[projection.count - 1] &- UInt32(number % 2))
+      secret[(secret.count - 2)...] = [UInt8(last & 255), UInt8(last >> 8)]
+      for sign: Int32 in [-1, 1] {
+        var output = secret
+        let expected = zip(words(secret), projection).map {
+          (sign < 0 ? $0 + 65537 - $1 : $0 + $1) % 65537
         }
-        #expect(stored == expected.map { $0 & 0xFFFF }, "seed \(seed) lane \(lane)")
+        #expect((field65537_shift(block, sign, secret, &output) == 1) == expected.contains(65536))
+        #expect(words(output) == expected.map { $0 & 0xFFFF })
       }
     }
-  }
-
-  @Test func remaindersOf65536AreReported() {
-    let block = Lanes()
-    let secret = [UInt8](repeating: 0, count: 16 * 512)
-    var remainder = secret
-    #expect(field65537_subtract(block.lanes, 16, secret, &remainder) == 0)
-    block.setProjection(lane: 5, word: 200, 1)
-    block.setProjection(lane: 9, word: 0, 2)
-    #expect(field65537_subtract(block.lanes, 16, secret, &remainder) == 1 << 5)
-    #expect(Array(remainder[9 * 512..<9 * 512 + 2]) == [0xFF, 0xFF])
-    block.setProjection(lane: 5, word: 200, 65536)
-    #expect(field65537_subtract(block.lanes, 16, secret, &remainder) == 0)
-    #expect(field65537_add(block.lanes, 16, secret, &remainder) == 1 << 5)
-  }
-
-  @Test func drawSkipsNumbersOutsideTheField() {
-    let block = Lanes()
-    // 65536 is an element, 65537 is not. The upper seven bits are ignored.
-    let refused: [UInt8] = [0x01, 0x00, 0x01]
-    let largest: [UInt8] = [0x00, 0x00, 0xFF]
-    var bytes: [UInt8] = []
-    for element: UInt8 in 0..<32 {
-      bytes += refused
-      bytes += element == 3 ? largest : [element, 0, 0xFE]
-    }
-    bytes.append(0)
-    var consumed = [0, 0]
-    #expect(field65537_draw(block.lanes, 2, 2, bytes, bytes.count, &consumed) == 1)
-    #expect(consumed[0] == 32 * 6)
-    // The rows come in order: element 3 is row 1, column 1.
-    #expect(block.matrix(lane: 0, row: 1, column: 1) == 65536)
-    #expect(block.matrix(lane: 0, row: 2, column: 0) == 4)
-    #expect(field65537_draw(block.lanes, 2, 2, bytes, bytes.count - 2, &consumed) == 0)
   }
 
   @Test func inverses() {
@@ -169,44 +148,5 @@ import Testing
       field65537_combine(1, [65537 - field65537_invert(257)], $0, 37, &output)
     }
     #expect(minusOne == 1)
-  }
-}
-
-/// The workspace of the vector kernels, with access to single elements.
-final class Lanes {
-  let lanes: UnsafeMutablePointer<field65537_lanes>
-  private let raw: UnsafeMutableRawPointer
-  private static let projectionOffset = 3 * 8 * 16 * 16 * 4
-
-  init() {
-    raw = .allocate(byteCount: MemoryLayout<field65537_lanes>.size, alignment: 64)
-    raw.initializeMemory(as: UInt8.self, repeating: 0, count: MemoryLayout<field65537_lanes>.size)
-    lanes = raw.bindMemory(to: field65537_lanes.self, capacity: 1)
-  }
-
-  deinit { raw.deallocate() }
-
-  private func offset(_ element: Int, _ lane: Int) -> Int { (element * 16 + lane) * 4 }
-
-  func setMatrix(_ lane: Int, _ rank: Int, _ matrix: [UInt32]) {
-    for (position, value) in matrix.enumerated() {
-      let element = position % rank * 16 + position / rank
-      raw.storeBytes(of: value, toByteOffset: offset(element, lane), as: UInt32.self)
-    }
-  }
-
-  func matrix(lane: Int, row: Int, column: Int) -> UInt32 {
-    raw.load(fromByteOffset: offset(column * 16 + row, lane), as: UInt32.self)
-  }
-
-  func projection(_ lane: Int) -> [UInt32] {
-    (0..<256).map {
-      raw.load(fromByteOffset: Self.projectionOffset + offset($0, lane), as: UInt32.self)
-    }
-  }
-
-  func setProjection(lane: Int, word: Int, _ value: UInt32) {
-    raw.storeBytes(
-      of: value, toByteOffset: Self.projectionOffset + offset(word, lane), as: UInt32.self)
   }
 }

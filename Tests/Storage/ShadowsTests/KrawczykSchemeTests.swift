@@ -19,11 +19,9 @@ import Testing
 
   @Test func shadowsOfGivenBytes() throws {
     let coefficients = (0..<64).map { UInt8((7 * $0 + 5) & 255) }
-    let shadows = try scheme.split(
-      secret: Self.secret, threshold: 3, shadowCount: 5, imageID: sequentialID, epoch: 1,
-      entropy: ListedEntropy(Array(100..<132) + coefficients))
-    #expect(shadows.map(\.byteCount) == [580, 580, 580, 580, 580])
-    #expect(shadows.map { sha256($0.bytes).hex } == Self.digestsHex)
+    let shadows = scheme.referenceForm(
+      of: Self.secret, 3, 5, entropy: ListedEntropy(Array(100..<132) + coefficients))
+    #expect(shadows.map { sha256($0).hex } == Self.digestsHex)
   }
 
   @Test func theFieldIsAField() {
@@ -44,7 +42,7 @@ import Testing
       (64 << 20, 6, 32 + 11_184_816),
     ] {
       #expect(
-        try scheme.bodyByteCount(secretByteCount: byteCount, threshold: threshold) == expected,
+        scheme.shareByteCount(stripeByteCount: byteCount, threshold: threshold) == expected,
         "\(byteCount) bytes, r = \(threshold)")
     }
   }
@@ -57,46 +55,5 @@ import Testing
       KeySharing.value(at: 3, indices: [0, 1, 2], shares: [[key]] + shares)
     }
     #expect(Set(third).count == 256)
-  }
-
-  /// The schemes have different formats, and each rejects the shadows of the other.
-  @Test func schemesDoNotMix() throws {
-    let bai = try BaiScheme().split(Self.secret, 2, 3)
-    let krawczyk = try scheme.split(Self.secret, 2, 3)
-    let refused: [(any ShadowScheme, [Shadow])] = [
-      (scheme, bai), (BaiScheme(), krawczyk), (scheme, [bai[0], krawczyk[1]]),
-    ]
-    for (scheme, shadows) in refused {
-      #expect(throws: ShadowError.malformedShadow(.unknownFormat)) {
-        try scheme.join(shadows: shadows, threshold: 2, expectedTags: tags(of: shadows))
-      }
-    }
-    #expect(try Shadow(parsing: krawczyk[1].bytes) == krawczyk[1])
-  }
-
-  @Test func everyAlteredByteIsDetected() throws {
-    let shadows = try scheme.split(Array(Self.secret.prefix(100)), 3, 5)
-    let recorded = tags(of: shadows)
-    let bytes = shadows[1].bytes
-    for position in bytes.indices {
-      var altered = bytes
-      altered[position] ^= 1 << UInt8(position % 8)
-      #expect(throws: ShadowError.self, "byte \(position)") {
-        let shadow = try Shadow(parsing: altered)
-        _ = try scheme.join(
-          shadows: [shadows[0], shadow, shadows[2]], threshold: 3, expectedTags: recorded)
-      }
-    }
-    #expect(throws: ShadowError.malformedShadow(.wrongBodyLength(byteCount: 79, expected: 80))) {
-      let short = Shadow(header: shadows[1].header, body: Array(shadows[1].body.dropLast()))
-      let set = [shadows[0], short, shadows[2]]
-      _ = try scheme.join(shadows: set, threshold: 3, expectedTags: tags(of: set))
-    }
-    // A repaired shadow is compared with its record.
-    #expect(throws: ShadowError.contradictoryShadows) {
-      var known = recorded
-      known[4] = [UInt8](repeating: 0, count: 16)
-      _ = try scheme.repair(lost: 4, shadows: shadows, threshold: 3, expectedTags: known)
-    }
   }
 }

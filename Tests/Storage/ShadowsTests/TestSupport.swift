@@ -121,27 +121,45 @@ final class ListedEntropy: Entropy, @unchecked Sendable {
   }
 }
 
-func scheme(_ name: String, cores: Int = 1) throws -> any ShadowScheme {
-  try #require(ShadowSchemes.named(name, coreCount: cores))
-}
-
-extension ShadowScheme {
-  func split(
-    _ secret: [UInt8], _ threshold: Int, _ shadowCount: Int,
-    _ entropy: some Entropy = SystemEntropy()
-  ) throws(ShadowError) -> [Shadow] {
-    try split(
-      secret: secret, threshold: threshold, shadowCount: shadowCount, imageID: sequentialID,
-      epoch: 3, entropy: entropy)
-  }
-}
-
 /// The key of all tags in these tests: 64 65 ... 83 (hexadecimal).
 let tagKey = SecretBytes([UInt8](100..<132))
 
-func tags(of shadows: [Shadow]) -> ShadowTags {
-  ShadowTags(
-    key: tagKey, tags: Dictionary(uniqueKeysWithValues: shadows.map { ($0.index, $0.tag(tagKey)) }))
+extension ShadowScheme {
+  func codec(_ byteCount: Int, _ threshold: Int, epoch: UInt32 = 3, id: ImageID = sequentialID)
+    throws -> ShadowCodec
+  {
+    ShadowCodec(
+      try StripeLayout(scheme: self, secretByteCount: UInt64(byteCount), threshold: threshold),
+      imageID: id, epoch: epoch, tagKey: tagKey)
+  }
+
+  /// The reference implementation writes 36 bytes before each share.
+  func referenceForm(
+    of secret: [UInt8], _ threshold: Int, _ count: Int, id: ImageID = sequentialID,
+    epoch: UInt32 = 1, entropy: any Entropy = SystemEntropy()
+  ) -> [[UInt8]] {
+    let sharing = Sharing(threshold: threshold, shadowCount: count)
+    return zip(UInt8(1)..., shares(of: secret, sharing, imageID: id, entropy: entropy)).map {
+      var header = name == "bai" ? Array("BAI1".utf8) + [1, 16] : Array("KRW1".utf8) + [1, 0]
+      header += [$0, 0]
+      header.append(bigEndian: epoch)
+      header += id.bytes
+      header.append(bigEndian: UInt64(secret.count))
+      return header + $1
+    }
+  }
+
+  func join(referenceForm shadows: [[UInt8]], _ byteCount: Int, id: ImageID = sequentialID)
+    -> [UInt8]?
+  {
+    stripe(from: shadows.map { (Int($0[6]), Array($0[36...])) }, byteCount: byteCount, imageID: id)
+  }
+}
+
+extension ShadowCodec {
+  func split(_ secret: [UInt8], _ count: Int) -> [Shadow] {
+    split(secret[...], stripes: layout.stripes, shadowCount: count, entropy: SystemEntropy())
+  }
 }
 
 func combinations(_ indices: [Int], _ count: Int) -> [[Int]] {

@@ -43,6 +43,24 @@ import Testing
     }
   }
 
+  @Test func theLimitForStoredBytesYieldsToTheOtherRules() throws {
+    func drawn(slaves: Int, tolerance: Int) throws -> Set<[Int]> {
+      var policy = ThresholdPolicy(minimumTolerance: tolerance, liveSlaveCount: slaves)
+      policy.maximumExpansionPercent = 150
+      let entropy = SeededEntropy(seed: 1)
+      return Set(
+        try (0..<300).map { _ in try policy.draw(entropy: entropy) }.map {
+          [$0.threshold, $0.shadowCount]
+        })
+    }
+    #expect(try drawn(slaves: 5, tolerance: 1) == [[2, 3], [3, 4]])
+    #expect(
+      try drawn(slaves: 20, tolerance: 2) == [
+        [4, 6], [5, 7], [6, 8], [6, 9], [7, 9], [7, 10], [8, 10], [8, 11], [8, 12],
+      ])
+    #expect(try drawn(slaves: 7, tolerance: 3) == [[3, 6]])
+  }
+
   @Test func drawsAreUniform() throws {
     let seed: UInt64 = 2_026
     let entropy = SeededEntropy(seed: seed)

@@ -196,7 +196,10 @@ public final class FakeMaster: Sendable {
     try await call.send(FetchImageHeader(records: found.map(\.stored.record)))
     for (id, stored) in found where !request.withoutImage {
       try await state.withLock { $0.bulkGates[id] }?.pass()
-      try await call.send(bulk: stored.sealed)
+      if let range = request.range?.within(stored.sealed.count) {
+        return try await call.send(bulk: Array(stored.sealed[range]))
+      }
+      if stored.sealed.count <= FetchBatch.imageBytes { try await call.send(bulk: stored.sealed) }
     }
   }
 

@@ -18,6 +18,14 @@ public enum TestFiles {
     return set.file()
   }
 
+  /// A CT volume in one file. Its frames are squares.
+  public static func ct(frames: [[UInt16]], side: Int, number: Int) -> [UInt8] {
+    var set = header(width: side, height: side, bits: 16, number: number)
+    set.set(.numberOfFrames, frames.count)
+    set.set(.pixelData, bytes: frames.flatMap { $0.withUnsafeBytes { Array($0) } })
+    return set.file()
+  }
+
   /// Valid JPEG 2000 with 15 empty frames of 8,000 x 8,000 pixels.
   public static func bomb(number: Int) -> [UInt8] {
     jpeg2000(side: 8000, frames: 15, blockStyle: 0, packet: [0], number: number)

@@ -86,10 +86,6 @@ def restarts(hospital):
 def memory(hospital):
     """A file of 400 MB goes in, out, and out again in a ZIP file."""
     cluster, db = hospital.cluster, hospital.db
-    for node in ["mcs-1", "mcs-2", "mo-1", "mu-1"]:
-        config = cluster.folder / f"config/{node}.toml"
-        config.write_text(f"maximum_image_bytes = {448 << 20}\n" + config.read_text())
-        cluster.dev("restart", node)
     frames = 400_000_000 // (2 * 512 * 512) + 1
     one = write_ct(hospital.folder / "large.dcm", 93, 0, side=512).read_bytes()[-2 * 512 * 512:]
     path = write_ct(

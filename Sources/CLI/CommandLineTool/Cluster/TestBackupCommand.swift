@@ -111,8 +111,9 @@ struct TestBackupCommand: ClusterCommand {
     for (number, id) in ids.enumerated() where !Task.isCancelled {
       line.show("image \(number + 1) of \(ids.count)")
       do {
-        let (record, sealed) = try await trial.fetch(id)
-        _ = try opener.file(from: sealed, of: opener.open(record))
+        let (record, source) = try await trial.fetch(id)
+        try await opener.file(of: opener.open(record), from: source, wholeFileBytes: 16 << 20)
+          .forEachPiece { _ in }
         opened += 1
       } catch {
         let reason = RPCError(answering: error).message

@@ -1,7 +1,6 @@
-// Projection matrices over the field with p = 65537 elements, for sixteen 16 x 16 blocks at a time.
+// Projection matrices over the field with p = 65537 elements, one block at a time.
 //
-// Every block has its own lane in vectors of sixteen 32-bit integers. So no step shuffles within a
-// block, and no step branches on a value. The reduction uses 2^16 = -1 (mod p).
+// Only the search for a pivot branches on a value. The reduction uses 2^16 = -1 (mod p).
 #ifndef FIELD65537_H
 #define FIELD65537_H
 
@@ -14,70 +13,51 @@ extern "C" {
 
 enum {
   FIELD65537_PRIME = 65537,
-  /// The number of blocks that are computed together.
-  FIELD65537_LANES = 16,
-  /// m, the number of rows and columns of a block.
-  FIELD65537_ORDER = 16,
-  /// The bytes of a block of 16-bit words, and of one of its share vectors.
-  FIELD65537_BLOCK_BYTES = 512,
-  FIELD65537_VECTOR_BYTES = 32,
+  FIELD65537_MAXIMUM_ORDER = 64,
   FIELD65537_MAXIMUM_RANK = 8,
-  /// The number of words on and above the diagonal of a block.
-  FIELD65537_TRIANGLE = 136,
 };
 
-/// The state of sixteen blocks. Matrices are stored column by column; the innermost index is the
-/// lane. Allocate it on a 64-byte boundary, and clear it after use: only r shadows together may
-/// reveal its content.
+/// The state of one block. Matrices are stored column by column. Clear it after use: only r shadows
+/// together may reveal its content.
 typedef struct {
+  /// m, the number of rows and columns of the block: a multiple of 16. The caller sets it.
+  size_t order;
+  /// r, at least 2. The caller sets it.
+  size_t rank;
   /// A (split) or B (join), order x rank, elements 0...65536.
-  int32_t matrix[FIELD65537_MAXIMUM_RANK * FIELD65537_ORDER][FIELD65537_LANES];
-  /// Orthogonal columns that span the same space.
-  int32_t orthogonal[FIELD65537_MAXIMUM_RANK * FIELD65537_ORDER][FIELD65537_LANES];
-  /// The orthogonal columns, each divided by its own inner square.
-  int32_t scaled[FIELD65537_MAXIMUM_RANK * FIELD65537_ORDER][FIELD65537_LANES];
-  /// P = A (A^T A)^-1 A^T, row by row, elements 0...65536.
-  int32_t projection[FIELD65537_ORDER * FIELD65537_ORDER][FIELD65537_LANES];
-} field65537_lanes;
+  int32_t matrix[FIELD65537_MAXIMUM_RANK][FIELD65537_MAXIMUM_ORDER];
+  /// A (A^T A)^-1 and A, so that the projection is P = left right^T.
+  int32_t left[FIELD65537_MAXIMUM_RANK][FIELD65537_MAXIMUM_ORDER];
+  int32_t right[FIELD65537_MAXIMUM_RANK][FIELD65537_MAXIMUM_ORDER];
+  int32_t elimination[FIELD65537_MAXIMUM_RANK][2 * FIELD65537_MAXIMUM_RANK];
+  int32_t drawn[FIELD65537_MAXIMUM_RANK * FIELD65537_MAXIMUM_ORDER];
+  uint32_t triangle[FIELD65537_MAXIMUM_ORDER * (FIELD65537_MAXIMUM_ORDER + 1) / 2];
+} field65537_block;
 
-/// Fills `matrix`, lane after lane, with uniform elements. Three bytes, little-endian, masked to 17
-/// bits, are an element if they are below p, and are skipped otherwise. Rows come in order. Stops
-/// after `lane_limit` lanes or at the end of `bytes`. Sets `consumed[lane]` to the number of bytes
-/// that were read when the lane was full. Returns the number of full lanes.
-size_t field65537_draw(field65537_lanes *_Nonnull lanes, size_t rank, size_t lane_limit,
-                       const uint8_t *_Nonnull bytes, size_t byte_count, size_t *_Nonnull consumed);
+/// Fills `matrix` with uniform elements. Three bytes, little-endian, masked to 17 bits, are an
+/// element if they are below p, and are skipped otherwise. Rows come in order. Returns the number
+/// of bytes used, or 0 if they are too few.
+size_t field65537_draw(field65537_block *_Nonnull block, const uint8_t *_Nonnull bytes,
+                       size_t byte_count);
 
-/// Fills `matrix` with `rank` share vectors of `lane_count` consecutive blocks. vectors[column]
-/// points to lane_count * 32 bytes of little-endian words.
-void field65537_load(field65537_lanes *_Nonnull lanes, size_t rank, size_t lane_count,
-                     const uint8_t *_Nonnull const *_Nonnull vectors);
+/// Fills `matrix` with `rank` share vectors, whose little-endian words start at `offset`.
+void field65537_load(field65537_block *_Nonnull block,
+                     const uint8_t *_Nonnull const *_Nonnull vectors, size_t offset);
 
-/// Computes `projection` from `matrix`, which stays unchanged. Returns a bit for each of the first
-/// `lane_count` lanes whose A^T A has no inverse. The projection of such a lane is invalid.
-uint32_t field65537_project(field65537_lanes *_Nonnull lanes, size_t rank, size_t lane_count);
+/// Computes the projection P = A (A^T A)^-1 A^T of `matrix`. Returns 0 if A^T A has no inverse, or
+/// if the trace of P is not the rank.
+int field65537_project(field65537_block *_Nonnull block);
 
-/// Returns a bit for each of the first `lane_count` lanes where the trace of the projection differs
-/// from `rank`.
-uint32_t field65537_wrong_traces(const field65537_lanes *_Nonnull lanes, size_t rank,
-                                 size_t lane_count);
+/// output = input + sign * P, with a sign of 1 or -1. Both are order x order words, and may be the
+/// same memory. Returns 1 if a result is 65536, which does not fit into a word.
+int field65537_shift(const field65537_block *_Nonnull block, int32_t sign,
+                     const uint8_t *_Nonnull input, uint8_t *_Nonnull output);
 
-/// remainder = secret - projection, for `lane_count` consecutive blocks of 512 bytes. Returns a bit
-/// for each lane with a remainder of 65536, which does not fit into a 16-bit word.
-uint32_t field65537_subtract(const field65537_lanes *_Nonnull lanes, size_t lane_count,
-                             const uint8_t *_Nonnull secret, uint8_t *_Nonnull remainder);
+/// Writes the share vector A (1, x, x^2, ...)^T for x in 1...255. Returns 1 if an element is 65536.
+int field65537_share(const field65537_block *_Nonnull block, uint32_t x, uint8_t *_Nonnull vector);
 
-/// Reverses `field65537_subtract`: secret = projection + remainder. Returns the same bits.
-uint32_t field65537_add(const field65537_lanes *_Nonnull lanes, size_t lane_count,
-                        const uint8_t *_Nonnull remainder, uint8_t *_Nonnull secret);
-
-/// Computes the share vectors A (1, x, x^2, ...)^T of `lane_count` blocks, 32 bytes each, for x in
-/// 1...255. Returns a bit for each lane with an element of 65536.
-uint32_t field65537_share(const field65537_lanes *_Nonnull lanes, size_t rank, size_t lane_count,
-                          uint32_t x, uint8_t *_Nonnull vectors);
-
-/// Copies the words on and above the diagonal of one lane's projection, row by row.
-void field65537_triangle(const field65537_lanes *_Nonnull lanes, size_t lane,
-                         uint32_t *_Nonnull triangle);
+/// Returns the elements on and above the diagonal of P, row by row. They are in the block.
+const uint32_t *_Nonnull field65537_triangle(field65537_block *_Nonnull block);
 
 /// words[k] = sum over j of coefficients[j] * sources[j][k]. All words are little-endian and have
 /// 16 bits; count <= 8, word_count >= 16. Returns 1 if a sum is 65536, which does not fit into a
@@ -89,7 +69,7 @@ int field65537_combine(size_t count, const uint32_t *_Nonnull coefficients,
 /// Returns the inverse in the field, or 0 for 0.
 uint32_t field65537_invert(uint32_t value);
 
-/// Computes the projection of one block of any order up to 16 as in textbooks: P = A (A^T A)^-1 A^T
+/// Computes the projection of one block of any order as in textbooks: P = A (A^T A)^-1 A^T
 /// with Gauss-Jordan elimination and row exchange. `matrix` is order x rank and `projection` order
 /// x order, both row by row, with elements 0...65536. Returns 0 if A^T A has no inverse.
 int field65537_project_one(size_t order, size_t rank, const uint32_t *_Nonnull matrix,

@@ -4,13 +4,13 @@ import Shadows
 
 /// A secret that the masters' code has split, and the parts of it that attackers get.
 struct SharedSecret {
-  /// The paper's cluster of ten slaves, with the masters' default limits for (r, s).
+  /// The paper's cluster of ten slaves, without a limit for s / r.
   static let policy = ThresholdPolicy(liveSlaveCount: 10)
   /// With this size, the first shadow has the remainder of the attacked block for every r.
   static let pictureBytes = 8192
 
   let sharing: Sharing
-  private(set) var shadows: [Shadow]
+  private(set) var shadows: [Share]
   /// Rd = S - P of the attacked block, as the paper's Algorithm 2 returns it: without a mask.
   let remainder: FieldBlock
 
@@ -21,17 +21,16 @@ struct SharedSecret {
 
   init(_ secret: [UInt8], _ sharing: Sharing) throws {
     self.sharing = sharing
-    let splitter = try BaiScheme().splitter(
-      secret: secret, sharing: sharing, imageID: ImageID(SystemEntropy().bytes(ImageID.byteCount))!,
-      epoch: 1, entropy: SystemEntropy(), tagKey: nil)
-    var bodies = [[UInt8]](repeating: [], count: sharing.shadowCount)
-    while let pieces = try splitter.next() { bodies = zip(bodies, pieces).map { $0 + $1 } }
-    shadows = zip(splitter.headers, bodies).map { Shadow(header: $0, body: $1) }
+    let imageID = ImageID(SystemEntropy().bytes(ImageID.byteCount))!
+    let bodies = BaiScheme().shares(of: secret, sharing, imageID: imageID, entropy: SystemEntropy())
+    shadows = zip(1..., bodies).map {
+      Share(index: $0, body: $1, imageID: imageID, secretByteCount: secret.count)
+    }
     // Use the last shadows, so that an attacker with the first ones does not repeat this sum.
     remainder = FieldBlock(in: secret) - .projection(onto: shadows.reversed().map(\.vector))
   }
 
-  /// Returns a copy whose first shadow has no mask (docs/formats/shadow-bai1.md, steps 3 and 4).
+  /// Returns a copy whose first shadow has no mask (docs/formats/shadow.md, steps 3 and 4).
   ///
   /// It finds the shard from the end of the body, so that it does not repeat an error of `shard`.
   func unmasked() -> SharedSecret {
@@ -41,7 +40,7 @@ struct SharedSecret {
     }
     let digest = words.map { UInt32($0).littleEndian }.withUnsafeBytes { sha256([UInt8]($0)) }
     let key = HKDF.derive(
-      salt: first.header.imageID.bytes, inputKeyMaterial: digest, info: "SFMedIR/bai1/Rd",
+      salt: first.imageID.bytes, inputKeyMaterial: digest, info: "SFMedIR/bai1/Rd",
       byteCount: 32)
     let remainderBytes = first.blockCount * FieldBlock.byteCount
     var shard = Array(first.body.suffix((remainderBytes - 1) / sharing.threshold + 1))
@@ -49,8 +48,7 @@ struct SharedSecret {
       AES256CTR.apply(inPlace: $0, key: key, counter: [UInt8](repeating: 0, count: 16))
     }
     var copy = self
-    copy.shadows[0] = Shadow(
-      header: first.header, body: Array(first.body.dropLast(shard.count)) + shard)
+    copy.shadows[0].body = Array(first.body.dropLast(shard.count)) + shard
     return copy
   }
 
@@ -63,29 +61,29 @@ struct SharedSecret {
   }
 
   /// Joins shadows by trying each r. Returns nil if they are too few.
-  ///
-  /// The recorded tags do not stop an attacker, who computes new ones under any key.
-  static func join(_ shadows: [Shadow]) -> [UInt8]? {
-    let key = SecretBytes([UInt8](repeating: 0, count: ShadowTags.keyByteCount))
-    let tagged = shadows.map { $0.tagged(key) }
-    var tags = ShadowTags(key: key, tags: [:])
-    for shadow in tagged { tags[shadow.index] = shadow.tag(key) }
-    for threshold in stride(from: 2, through: shadows.count, by: 1) {
-      let secret = try? BaiScheme().join(shadows: tagged, threshold: threshold, expectedTags: tags)
-      if let secret { return secret }
-    }
-    return nil
+  static func join(_ shadows: [Share]) -> [UInt8]? {
+    stride(from: 2, through: shadows.count, by: 1).lazy.compactMap { threshold in
+      BaiScheme().stripe(
+        from: shadows.prefix(threshold).map { ($0.index, $0.body) },
+        byteCount: shadows[0].secretByteCount, imageID: shadows[0].imageID)
+    }.first
   }
 }
 
-extension Shadow {
+/// A shadow of one short stripe without its tag, which stops no attacker.
+struct Share {
+  let index: Int
+  var body: [UInt8]
+  let imageID: ImageID
+  let secretByteCount: Int
+
   /// The vector v_i of the attacked block.
   var vector: [Int] { vector(ofBlock: FieldBlock.attacked) }
 
-  /// The part of the masked remainder, which follows the vectors (docs/formats/shadow-bai1.md).
+  /// The part of the masked remainder, which follows the vectors (docs/formats/shadow.md).
   var shard: [UInt8] { Array(body[(blockCount * 2 * FieldBlock.order)...]) }
 
-  fileprivate var blockCount: Int { (header.secretByteCount - 1) / FieldBlock.byteCount + 1 }
+  fileprivate var blockCount: Int { (secretByteCount - 1) / FieldBlock.byteCount + 1 }
 
   fileprivate func vector(ofBlock block: Int) -> [Int] {
     FieldBlock.words(in: body, block: block, perBlock: FieldBlock.order)

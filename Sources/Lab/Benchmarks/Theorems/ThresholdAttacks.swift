@@ -51,9 +51,9 @@ struct ThresholdAttacks {
 
   private static func steal(
     from shared: SharedSecret, _ strategy: Strategy, using random: inout SplitMix64
-  ) -> [Shadow] {
+  ) -> [Share] {
     let (threshold, holders) = (shared.sharing.threshold, shared.shadows.count)
-    func take(_ count: Int, among slaves: Int) -> [Shadow] {
+    func take(_ count: Int, among slaves: Int) -> [Share] {
       (0..<slaves).shuffled(using: &random).prefix(count).filter { $0 < holders }
         .map { shared.shadows[$0] }
     }

@@ -16,6 +16,7 @@ PROTOBUF_C__BEGIN_DECLS
 
 
 typedef struct Sfmedir__V1__Empty Sfmedir__V1__Empty;
+typedef struct Sfmedir__V1__ByteRange Sfmedir__V1__ByteRange;
 typedef struct Sfmedir__V1__MaskedCode Sfmedir__V1__MaskedCode;
 typedef struct Sfmedir__V1__CodeOrigin Sfmedir__V1__CodeOrigin;
 typedef struct Sfmedir__V1__Coding Sfmedir__V1__Coding;
@@ -87,6 +88,20 @@ struct  Sfmedir__V1__Empty
 #define SFMEDIR__V1__EMPTY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__empty__descriptor) \
      }
+
+
+/*
+ * At least one byte.
+ */
+struct  Sfmedir__V1__ByteRange
+{
+  ProtobufCMessage base;
+  uint64_t offset;
+  uint64_t length;
+};
+#define SFMEDIR__V1__BYTE_RANGE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__byte_range__descriptor) \
+    , 0, 0 }
 
 
 /*
@@ -305,8 +320,8 @@ struct  Sfmedir__V1__ImageRecord
    */
   ProtobufCBinaryData sealed_tags;
   /*
-   * The length of the encrypted image, and its AES-GCM tag: the last 16 bytes
-   * (docs/formats/qms1.md).
+   * The length of the encrypted image, and the AES-GCM tag of its last stripe: the last 16 bytes
+   * (docs/formats/stripes.md).
    */
   uint64_t sealed_bytes;
   ProtobufCBinaryData sealed_tag;
@@ -429,6 +444,25 @@ Sfmedir__V1__Empty *
                       const uint8_t       *data);
 void   sfmedir__v1__empty__free_unpacked
                      (Sfmedir__V1__Empty *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__ByteRange methods */
+void   sfmedir__v1__byte_range__init
+                     (Sfmedir__V1__ByteRange         *message);
+size_t sfmedir__v1__byte_range__get_packed_size
+                     (const Sfmedir__V1__ByteRange   *message);
+size_t sfmedir__v1__byte_range__pack
+                     (const Sfmedir__V1__ByteRange   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__byte_range__pack_to_buffer
+                     (const Sfmedir__V1__ByteRange   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__ByteRange *
+       sfmedir__v1__byte_range__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__byte_range__free_unpacked
+                     (Sfmedir__V1__ByteRange *message,
                       ProtobufCAllocator *allocator);
 /* Sfmedir__V1__MaskedCode methods */
 void   sfmedir__v1__masked_code__init
@@ -644,6 +678,9 @@ void   sfmedir__v1__completion_reply__free_unpacked
 typedef void (*Sfmedir__V1__Empty_Closure)
                  (const Sfmedir__V1__Empty *message,
                   void *closure_data);
+typedef void (*Sfmedir__V1__ByteRange_Closure)
+                 (const Sfmedir__V1__ByteRange *message,
+                  void *closure_data);
 typedef void (*Sfmedir__V1__MaskedCode_Closure)
                  (const Sfmedir__V1__MaskedCode *message,
                   void *closure_data);
@@ -686,6 +723,7 @@ typedef void (*Sfmedir__V1__CompletionReply_Closure)
 extern const ProtobufCEnumDescriptor    sfmedir__v1__picture_remark__descriptor;
 extern const ProtobufCEnumDescriptor    sfmedir__v1__slave_condition__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__empty__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__byte_range__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__masked_code__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__code_origin__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__coding__descriptor;

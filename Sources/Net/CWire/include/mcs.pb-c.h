@@ -259,10 +259,15 @@ struct  Sfmedir__V1__FetchImageRequest
    * Return only the records, without the images.
    */
   protobuf_c_boolean without_image;
+  /*
+   * Only this part of the first encrypted image. Without a range, an image of more than 4 MiB
+   * returns only its record.
+   */
+  Sfmedir__V1__ByteRange *range;
 };
 #define SFMEDIR__V1__FETCH_IMAGE_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__fetch_image_request__descriptor) \
-    , 0,NULL, 0, 0 }
+    , 0,NULL, 0, 0, NULL }
 
 
 struct  Sfmedir__V1__FetchImageHeader

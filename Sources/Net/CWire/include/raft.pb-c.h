@@ -84,15 +84,10 @@ struct  Sfmedir__V1__ShadowPlacement
    * The name of the shadow on that slave, 16 bytes (docs/formats/segment.md).
    */
   ProtobufCBinaryData name;
-  /*
-   * The GMAC of header and body, 16 bytes (docs/formats/shadow-bai1.md). Empty until the upload
-   * commits.
-   */
-  ProtobufCBinaryData tag;
 };
 #define SFMEDIR__V1__SHADOW_PLACEMENT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__shadow_placement__descriptor) \
-    , 0, (char *)protobuf_c_empty_string, {0,NULL}, {0,NULL} }
+    , 0, (char *)protobuf_c_empty_string, {0,NULL} }
 
 
 /*

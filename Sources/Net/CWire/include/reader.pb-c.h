@@ -85,10 +85,14 @@ struct  Sfmedir__V1__ReaderRequest
    * The preview has the values of the file: no window applies, and its pixels may be oblong.
    */
   protobuf_c_boolean with_values;
+  /*
+   * The bulk is a DICOM file with the pixels of the one listed frame only.
+   */
+  protobuf_c_boolean is_excerpt;
 };
 #define SFMEDIR__V1__READER_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__reader_request__descriptor) \
-    , SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_UNSPECIFIED, 0,NULL, 0,NULL, 0, 0, (char *)protobuf_c_empty_string, 0 }
+    , SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_UNSPECIFIED, 0,NULL, 0,NULL, 0, 0, (char *)protobuf_c_empty_string, 0, 0 }
 
 
 struct  Sfmedir__V1__ReaderFrame

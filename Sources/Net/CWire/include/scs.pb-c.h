@@ -75,10 +75,14 @@ struct  Sfmedir__V1__GetShadowRequest
    */
   size_t n_names;
   ProtobufCBinaryData *names;
+  /*
+   * Only this part of the first shadow. The caller must verify it.
+   */
+  Sfmedir__V1__ByteRange *range;
 };
 #define SFMEDIR__V1__GET_SHADOW_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__get_shadow_request__descriptor) \
-    , 0,NULL }
+    , 0,NULL, NULL }
 
 
 struct  Sfmedir__V1__GetShadowHeader

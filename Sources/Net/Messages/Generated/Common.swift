@@ -11,6 +11,25 @@ public struct Empty: WireMessage, Equatable {
   }
 }
 
+public struct ByteRange: WireMessage, Equatable {
+  public var offset: UInt64 = 0
+  public var length: UInt64 = 0
+
+  public init() {}
+  public init(
+    offset: UInt64 = 0, length: UInt64 = 0
+  ) {
+    self.offset = offset
+    self.length = length
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ByteRange>) { sfmedir__v1__byte_range__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ByteRange, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&offset, &c.offset)
+    try a.copy(&length, &c.length)
+  }
+}
+
 public struct MaskedCode: WireMessage, Equatable {
   public var codeSpace: String = ""
   public var indexKeyVersion: UInt32 = 0

@@ -184,14 +184,17 @@ public struct FetchImageRequest: WireMessage, Equatable {
   public var imageIDs: [[UInt8]] = []
   public var maximumAgeMilliseconds: UInt64 = 0
   public var withoutImage: Bool = false
+  public var range: ByteRange?
 
   public init() {}
   public init(
-    imageIDs: [[UInt8]] = [], maximumAgeMilliseconds: UInt64 = 0, withoutImage: Bool = false
+    imageIDs: [[UInt8]] = [], maximumAgeMilliseconds: UInt64 = 0, withoutImage: Bool = false,
+    range: ByteRange? = nil
   ) {
     self.imageIDs = imageIDs
     self.maximumAgeMilliseconds = maximumAgeMilliseconds
     self.withoutImage = withoutImage
+    self.range = range
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FetchImageRequest>) { sfmedir__v1__fetch_image_request__init(c) }
@@ -199,6 +202,7 @@ public struct FetchImageRequest: WireMessage, Equatable {
     try a.copy(&imageIDs, &c.image_ids, &c.n_image_ids)
     try a.copy(&maximumAgeMilliseconds, &c.maximum_age_milliseconds)
     try a.copy(&withoutImage, &c.without_image)
+    try a.copy(&range, &c.range)
   }
 }
 

@@ -6,16 +6,14 @@ public struct ShadowPlacement: WireMessage, Equatable {
   public var index: UInt32 = 0
   public var slave: String = ""
   public var name: [UInt8] = []
-  public var tag: [UInt8] = []
 
   public init() {}
   public init(
-    index: UInt32 = 0, slave: String = "", name: [UInt8] = [], tag: [UInt8] = []
+    index: UInt32 = 0, slave: String = "", name: [UInt8] = []
   ) {
     self.index = index
     self.slave = slave
     self.name = name
-    self.tag = tag
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ShadowPlacement>) { sfmedir__v1__shadow_placement__init(c) }
@@ -23,7 +21,6 @@ public struct ShadowPlacement: WireMessage, Equatable {
     try a.copy(&index, &c.index)
     try a.copy(&slave, &c.slave)
     try a.copy(&name, &c.name)
-    try a.copy(&tag, &c.tag)
   }
 }
 

@@ -22,12 +22,13 @@ public struct ReaderRequest: WireMessage, Equatable {
   public var withEncoderInputs: Bool = false
   public var encoder: String = ""
   public var withValues: Bool = false
+  public var isExcerpt: Bool = false
 
   public init() {}
   public init(
     choice: FrameChoice = FrameChoice(rawValue: 0), frames: [UInt32] = [], models: [String] = [],
     previewSide: UInt32 = 0, withEncoderInputs: Bool = false, encoder: String = "",
-    withValues: Bool = false
+    withValues: Bool = false, isExcerpt: Bool = false
   ) {
     self.choice = choice
     self.frames = frames
@@ -36,6 +37,7 @@ public struct ReaderRequest: WireMessage, Equatable {
     self.withEncoderInputs = withEncoderInputs
     self.encoder = encoder
     self.withValues = withValues
+    self.isExcerpt = isExcerpt
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReaderRequest>) { sfmedir__v1__reader_request__init(c) }
@@ -47,6 +49,7 @@ public struct ReaderRequest: WireMessage, Equatable {
     try a.copy(&withEncoderInputs, &c.with_encoder_inputs)
     try a.copy(&encoder, &c.encoder)
     try a.copy(&withValues, &c.with_values)
+    try a.copy(&isExcerpt, &c.is_excerpt)
   }
 }
 

@@ -55,6 +55,8 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case readerLost = "ReaderLost"
   /// the image is larger than this daemon accepts
   case imageTooLarge = "ImageTooLarge"
+  /// the owner's disk has no room for the encrypted copy of a large file
+  case noRoomForUpload = "NoRoomForUpload"
   /// the file's image cannot be decoded
   case undecodableImage = "UndecodableImage"
   /// the file contains no image
@@ -457,6 +459,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .noReader: .failedPrecondition
     case .readerLost: .internalError
     case .imageTooLarge: .resourceExhausted
+    case .noRoomForUpload: .resourceExhausted
     case .undecodableImage: .invalidArgument
     case .notAnImage: .invalidArgument
     case .unusableLabels: .invalidArgument
@@ -666,7 +669,8 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   /// What a user of the command line can do. Nil if the advice for the status applies.
   public var advice: String? {
     switch self {
-    case .imageTooLarge: "'maximum_image_bytes' in the daemons' configuration sets the limit"
+    case .imageTooLarge: "store a larger file first, and search by its id; 'whole_file_bytes' in the user's configuration sets the limit for queries"
+    case .noRoomForUpload: "free space in the owner's state directory"
     case .unusableFilter: "--text finds plain words; 'sfmedir help ls' describes the filters"
     case .severalPatients: "name the study by its UID instead; 'sfmedir ls --uids' shows it"
     case .noSuchSeries: "'sfmedir ls --uids' shows the UIDs of series"

@@ -4,6 +4,7 @@
 /// All messages of the schemas.
 public let registeredMessageTypes: [any WireMessage.Type] = [
   Empty.self,
+  ByteRange.self,
   MaskedCode.self,
   CodeOrigin.self,
   Coding.self,

@@ -42,17 +42,20 @@ public struct PutShadowReply: WireMessage, Equatable {
 
 public struct GetShadowRequest: WireMessage, Equatable {
   public var names: [[UInt8]] = []
+  public var range: ByteRange?
 
   public init() {}
   public init(
-    names: [[UInt8]] = []
+    names: [[UInt8]] = [], range: ByteRange? = nil
   ) {
     self.names = names
+    self.range = range
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GetShadowRequest>) { sfmedir__v1__get_shadow_request__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__GetShadowRequest, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&names, &c.names, &c.n_names)
+    try a.copy(&range, &c.range)
   }
 }
 

@@ -140,6 +140,20 @@ public struct ServerCall<Request: WireMessage, Reply: WireMessage>: Sendable {
     return (bytes, try await enter(gate, workBytes, holding: bytes.count - counted))
   }
 
+  /// Reads exactly `count` raw bytes, which end the request, in portions.
+  ///
+  /// - Parameter mayBeSlow: only the call's deadline limits how slowly they arrive.
+  public func bulkReader(count: Int, mayBeSlow: Bool = false) -> BulkReader {
+    BulkReader(count: count) { [stream] in
+      guard case .bulk(let bytes) = try await stream.receive(isAnnounced: !mayBeSlow) else {
+        return nil
+      }
+      return bytes
+    } end: {
+      try await checkEnd(after: UInt64(count))
+    }
+  }
+
   /// - Parameter excess: bytes that have arrived and are not counted. While the call waits, they
   ///   count as bytes that the caller's handlers have not read.
   private func enter(

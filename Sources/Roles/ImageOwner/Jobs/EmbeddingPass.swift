@@ -92,9 +92,9 @@ struct EmbeddingPass: Sendable {
         try await owner.yieldToUploads()
         group.addTask {
           do {
-            let (record, sealed) = try await owner.fetch(work.record)
             return try await embedder.embedded(
-              record, frames: work.frames, from: sealed, by: owner.readers)
+              work.record, frames: work.frames, from: owner.file(of: work.record), by: owner.readers
+            )
           } catch {
             logFailure(error, work.record)
             return nil

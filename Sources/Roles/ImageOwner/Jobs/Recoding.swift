@@ -144,23 +144,28 @@ extension ImageOwner {
     try await Task.sleep(for: .seconds(1) / limits.recodePerSecond)
     inputs?.expect(id)
     defer { inputs?.stopExpecting(id) }
-    let sealed = try await fetch(record).image
-    let result = try await recoder.recoded(fromImage: sealed, by: readers)
+    let result = try await recoder.recoded(from: file(of: record), by: readers)
     await inputs?.write(result.inputs, of: id)
     return result.image
   }
 
-  /// Returns the encrypted image, and the record with its remainder.
-  func fetch(_ record: ImageRecord) async throws -> (record: ImageRecord, image: [UInt8]) {
+  /// Fetches the original of one of this owner's images.
+  func file(of record: ImageRecord) async throws -> PlainFile {
     let context = CallContext.background()
-    let maximum = ImageOpener.maximumSealedBytes(maximumImageBytes: limits.maximumImageBytes)
-    return try await Retry.briefly.run(within: context) { [master] in
+    let (remainder, sealed) = try await Retry.briefly.run(within: context) { [master] in
       let call = try await master.open(MasterCloudMethods.fetchImage, CallOptions(within: context))
       try await call.sendLast(FetchImageRequest(imageIDs: [record.imageID]))
-      var whole = record
-      whole.sealedRemainder = try await call.receiveMessage()?.records.first?.sealedRemainder ?? []
-      return (whole, try await call.receiveBulk(count: record.sealedBytes, maximum: maximum))
+      let remainder = try await call.receiveMessage()?.records.first?.sealedRemainder ?? []
+      guard record.sealedBytes <= FetchBatch.imageBytes else { return (remainder, [UInt8]?.none) }
+      return (remainder, try await call.receiveBulk(count: record.sealedBytes, maximum: .max))
     }
+    var whole = record
+    whole.sealedRemainder = remainder
+    let opener = ImageOpener(keys: keys.ring)
+    return try await opener.file(
+      of: opener.open(whole), sealed: sealed,
+      from: MasterReads(leader: master).source(of: record.imageID) { .background() },
+      wholeFileBytes: limits.wholeFileBytes)
   }
 }
 

@@ -75,7 +75,7 @@ struct ImageExplanation: Sendable {
     await withTaskGroup(of: (UInt32, String?).self) { group in
       for placement in image.placements {
         group.addTask { [reader] in
-          switch await reader.read(placement, of: image, sharing, within: context) {
+          switch await reader.check(placement, sharing, within: context) {
           case .shadow: (placement.index, nil)
           case .corrupt: (placement.index, "corrupt or missing")
           case .failed(let error): (placement.index, error.message)

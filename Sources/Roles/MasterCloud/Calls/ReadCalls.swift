@@ -55,9 +55,12 @@ struct ReadCalls: Sendable {
     if found.isEmpty {
       throw RPCError(.noSuchImage, "image \(first) is not stored, or not granted to this site")
     }
+    if let range = request.range, !request.withoutImage {
+      return try await send(range, of: found[0], request, to: call)
+    }
     var (records, images, memory) = (found.map(\.visible), [[UInt8]](), AdmissionPass?.none)
     defer { memory?.leave() }
-    if !request.withoutImage {
+    if !request.withoutImage, records[0].sealedBytes <= FetchBatch.imageBytes {
       // A user may read slowly, so the memory counts against that user's share.
       memory = try await fetchesInMemory.enter(
         sizeBytes: records.reduce(0) { $0 + Int(clamping: $1.sealedBytes) }, for: caller)
@@ -68,6 +71,27 @@ struct ReadCalls: Sendable {
     context.audit(images: records.dropFirst().map(\.imageID))
     try await call.send(FetchImageHeader(records: records))
     for sealed in images { try await call.send(bulk: sealed) }
+  }
+
+  private func send(
+    _ asked: ByteRange, of found: (image: StoredImage, visible: ImageRecord),
+    _ request: FetchImageRequest, to call: ServerCall<FetchImageRequest, FetchImageHeader>
+  ) async throws {
+    let sealedBytes = Int(clamping: found.visible.sealedBytes)
+    guard let range = asked.within(sealedBytes) else {
+      throw RPCError(.invalidArgument, "the range is not within the \(sealedBytes) bytes")
+    }
+    call.context.audit(detail: "\(range.count) bytes of the original")
+    let memory = try await fetchesInMemory.enter(
+      sizeBytes: FetchPipeline.memoryBytes(for: asked.length), for: call.context.identity)
+    defer { memory.leave() }
+    var header: FetchImageHeader? = FetchImageHeader(records: [found.visible])
+    try await fetches.fetch(
+      found.image, range: range, mayBeOld: request.maximumAgeMilliseconds > 0, within: call.context
+    ) { bytes in
+      if let header = header.take() { try await call.send(header) }
+      try await call.send(bulk: bytes)
+    }
   }
 
   /// The first requested images that the caller may fetch and that fit one answer.
@@ -82,7 +106,7 @@ struct ReadCalls: Sendable {
       var record = image.record.visible(to: caller)
       if !request.withoutImage {
         if !record.sealedIdentity.isEmpty { record.sealedRemainder = try table.remainder(of: id) }
-        imageBytes += record.sealedBytes
+        imageBytes += min(record.sealedBytes, FetchBatch.imageBytes + 1)
       }
       recordBytes += record.encoded().count
       let fits = recordBytes <= FetchBatch.recordBytes && imageBytes <= FetchBatch.imageBytes

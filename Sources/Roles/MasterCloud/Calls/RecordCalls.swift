@@ -129,7 +129,7 @@ struct RecordCalls: Sendable {
     guard var record = request.record, request.previousDigest.count == 32 else {
       throw RPCError(.invalidArgument, "the request needs a record and a digest of 32 bytes")
     }
-    let id = try configuration.check(record)
+    let id = try RecordRules.check(record)
     record.owner = context.identity.node
     context.audit(
       images: [id.bytes],

@@ -7,7 +7,6 @@ import RPC
 
 /// Stores the images of owners.
 struct UploadCalls: Sendable {
-  let configuration: MasterConfiguration
   let state: ClusterState
   let log: any ReplicatedLog
   let keys: KeySource
@@ -32,7 +31,7 @@ struct UploadCalls: Sendable {
     guard var record = header.record else {
       throw RPCError(.invalidArgument, "the header has no record")
     }
-    let id = try configuration.check(record)
+    let id = try RecordRules.check(record)
     if !header.replaces.isEmpty { _ = try RecordRules.imageID(header.replaces) }
     record.owner = call.context.identity.node
     call.context.audit(images: [id.bytes])
@@ -45,13 +44,8 @@ struct UploadCalls: Sendable {
     else {
       return try await call.send(PutImageReply(existed: true))
     }
-    let (sealed, memory) = try await call.receiveBulk(
-      count: record.sealedBytes, maximum: configuration.maximumSealedBytes,
-      entering: uploadsInMemory, workBytes: Int(record.sealedBytes))
-    defer { memory.leave() }
-    guard sealed.suffix(record.sealedTag.count) == record.sealedTag[...] else {
-      throw RPCError(.sealMismatch, "the image's seal differs from the one in its record")
-    }
+    let sealed = try await ArrivingImage(of: record, from: call, entering: uploadsInMemory)
+    defer { sealed.release() }
     let reply = try await uploads.store(
       record, id: id, sealed: sealed, replacing: header.replaces, lostEpoch: lostEpoch,
       within: call.context)
@@ -106,10 +100,10 @@ struct UploadCalls: Sendable {
       (try? RecordRules.checkFingerprint(record, against: ring)) != nil
     else { return false }
     let memory = try await fetchesInMemory.enter(
-      sizeBytes: Int(clamping: record.sealedBytes), for: context.identity)
+      sizeBytes: FetchPipeline.memoryBytes(for: record.sealedBytes), for: context.identity)
     defer { memory.leave() }
     do {
-      _ = try await fetches.fetch([image], within: context)
+      try await fetches.fetch(image, within: context) { _ in }
       return true
     } catch {
       guard let sharing = try await state.sharings(of: [record.imageID]).first else { return false }

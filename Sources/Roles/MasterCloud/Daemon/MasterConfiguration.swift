@@ -15,10 +15,6 @@ public struct MasterConfiguration: Sendable {
   public var shadowScheme = "bai"
   /// How long a reader waits for a shadow before it requests one more from another slave.
   public var hedgeAfter = Duration.milliseconds(100)
-  /// The largest original image.
-  public var maximumImageBytes = 256 << 20
-  /// The largest sealed image: an original with its container.
-  var maximumSealedBytes: Int { maximumImageBytes + 4096 }
   /// Bounds the encrypted images that uploads hold in memory; further uploads wait.
   public var maximumUploadBytesInMemory = 1 << 30
   /// The same bound for images that users fetch.
@@ -40,11 +36,6 @@ public struct MasterConfiguration: Sendable {
     var tagging = consensus
     tagging.tag = { EntryScreen.tag($0, at: $1, keys.ring) }
     return tagging
-  }
-
-  func check(_ record: ImageRecord) throws(RPCError) -> ImageID {
-    try RecordRules.check(
-      record, maximumImageBytes: maximumImageBytes, maximumSealedBytes: maximumSealedBytes)
   }
 }
 

@@ -36,9 +36,6 @@ package struct MasterSettings: Sendable {
     master.hedgeAfter = .milliseconds(
       try file.integer("hedge_after_milliseconds", default: 100, in: 1...60_000))
     master.undoDays = try file.integer("undo_days", default: master.undoDays, in: 0...365)
-    master.maximumImageBytes = try file.integer(
-      // At r = 2 a shadow has 9/16 of its image's size and must fit a slave's default limit.
-      "maximum_image_bytes", default: 256 << 20, in: 1 << 16...448 << 20)
     try file.finish()
   }
 
@@ -130,7 +127,11 @@ package struct MasterSettings: Sendable {
     _ file: ConfigurationFile
   ) throws(ConfigurationError) -> PlacementPolicy {
     var policy = PlacementPolicy()
-    policy.minimumTolerance = try file.integer("minimum_tolerance", default: 1, in: 1...250)
+    if file.has("minimum_tolerance") {
+      policy.minimumTolerance = try file.integer("minimum_tolerance", default: 1, in: 1...250)
+    }
+    policy.maximumExpansionPercent = try file.integer(
+      "maximum_expansion_percent", default: policy.maximumExpansionPercent, in: 100...25_500)
     policy.maximumThreshold = try file.integer(
       "maximum_threshold", default: BaiScheme.maximumThreshold, in: 2...BaiScheme.maximumThreshold)
     policy.spareSlaves = try file.integer("spare_slaves", default: 1, in: 0...250)

@@ -11,8 +11,11 @@ import Shadows
 /// When a shadow moves, ``StateMachine`` checks again that no slave gets two shadows of an image. A
 /// mistake here cannot make repair or balance break that rule.
 public struct PlacementPolicy: Sendable {
-  /// The smallest s - r: how many lost slaves every image survives.
-  public var minimumTolerance = 1
+  /// The smallest s - r: how many lost slaves every image survives. Nil: two if s can be 6, and
+  /// else one.
+  public var minimumTolerance: Int?
+  /// See ``ThresholdPolicy/maximumExpansionPercent``.
+  public var maximumExpansionPercent = 150
   /// The largest r.
   public var maximumThreshold = BaiScheme.maximumThreshold
   /// Live slaves that get no shadow of a new image, so that repair finds a free slave.
@@ -202,9 +205,11 @@ public struct PlacementPolicy: Sendable {
       }
       sharing = fixedSharing
     } else {
-      let bounds = ThresholdPolicy(
-        maximumThreshold: maximumThreshold, minimumTolerance: minimumTolerance,
+      var bounds = ThresholdPolicy(
+        maximumThreshold: maximumThreshold,
+        minimumTolerance: minimumTolerance ?? (locations.count - spareSlaves >= 6 ? 2 : 1),
         liveSlaveCount: locations.count, spareSlaves: spareSlaves)
+      bounds.maximumExpansionPercent = maximumExpansionPercent
       do {
         // If no pair survives the loss of a domain, draw any: the check below reports the reason.
         sharing =
@@ -226,7 +231,7 @@ public struct PlacementPolicy: Sendable {
   /// others later; until then the image survives the loss of any one failure domain.
   func isEnough(_ stored: [SlaveLocation], of sharing: Sharing) -> Bool {
     if stored.count == sharing.shadowCount { return true }
-    return stored.count >= sharing.threshold + minimumTolerance
+    return stored.count >= sharing.threshold + (minimumTolerance ?? 1)
       && stored.count - surviveLossOf.mostTogether(stored) >= sharing.threshold
   }
 

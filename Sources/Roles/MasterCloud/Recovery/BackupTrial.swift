@@ -5,6 +5,7 @@ import Logging
 import MasterState
 import Messages
 import RPC
+import Shadows
 
 /// Fetches images with the state and the keys of a backup, without any master. It only reads from
 /// the slaves.
@@ -64,8 +65,10 @@ package struct BackupTrial: Sendable {
     }
   }
 
-  /// Returns the whole record and the encrypted image.
-  package func fetch(_ id: [UInt8]) async throws -> (record: ImageRecord, sealed: [UInt8]) {
+  /// Returns the whole record and a source for parts of the encrypted image.
+  package func fetch(_ id: [UInt8]) async throws
+    -> (record: ImageRecord, source: @Sendable (Range<Int>) -> BulkReader)
+  {
     guard var image = try await state.image(id),
       let record = try await state.read({ try $0.imageTable.row(id)?.record })
     else { throw RPCError(.noSuchImage, "the backup has no record of \(id.hex)") }
@@ -76,15 +79,26 @@ package struct BackupTrial: Sendable {
       for name in (try? await slaves.find([prefix], on: slave)) ?? []
       where !image.placements.contains(where: { $0.name == name }) {
         let old = try? await reader.identify(
-          name, on: slave, among: image.placements, of: image, sharing)
+          name, on: slave, among: image.placements, sharing)
         guard let place = image.placements.firstIndex(where: { $0 == old }) else { continue }
         (image.placements[place].slave, image.placements[place].name) = (slave, name)
       }
     }
-    let deadline = SystemClock().monotonicNanoseconds() + Duration.seconds(120).wholeNanoseconds
-    let sealed = try await FetchPipeline(reader: reader, state: state, keys: keys).fetch(
-      [image], mayBeOld: true,
-      within: CallContext(method: "", caller: nil, deadlineNanoseconds: deadline))
-    return (record, sealed[0])
+    let (found, fetches) = (image, FetchPipeline(reader: reader, state: state, keys: keys))
+    @Sendable func source(_ range: Range<Int>) -> BulkReader {
+      let rest = Locked(range)
+      return BulkReader(count: range.count) {
+        let window = rest.withLock { $0.prefix(StripeLayout.windowBytes) }
+        rest.withLock { $0 = $0.dropFirst(window.count) }
+        let deadline = SystemClock().monotonicNanoseconds() + Duration.seconds(120).wholeNanoseconds
+        var bytes: [UInt8] = []
+        try await fetches.fetch(
+          found, range: window, mayBeOld: true,
+          within: CallContext(method: "", caller: nil, deadlineNanoseconds: deadline)
+        ) { bytes += $0 }
+        return bytes
+      }
+    }
+    return (record, source)
   }
 }

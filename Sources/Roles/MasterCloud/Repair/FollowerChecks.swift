@@ -2,6 +2,7 @@ import Base
 import MasterState
 import Messages
 import RPC
+import Shadows
 
 /// What a follower checks, because the leader may be a thief who deletes or overwrites slowly and
 /// reports that all is well.
@@ -39,9 +40,13 @@ struct FollowerChecks: Sendable {
     guard let id = ids.first, let image = try await state.image(id) else { return }
     let deadline = SystemClock().monotonicNanoseconds() + Duration.seconds(120).wholeNanoseconds
     do {
-      _ = try await fetches.fetch(
-        [image], mayBeOld: true,
-        within: CallContext(method: "", caller: nil, deadlineNanoseconds: deadline))
+      // Of a large image, one window.
+      let (count, window) = (Int(clamping: image.record.sealedBytes), StripeLayout.windowBytes)
+      let start = Int.random(in: 0...max(0, count - window))
+      try await fetches.fetch(
+        image, range: start..<min(count, start + window), mayBeOld: true,
+        within: CallContext(method: "", caller: nil, deadlineNanoseconds: deadline)
+      ) { _ in }
     } catch {
       let failure = RPCError(answering: error)
       guard failure.code == .dataLoss, (try? await audit.log.readBarrier(noOlderThan: 200)) != nil,

@@ -111,9 +111,10 @@ struct RepairSurvey: Sendable {
     let health = ImageHealth(
       sharing.places, threshold: threshold, slaves: slaves, bad: bad)
     guard !health.faults.isEmpty else { return (health, nil) }
-    let body =
-      (try? ShadowSchemes.named(sharing.scheme)?.bodyByteCount(
-        secretByteCount: Int(clamping: sharing.sealedBytes), threshold: threshold)) ?? 0
+    let layout = ShadowSchemes.named(sharing.scheme).flatMap {
+      try? StripeLayout(scheme: $0, secretByteCount: sharing.sealedBytes, threshold: threshold)
+    }
+    let body = layout?.bodyByteCount ?? 0
     let item = RepairItem(
       id: id, margin: health.margin, hasLosses: health.hasLosses,
       shadows: health.faults.count, bytes: UInt64(health.faults.count * body))

@@ -58,7 +58,7 @@ struct ShadowAdoption: Sendable {
       let health = ImageHealth(image.places, threshold: sharing.threshold, slaves: slaves, bad: bad)
       let missing = image.placements.filter { health.faults[$0.index] ?? .leaving != .leaving }
       let began = ContinuousClock.now
-      guard let old = try await reader.identify(name, on: slave, among: missing, of: image, sharing)
+      guard let old = try await reader.identify(name, on: slave, among: missing, sharing)
       else {
         patience -= .now - began
         continue

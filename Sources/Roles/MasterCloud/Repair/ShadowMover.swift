@@ -104,8 +104,8 @@ struct ShadowMover: Sendable {
 
   // MARK: Moving
 
-  /// Obtains the shadows, then commits the intents, then writes. A shadow that cannot be obtained
-  /// leaves nothing in the log.
+  /// Obtains the first window of the shadows, then commits the intents, then writes. A shadow that
+  /// cannot be obtained leaves nothing in the log.
   private func move(
     _ targets: [UInt32: String], of image: StoredImage, _ sharing: OpenedSharing,
     rebuilding: (UInt32) -> Bool
@@ -122,9 +122,11 @@ struct ShadowMover: Sendable {
           mustRebuild: rebuilding(placement.index))
       }
     }
+    // It allows for 1 MiB of the image each second, within the limit of a call.
+    let extra = Duration.seconds(min(3400, sharing.layout.secretByteCount >> 20))
     let context = CallContext(
       method: "", caller: nil,
-      deadlineNanoseconds: clock.monotonicNanoseconds() + Self.timeout.wholeNanoseconds)
+      deadlineNanoseconds: clock.monotonicNanoseconds() + (Self.timeout + extra).wholeNanoseconds)
     let (bodies, failure) = await bodies(of: moves, image, sharing, within: context)
     let possible = moves.filter { bodies[$0.placement.index] != nil }
     for move in possible { active.insert(move.pending) }
@@ -134,7 +136,7 @@ struct ShadowMover: Sendable {
       guard let body = bodies[move.placement.index] else { return }
       try await begin(move)
       do throws(RPCError) {
-        try await finish(move, body.content, rebuilt: body.isRebuilt, within: context)
+        try await finish(move, body, CallOptions(within: context, atMost: .seconds(60) + extra))
         written.withLock { $0 += UInt64(body.content.byteCount) }
       } catch {
         await abort(move)
@@ -174,49 +176,73 @@ struct ShadowMover: Sendable {
     var isRebuilt: Bool
   }
 
-  /// Copies the shadows that can be read and rebuilds the others from one set of r shadows.
   private func bodies(
     of moves: [Move], _ image: StoredImage, _ sharing: OpenedSharing, within context: CallContext
   ) async -> ([UInt32: Body], RPCError?) {
+    let first = sharing.layout.firstWindow
+    let (pieces, failure) = await obtain(first, of: moves, image, sharing, within: context)
     var bodies: [UInt32: Body] = [:]
+    for move in moves {
+      guard let (piece, isRebuilt) = pieces[move.placement.index] else { continue }
+      let (ready, rest) = (
+        Locked<[UInt8]?>(piece), Locked(sharing.layout.stripes[first.upperBound...])
+      )
+      let content = ShadowBody(byteCount: sharing.layout.bodyByteCount) {
+        if let piece = ready.withLock({ $0.take() }) { return piece }
+        let stripes = rest.withLock { StripeLayout.window(in: $0) }
+        rest.withLock { $0 = $0.dropFirst(stripes.count) }
+        let (next, failure) = await obtain(stripes, of: [move], image, sharing, within: context)
+        if let failure { throw failure }
+        return next[move.placement.index]?.piece ?? []
+      }
+      bodies[move.placement.index] = Body(content: content, isRebuilt: isRebuilt)
+    }
+    return (bodies, failure)
+  }
+
+  /// Copies a window of the shadows that can be read, and rebuilds it for the others from one set
+  /// of r shadows.
+  private func obtain(
+    _ stripes: Range<Int>, of moves: [Move], _ image: StoredImage, _ sharing: OpenedSharing,
+    within context: CallContext
+  ) async -> ([UInt32: (piece: [UInt8], isRebuilt: Bool)], RPCError?) {
+    var pieces: [UInt32: (piece: [UInt8], isRebuilt: Bool)] = [:]
+    // Shadows that are damaged at different places may be needed for each other.
+    let isLong = stripes != sharing.layout.stripes
     for move in moves where !move.mustRebuild {
-      if case .shadow(let shadow) = await reader.read(
-        move.placement, of: image, sharing, within: context)
-      {
-        bodies[move.placement.index] = Body(content: ShadowBody(shadow.body), isRebuilt: false)
+      let read = ShadowReader.Read(placement: move.placement, sharing: sharing, stripes: stripes)
+      if case .shadow(let shadow) = await reader.read(read, within: context) {
+        pieces[move.placement.index] = (shadow.body, false)
       }
     }
-    let missing = moves.map(\.placement.index).filter { bodies[$0] == nil }
-    if missing.isEmpty { return (bodies, nil) }
+    let missing = moves.map(\.placement.index).filter { pieces[$0] == nil }
+    if missing.isEmpty { return (pieces, nil) }
     do {
       let shadows = try await reader.collect(
-        sharing, of: image, excluding: Set(missing), within: context)
+        stripes, sharing, of: image, excluding: isLong ? [] : Set(missing), within: context)
       for index in missing {
-        let repairer = try sharing.scheme.repairer(
-          lost: Int(index), headers: shadows.map(\.header), threshold: sharing.threshold,
-          expectedTags: sharing.tags)
-        bodies[index] = Body(content: ShadowBody(repairer, from: shadows), isRebuilt: true)
+        let shadow = try await offload {
+          try shadows.first { $0.index == index } ?? sharing.codec.repair(Int(index), from: shadows)
+        }
+        pieces[index] = (shadow.body, true)
       }
-      return (bodies, nil)
+      return (pieces, nil)
     } catch let error as ShadowError {
-      return (bodies, RPCError(.dataLoss, "image \(sharing.id): \(error)"))
+      return (pieces, RPCError(.dataLoss, "image \(sharing.id): \(error)"))
     } catch {
-      return (bodies, RPCError(answering: error))
+      return (pieces, RPCError(answering: error))
     }
   }
 
-  private func finish(
-    _ move: Move, _ body: ShadowBody, rebuilt: Bool, within context: CallContext
-  ) async throws(RPCError) {
+  private func finish(_ move: Move, _ body: Body, _ options: CallOptions) async throws(RPCError) {
     try await ShadowWriter(slaves: slaves).write(
-      body, named: move.pending.name, to: move.pending.slave,
-      CallOptions(within: context, atMost: .seconds(60)))
+      body.content, named: move.pending.name, to: move.pending.slave, options)
     let commit = CommitMove(
       imageID: move.pending.imageID, epoch: move.pending.epoch, index: move.pending.index,
       name: move.pending.name)
     try await log.propose(.commitMove(commit)).check()
     bad.remove(move.placement.name, on: move.placement.slave)
-    progress.wrote(bytes: body.byteCount, rebuilt: rebuilt)
+    progress.wrote(bytes: body.content.byteCount, rebuilt: body.isRebuilt)
   }
 
   /// Best effort: the sweep aborts the moves for which this fails. It has no effect on a move that

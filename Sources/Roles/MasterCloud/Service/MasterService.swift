@@ -284,7 +284,7 @@ public final class MasterService: Sendable {
 
   public func register(on router: inout Router) {
     UploadCalls(
-      configuration: configuration, state: state, log: log, keys: keys, survey: survey,
+      state: state, log: log, keys: keys, survey: survey,
       progress: repair.progress, uploads: uploads, fetches: fetches,
       uploadsInMemory: uploadsInMemory,
       fetchesInMemory: fetchesInMemory, queries: queries, foreground: foreground

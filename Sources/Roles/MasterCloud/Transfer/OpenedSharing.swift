@@ -1,18 +1,19 @@
 import Base
 import Enrollment
-import Glibc
 import Keys
 import MasterState
+import Messages
 import RPC
 import Shadows
 
 /// How an image was split, with the decrypted threshold.
 struct OpenedSharing: Sendable {
   let id: ImageID
-  let scheme: any ShadowScheme
+  let codec: ShadowCodec
+
+  var layout: StripeLayout { codec.layout }
   /// r
-  let threshold: Int
-  let tags: ShadowTags
+  var threshold: Int { layout.threshold }
 
   /// Throws UNIMPLEMENTED (unknown scheme), FAILED_PRECONDITION (no key), UNAVAILABLE (no key yet)
   /// or DATA_LOSS.
@@ -26,11 +27,13 @@ struct OpenedSharing: Sendable {
         "image \(id) was split with '\(image.scheme)', which this master does not support")
     }
     self.id = id
-    self.scheme = scheme.onCores(for: Int(clamping: image.record.sealedBytes))
     let opened = try await Self.open(
       image.encryptedThreshold, of: id, epoch: image.epoch, keys: keys)
-    threshold = opened.threshold
-    tags = ShadowTags(key: opened.tagKey, tags: image.tags)
+    do {
+      let layout = try StripeLayout(
+        scheme: scheme, secretByteCount: image.record.sealedBytes, threshold: opened.threshold)
+      codec = ShadowCodec(layout, imageID: id, epoch: image.epoch, tagKey: opened.tagKey)
+    } catch { throw RPCError(.thresholdUnreadable, "image \(id): \(error)") }
   }
 
   static func open(
@@ -52,12 +55,21 @@ struct OpenedSharing: Sendable {
   }
 }
 
-extension ShadowScheme {
-  /// The same scheme on all cores if the image is large. A small one is split before another core
-  /// has started.
-  func onCores(for byteCount: Int) -> any ShadowScheme {
-    guard byteCount >= 8 << 20 else { return self }
-    return ShadowSchemes.named(name, coreCount: max(1, sysconf(Int32(_SC_NPROCESSORS_ONLN))))
-      ?? self
+extension StripeLayout {
+  /// The part of an image that a master holds at a time.
+  static let windowBytes = Int(FetchBatch.imageBytes)
+
+  var firstWindow: Range<Int> { Self.window(in: stripes) }
+  var lastWindow: Range<Int> { stripes.suffix(firstWindow.count) }
+
+  /// The first stripes of these that fit a window.
+  static func window(in stripes: Range<Int>) -> Range<Int> {
+    stripes.prefix(windowBytes / stripeBytes)
+  }
+
+  /// Divides stripes into windows.
+  static func windows(of stripes: Range<Int>) -> some Sequence<Range<Int>> {
+    stride(from: stripes.lowerBound, to: stripes.upperBound, by: windowBytes / stripeBytes).lazy
+      .map { window(in: $0..<stripes.upperBound) }
   }
 }

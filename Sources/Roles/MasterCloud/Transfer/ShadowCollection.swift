@@ -7,6 +7,7 @@ import Shadows
 struct ShadowCollection: Sendable {
   private let image: StoredImage
   private let sharing: OpenedSharing
+  private let stripes: Range<Int>
   private let order: [ShadowPlacement]
   /// Positions in `order`.
   private var remaining: Range<Int>
@@ -20,8 +21,10 @@ struct ShadowCollection: Sendable {
   private(set) var shadows: [Shadow] = []
 
   /// - Parameter order: The shadows that may be read, the best first.
-  init(_ image: StoredImage, _ sharing: OpenedSharing, order: [ShadowPlacement]) {
-    (self.image, self.sharing, self.order) = (image, sharing, order)
+  init(
+    _ image: StoredImage, _ sharing: OpenedSharing, stripes: Range<Int>, order: [ShadowPlacement]
+  ) {
+    (self.image, self.sharing, self.stripes, self.order) = (image, sharing, stripes, order)
     (remaining, due) = (order.indices, sharing.threshold)
   }
 
@@ -33,7 +36,7 @@ struct ShadowCollection: Sendable {
     let positions = remaining.prefix(isComplete ? 0 : due)
     (remaining, due) = (remaining.dropFirst(positions.count), 0)
     awaited.formUnion(positions)
-    return positions.map { ($0, .init(placement: order[$0], image: image, sharing: sharing)) }
+    return positions.map { ($0, .init(placement: order[$0], sharing: sharing, stripes: stripes)) }
   }
 
   /// Asks one more slave.

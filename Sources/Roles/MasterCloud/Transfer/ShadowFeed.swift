@@ -4,50 +4,107 @@ import Shadows
 
 /// Splits an image while its shadows are sent.
 ///
-/// The fastest slave sets the pace, so a slow one delays no other. The master holds only the pieces
-/// that a slave has not taken yet.
+/// The fastest slave sets the pace until another one has a full backlog. The feed then waits for
+/// that slave, and drops it if it stalls.
 actor ShadowFeed {
-  nonisolated let bodyByteCount: Int
-  /// The tags of all shadows; nil until one of them was taken completely.
-  private(set) var tags: [[UInt8]]?
-  private let splitter: ShadowSplitter
+  /// The stripes that are split for each change of threads.
+  private static let stepStripes = 4
+  private static let backlogSteps = 6
+  /// The part of the image whose shadows may wait for a slave.
+  static let backlogBytes = backlogSteps * stepStripes * StripeLayout.stripeBytes
+
+  /// How long a slave with a full backlog may take no piece.
+  struct Patience {
+    var ifDispensable = Duration.seconds(3)
+    var atMost = Duration.seconds(30)
+  }
+
+  /// The offsets of the shadows that were dropped.
+  nonisolated let dropped: AsyncStream<Int>
+  /// Why the image has not arrived. No slave is to blame then.
+  private(set) var failure: (any Error)?
   /// The waiting pieces of each shadow; nil after ``close(_:)``.
   private(set) var waiting: [[[UInt8]]?]
-  /// Invariant: only this task uses the splitter.
-  private var splitting: Task<Void, any Error>?
 
-  init(_ splitter: ShadowSplitter) {
-    self.splitter = splitter
-    bodyByteCount = splitter.bodyByteCount
-    waiting = splitter.headers.map { _ in [] }
+  private let codec: ShadowCodec
+  private let read: @Sendable (Range<Int>) async throws -> ArraySlice<UInt8>
+  private let isDispensable: @Sendable (Set<Int>) -> Bool
+  private let patience: Patience
+  private let drop: AsyncStream<Int>.Continuation
+  private let room = Wakeup()
+  private var unsplit: Range<Int>
+  /// Invariant: only this task reads the image.
+  private var splitting: Task<Void, Never>?
+
+  /// - Parameter isDispensable: whether the upload can do without the shadows at these offsets.
+  init(
+    _ codec: ShadowCodec, shadowCount: Int, patience: Patience = Patience(),
+    read: @escaping @Sendable (Range<Int>) async throws -> ArraySlice<UInt8>,
+    isDispensable: @escaping @Sendable (Set<Int>) -> Bool
+  ) {
+    (self.codec, self.read, self.isDispensable) = (codec, read, isDispensable)
+    (self.patience, unsplit) = (patience, codec.layout.stripes)
+    waiting = Array(repeating: [], count: shadowCount)
+    (dropped, drop) = AsyncStream.makeStream()
   }
 
   /// The body of shadow `offset` + 1. It can be read once.
   nonisolated func body(_ offset: Int) -> ShadowBody {
-    ShadowBody(byteCount: bodyByteCount) { try await self.nextPieces(offset) }
+    ShadowBody(byteCount: codec.layout.bodyByteCount) { try await self.nextPiece(offset) }
   }
 
   /// Drops the rest of a shadow whose write has failed.
-  func close(_ offset: Int) { waiting[offset] = nil }
-
-  private func nextPieces(_ offset: Int) async throws -> [[UInt8]] {
-    while waiting[offset]?.isEmpty == true && tags == nil {
-      if splitting == nil { splitting = Task { try await splitMore() } }
-      try await splitting?.value
-    }
-    defer { waiting[offset]?.removeAll() }
-    return waiting[offset] ?? []
+  func close(_ offset: Int) {
+    waiting[offset] = nil
+    room.signal()
   }
 
-  private func splitMore() async throws {
+  /// Ends all waiting for slaves.
+  func closeAll() { for offset in waiting.indices { close(offset) } }
+
+  private func nextPiece(_ offset: Int) async throws -> [UInt8] {
+    while waiting[offset]?.isEmpty == true, failure == nil {
+      precondition(!unsplit.isEmpty, "shadow \(offset + 1) is complete")
+      if splitting == nil { splitting = Task { await splitMore() } }
+      await splitting?.value
+    }
+    if let failure { throw failure }
+    guard let piece = waiting[offset]?.removeFirst() else { throw RPCError.slowSlave }
+    room.signal()
+    return piece
+  }
+
+  private func splitMore() async {
     defer { splitting = nil }
-    let steps = try await offload { [splitter] in
-      let end = splitter.position + ShadowBody.batchBytes
-      var steps: [[[UInt8]]] = []
-      while splitter.position < end, let pieces = try splitter.next() { steps.append(pieces) }
-      return steps
-    }
-    for offset in waiting.indices { waiting[offset]? += steps.map { $0[offset] } }
-    if splitter.position == bodyByteCount { tags = splitter.finish() }
+    await waitForRoom()
+    guard waiting.contains(where: { $0 != nil }) else { return }
+    let (stripes, count) = (unsplit.prefix(Self.stepStripes), waiting.count)
+    do {
+      let bytes = try await read(codec.layout.secretRange(of: stripes))
+      let shadows = try await offload(sizeBytes: bytes.count) { [codec] in
+        codec.split(bytes, stripes: stripes, shadowCount: count, entropy: SystemEntropy())
+      }
+      for offset in waiting.indices { waiting[offset]?.append(shadows[offset].body) }
+      unsplit = unsplit.dropFirst(stripes.count)
+    } catch { failure = error }
   }
+
+  private func waitForRoom() async {
+    let began = ContinuousClock.now
+    while let late = waiting.firstIndex(where: { $0?.count ?? 0 >= Self.backlogSteps }) {
+      let lost = Set(waiting.indices.filter { waiting[$0] == nil } + [late])
+      let limit = isDispensable(lost) ? patience.ifDispensable : patience.atMost
+      let left = limit - (.now - began)
+      if left > .zero {
+        await room.wait(atMost: left, on: SystemClock())
+      } else {
+        close(late)
+        drop.yield(late)
+      }
+    }
+  }
+}
+
+extension RPCError {
+  static let slowSlave = RPCError(.slowSlave, "much slower than the other slaves")
 }

@@ -23,19 +23,24 @@ struct ShadowReader: Sendable {
   /// One shadow that is asked for.
   struct Read: Sendable {
     let placement: ShadowPlacement
-    let image: StoredImage
     let sharing: OpenedSharing
+    /// At most a window. Only whole shadows are read together with others.
+    let stripes: Range<Int>
+
+    var isWhole: Bool { stripes == sharing.layout.stripes }
+    var range: Range<Int> { sharing.layout.bodyRange(of: stripes) }
   }
 
   /// Collects r verified shadows of one image.
   ///
   /// - Parameter excluded: Indices of shadows that must not be read.
   func collect(
-    _ sharing: OpenedSharing, of image: StoredImage, excluding excluded: Set<UInt32>,
+    _ stripes: Range<Int>, _ sharing: OpenedSharing, of image: StoredImage,
+    excluding excluded: Set<UInt32>,
     within context: CallContext
   ) async throws -> [Shadow] {
     let usable = image.placements.filter { !excluded.contains($0.index) }
-    let collection = ShadowCollection(image, sharing, order: order(usable))
+    let collection = ShadowCollection(image, sharing, stripes: stripes, order: order(usable))
     return try await collect([collection], recordsFaults: true, within: context)[0]
   }
 
@@ -111,13 +116,23 @@ struct ShadowReader: Sendable {
     }.sorted { $0.key < $1.key }.map(\.placement)
   }
 
-  /// Reads one shadow. A corrupt one is recorded for repair.
-  func read(
-    _ placement: ShadowPlacement, of image: StoredImage, _ sharing: OpenedSharing,
-    within context: CallContext
-  ) async -> Arrival {
-    let one = Read(placement: placement, image: image, sharing: sharing)
-    return await read([one], on: placement.slave, recordsFaults: true, within: context)[0]
+  /// Reads a window of one shadow. A corrupt one is recorded for repair.
+  func read(_ one: Read, within context: CallContext) async -> Arrival {
+    await read([one], on: one.placement.slave, recordsFaults: true, within: context)[0]
+  }
+
+  /// Reads a whole shadow, and returns its first fault or its last window.
+  func check(_ placement: ShadowPlacement, _ sharing: OpenedSharing, within context: CallContext)
+    async -> Arrival
+  {
+    var arrival = Arrival.corrupt
+    for stripes in StripeLayout.windows(of: sharing.layout.stripes) {
+      arrival = await read(
+        Read(placement: placement, sharing: sharing, stripes: stripes), within: context)
+      guard case .shadow = arrival else { return arrival }
+    }
+    bad.remove(placement.name, on: placement.slave)
+    return arrival
   }
 
   /// Returns one arrival for each read.
@@ -129,10 +144,10 @@ struct ShadowReader: Sendable {
       let rest = reads[arrivals.count...]
       do {
         let bodies = try await bodies(
-          rest.map { ($0.placement.name, $0.image) }, on: slave,
+          Array(rest), on: slave,
           CallOptions(within: context, atMost: .seconds(30)))
         for (body, read) in zip(bodies, rest) {
-          arrivals.append(await verify(body, read.placement, read.image, read.sharing))
+          arrivals.append(await verify(body, read))
         }
       } catch  where error.code == .dataLoss || error.code == .notFound {
         // The slave reports the loss itself: its own checksum failed, or the shadow is missing.
@@ -145,7 +160,7 @@ struct ShadowReader: Sendable {
     for (read, arrival) in zip(reads, arrivals) {
       switch arrival {
       case .corrupt: if recordsFaults { await recordCorrupt(read.placement, read.sharing.id) }
-      case .shadow: bad.remove(read.placement.name, on: slave)
+      case .shadow: if read.isWhole { bad.remove(read.placement.name, on: slave) }
       case .failed: break
       }
     }
@@ -153,58 +168,54 @@ struct ShadowReader: Sendable {
   }
 
   /// Returns the bodies of the first shadows, at least one.
-  private func bodies(
-    _ wanted: [(name: [UInt8], image: StoredImage)], on slave: String, _ options: CallOptions
-  ) async throws(RPCError) -> [[UInt8]] {
+  private func bodies(_ wanted: [Read], on slave: String, _ options: CallOptions)
+    async throws(RPCError) -> [[UInt8]]
+  {
+    let wanted = wanted[0].isWhole ? wanted.prefix(while: \.isWhole) : wanted[..<1]
     let call = try await slaves.channel(to: slave).open(SlaveCloudMethods.getShadow, options)
-    try await call.sendLast(GetShadowRequest(names: wanted.map(\.name)))
+    try await call.sendLast(
+      GetShadowRequest(
+        names: wanted.map(\.placement.name),
+        range: wanted[0].isWhole ? nil : ByteRange(wanted[0].range)))
     var bodies: [[UInt8]] = []
-    for (_, image) in wanted {
-      guard let header = try await call.receiveMessage() else { break }
-      bodies.append(
-        try await call.receiveBulk(count: header.bodyBytes, maximum: Self.maximumBytes(image)))
+    for read in wanted {
+      let count = read.range.count
+      guard let header = try await call.receiveMessage(), header.bodyBytes == count else { break }
+      bodies.append(try await call.receiveBulk(count: header.bodyBytes, maximum: count))
     }
-    if bodies.isEmpty { throw RPCError(.dataLoss, "the slave sent no header") }
+    if bodies.isEmpty { throw RPCError(.dataLoss, "the slave sent no shadow of this length") }
     return bodies
   }
 
-  /// Returns the placement whose tag the shadow with this name has.
+  /// Returns the placement whose tags the shadow with this name has. It reads the first and the
+  /// last window.
   func identify(
-    _ name: [UInt8], on slave: String, among placements: [ShadowPlacement], of image: StoredImage,
-    _ sharing: OpenedSharing
+    _ name: [UInt8], on slave: String, among placements: [ShadowPlacement], _ sharing: OpenedSharing
   ) async throws -> ShadowPlacement? {
-    let bytes: [UInt8]
-    do {
-      bytes = try await bodies([(name, image)], on: slave, CallOptions(timeout: .seconds(30)))[0]
-    } catch {
-      if [.unavailable, .deadlineExceeded].contains(error.code) { throw error }
-      return nil
+    var candidates = placements
+    for stripes in Set([sharing.layout.firstWindow, sharing.layout.lastWindow]) {
+      let read = Read(placement: ShadowPlacement(name: name), sharing: sharing, stripes: stripes)
+      let body: [UInt8]
+      do {
+        body = try await bodies([read], on: slave, CallOptions(timeout: .seconds(30)))[0]
+      } catch {
+        if [.unavailable, .deadlineExceeded].contains(error.code) { throw error }
+        return nil
+      }
+      candidates = try await offload { [candidates] in
+        candidates.filter {
+          sharing.codec.verify(body, index: Int($0.index), stripes: stripes) != nil
+        }
+      }
     }
-    for placement in placements {
-      if case .shadow = await verify(bytes, placement, image, sharing) { return placement }
-    }
-    return nil
+    return candidates.first
   }
 
-  /// Bounds the size that a slave may claim. A shadow is never larger than its image and a small
-  /// overhead.
-  private static func maximumBytes(_ image: StoredImage) -> Int {
-    2 * Int(clamping: image.record.sealedBytes) + 4096
-  }
-
-  private func verify(
-    _ body: [UInt8], _ placement: ShadowPlacement, _ image: StoredImage, _ sharing: OpenedSharing
-  ) async -> Arrival {
-    let verified: Shadow?? = try? await offload(sizeBytes: body.count) { () -> Shadow? in
-      let header = try ShadowHeader(
-        format: sharing.scheme.format, index: Int(placement.index), epoch: image.epoch,
-        imageID: sharing.id, secretByteCount: Int(clamping: image.record.sealedBytes))
-      let shadow = Shadow(header: header, body: body).tagged(sharing.tags.key)
-      return constantTimeEqual(shadow.tag(sharing.tags.key), placement.tag) ? shadow : nil
+  private func verify(_ body: [UInt8], _ read: Read) async -> Arrival {
+    let shadow = try? await offload(sizeBytes: body.count) {
+      read.sharing.codec.verify(body, index: Int(read.placement.index), stripes: read.stripes)
     }
-    // Both a malformed header and a wrong tag mean that these are not the stored bytes.
-    guard let shadow = verified.flatMap({ $0 }) else { return .corrupt }
-    return .shadow(shadow)
+    return shadow.map(Arrival.shadow) ?? .corrupt
   }
 
   /// Records a corrupt shadow, unless it was moved or deleted meanwhile, which looks the same here.

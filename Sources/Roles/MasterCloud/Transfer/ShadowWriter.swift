@@ -18,17 +18,14 @@ struct ShadowWriter: Sendable {
         PutShadowHeader(name: name, bodyBytes: UInt64(body.byteCount), mark: mark))
       var sent = 0
       while sent < body.byteCount {
-        let pieces: [[UInt8]]
-        do { pieces = try await body.next() } catch {
+        let piece: [UInt8]
+        do { piece = try await body.next() } catch {
           isOwnFault = true
           call.cancel()
           throw RPCError(.dataLoss, "the shadow cannot be computed: \(error)")
         }
-        precondition(!pieces.isEmpty, "a body ends after \(sent) of \(body.byteCount) bytes")
-        for piece in pieces {
-          try await call.send(bulk: piece)
-          sent += piece.count
-        }
+        try await call.send(bulk: piece)
+        sent += piece.count
       }
       try await call.finishSending()
       _ = try await call.receiveOnly()

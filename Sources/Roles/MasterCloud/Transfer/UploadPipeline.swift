@@ -45,7 +45,7 @@ struct UploadPipeline: Sendable {
 
   /// Stores the sealed image and returns once its placement is committed.
   func store(
-    _ record: ImageRecord, id: ImageID, sealed: [UInt8], replacing replaced: [UInt8],
+    _ record: ImageRecord, id: ImageID, sealed: ArrivingImage, replacing replaced: [UInt8],
     lostEpoch: UInt32 = 0,
     within context: CallContext
   ) async throws -> PutImageReply {
@@ -61,20 +61,21 @@ struct UploadPipeline: Sendable {
       } catch let error as RPCError where error.reason == .staleEpoch {
         lastError = error
       }
-      guard context.remaining > .zero else { break }
+      // The owner sends a large image again.
+      guard context.remaining > .zero, sealed.canRepeat else { break }
     }
     throw lastError
   }
 
   private func attempt(
-    _ record: ImageRecord, _ id: ImageID, _ sealed: [UInt8], _ draft: CommitUpload,
+    _ record: ImageRecord, _ id: ImageID, _ sealed: ArrivingImage, _ draft: CommitUpload,
     avoiding failed: Set<String>,
     within context: CallContext
   ) async throws -> PutImageReply {
     let (sharing, nodes) = try placement.placesForNewImage(
       on: slaves.snapshots().filter { !failed.contains($0.node) }, entropy: entropy)
     let epoch = try await state.lastEpoch(of: id.bytes) + 1
-    var placements = zip(nodes, UInt32(1)...).map { node, index in
+    let placements = zip(nodes, UInt32(1)...).map { node, index in
       let name = ShadowName(imageID: id.bytes, owner: record.owner, slave: node)
       return ShadowPlacement(
         index: index, slave: node, name: name.make(storedAt: SystemClock().wallMilliseconds()))
@@ -91,19 +92,14 @@ struct UploadPipeline: Sendable {
     try begun.check()
     if begun.existed { return PutImageReply(existed: true) }
     do {
-      let tagKey = SecretBytes(randomCount: ShadowTags.keyByteCount, entropy: entropy)
-      let feed = ShadowFeed(
-        try scheme.onCores(for: sealed.count).splitter(
-          secret: sealed, sharing: sharing, imageID: id, epoch: epoch, entropy: entropy,
-          tagKey: tagKey))
-      let missing = try await write(feed, placements, sharing, avoiding: failed, within: context)
-      guard let tags = await feed.tags else {
-        preconditionFailure("shadows of image \(id) are stored, but its split is not complete")
-      }
-      for offset in placements.indices { placements[offset].tag = tags[offset] }
+      let tagKey = SecretBytes(randomCount: ShadowCodec.tagKeyBytes, entropy: entropy)
+      let layout = try StripeLayout(
+        scheme: scheme, secretByteCount: record.sealedBytes, threshold: sharing.threshold)
+      let missing = try await write(
+        sealed, ShadowCodec(layout, imageID: id, epoch: epoch, tagKey: tagKey), placements, sharing,
+        avoiding: failed, within: context)
       let reply = try await commit(
-        draft, upload, placements, sharing, tagKey,
-        bytes: feed.bodyByteCount * placements.count)
+        draft, upload, placements, sharing, tagKey, bytes: layout.bodyByteCount * placements.count)
       for placement in missing { slaves.reportMissing(placement.name, on: placement.slave) }
       return reply
     } catch {
@@ -114,7 +110,8 @@ struct UploadPipeline: Sendable {
 
   // MARK: Writing shadows
 
-  private static let minimumPatience = Duration.seconds(1)
+  private static let patience = Duration.seconds(1)...Duration.seconds(10)
+  private static let writeTimeout = Duration.seconds(30)
   private static let patienceFactor: Int64 = 4
 
   private enum WriteEvent: Sendable {
@@ -122,6 +119,9 @@ struct UploadPipeline: Sendable {
     case failed(offset: Int, RPCError)
     /// The time for slow slaves is over.
     case patienceEnded
+    /// The feed has given up on a slave; nil if the upload has ended.
+    case dropped(offset: Int?)
+    case timedOut
   }
 
   /// Sends all shadows concurrently. Each slave answers after fsync.
@@ -131,38 +131,69 @@ struct UploadPipeline: Sendable {
   ///
   /// - Returns: Placements whose shadows are missing, for repair.
   private func write(
-    _ feed: ShadowFeed, _ placements: [ShadowPlacement], _ sharing: Sharing,
-    avoiding failed: Set<String>, within context: CallContext
+    _ sealed: ArrivingImage, _ codec: ShadowCodec, _ placements: [ShadowPlacement],
+    _ sharing: Sharing, avoiding failed: Set<String>, within context: CallContext
   ) async throws -> [ShadowPlacement] {
+    let all = Set(placements.indices)
+    let feed = ShadowFeed(codec, shadowCount: placements.count, read: sealed.bytes) {
+      isEnough(all.subtracting($0), placements, sharing)
+        || canAvoidOthers(than: all.subtracting($0), placements, failed)
+    }
+    // The writes of a large image take as long as the owner needs to send it.
+    let options = CallOptions(
+      within: context, atMost: sealed.isInMemory ? Self.writeTimeout : context.remaining)
     let writer = ShadowWriter(slaves: slaves, mark: try await state.mark())
     let began = SystemClock().monotonicNanoseconds()
     var (stored, failures): (Set<Int>, [Int: RPCError]) = ([], [:])
-    var isPatienceOver = false
+    var (isPatienceOver, isHopeless) = (false, false)
     await withTaskGroup(of: WriteEvent.self) { group in
+      @Sendable func nextDrop() async -> WriteEvent {
+        .dropped(offset: await feed.dropped.first { _ in true })
+      }
+      if !sealed.isInMemory { group.addTask(operation: nextDrop) }
       for (offset, placement) in placements.enumerated() {
         group.addTask {
-          if let error = await write(feed.body(offset), placement, writer, within: context) {
+          do throws(RPCError) {
+            try await writer.write(
+              feed.body(offset), named: placement.name, to: placement.slave, options)
+            return .stored(offset: offset)
+          } catch {
             await feed.close(offset)
             return .failed(offset: offset, error)
           }
-          return .stored(offset: offset)
         }
       }
-      for await event in group {
+      waiting: for await event in group {
         switch event {
         case .stored(let offset):
           stored.insert(offset)
           guard stored.count == (placements.count + 1) / 2 else { break }
           let elapsed = SystemClock().monotonicNanoseconds() - began
-          let patience = max(
-            Self.minimumPatience, .nanoseconds(Self.patienceFactor * Int64(elapsed)))
+          let patience = min(
+            max(Self.patience.lowerBound, .nanoseconds(Self.patienceFactor * Int64(elapsed))),
+            Self.patience.upperBound)
           group.addTask {
             try? await Task.sleep(for: patience)
             return .patienceEnded
           }
-        case .failed(let offset, let error): failures[offset] = error
-        case .patienceEnded: isPatienceOver = true
+        case .failed(let offset, let error): failures[offset] = failures[offset] ?? error
+        case .dropped(let offset):
+          guard let offset else { break waiting }
+          failures[offset] = .slowSlave
+          slaves.reportWrite(to: placements[offset].slave, failure: RPCError.slowSlave.message)
+          group.addTask(operation: nextDrop)
+        case .patienceEnded:
+          isPatienceOver = true
+          group.addTask {
+            try? await Task.sleep(for: Self.writeTimeout)
+            return .timedOut
+          }
+        case .timedOut: break waiting
         }
+        // Do not receive the rest of a large image in vain.
+        isHopeless =
+          !sealed.isInMemory && !isEnough(all.subtracting(failures.keys), placements, sharing)
+        if isHopeless { break }
         if stored.count + failures.count == placements.count { break }
         // Stop waiting for slow slaves if the image is safe without them, or if another attempt can
         // use other slaves. Otherwise they have until the calls time out.
@@ -173,16 +204,17 @@ struct UploadPipeline: Sendable {
         }
       }
       group.cancelAll()
+      await feed.closeAll()
     }
+    if let failure = await feed.failure { throw failure }
     // The caller's deadline or cancellation says nothing about the slaves.
     guard stored.count == placements.count || (context.remaining > .zero && !Task.isCancelled)
     else {
       throw RPCError(.deadlineExceeded, "the deadline passed while shadows were written")
     }
-    for offset in placements.indices where !stored.contains(offset) && failures[offset] == nil {
-      failures[offset] = RPCError(.slowSlave, "much slower than the other slaves")
-      slaves.reportWrite(
-        to: placements[offset].slave, failure: "much slower than the other slaves")
+    for offset in all.subtracting(stored) where failures[offset] == nil && !isHopeless {
+      failures[offset] = .slowSlave
+      slaves.reportWrite(to: placements[offset].slave, failure: RPCError.slowSlave.message)
     }
     guard isEnough(stored, placements, sharing) else {
       throw ShadowWriteFailure(failures: failures.map { (placements[$0].slave, $1) })
@@ -204,20 +236,6 @@ struct UploadPipeline: Sendable {
     _ stored: Set<Int>, _ placements: [ShadowPlacement], _ sharing: Sharing
   ) -> Bool {
     placement.isEnough(stored.map { slaves.location(of: placements[$0].slave) }, of: sharing)
-  }
-
-  private func write(
-    _ body: ShadowBody, _ placement: ShadowPlacement, _ writer: ShadowWriter,
-    within context: CallContext
-  ) async -> RPCError? {
-    do throws(RPCError) {
-      try await writer.write(
-        body, named: placement.name, to: placement.slave,
-        CallOptions(within: context, atMost: .seconds(30)))
-      return nil
-    } catch {
-      return error
-    }
   }
 
   // MARK: Ending the upload

@@ -110,11 +110,11 @@ package struct ImageTable: StateTable {
     guard let found else { return nil }
     var placements: [ShadowPlacement] = []
     try database.query(
-      "SELECT shadow, slave, name, tag FROM placements WHERE image_id = ? AND epoch = ?",
+      "SELECT shadow, slave, name FROM placements WHERE image_id = ? AND epoch = ?",
       [.blob(id), .integer(Int64(found.epoch))]
     ) { (row) throws(DatabaseError) in
       let placement = ShadowPlacement(
-        index: UInt32(row.integer(0)), slave: row.text(1), name: row.blob(2), tag: row.blob(3))
+        index: UInt32(row.integer(0)), slave: row.text(1), name: row.blob(2))
       placements.append(placement)
     }
     return StoredImage(

@@ -107,7 +107,6 @@ struct MoveTable: StateTable {
       INSERT OR IGNORE INTO garbage SELECT slave, name, image_id, epoch, shadow FROM placements
       WHERE image_id = ? AND epoch = ? AND shadow = ?
       """, key)
-    // The tag stays: a move does not change the shadow.
     try database.query(
       "UPDATE placements SET slave = ?, name = ? WHERE image_id = ? AND epoch = ? AND shadow = ?",
       [.text(slave), .blob(name)] + key)

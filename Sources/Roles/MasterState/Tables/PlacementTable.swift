@@ -135,10 +135,10 @@ struct PlacementTable: StateTable {
     _ placement: ShadowPlacement, of id: [UInt8], epoch: UInt32
   ) throws(DatabaseError) {
     try database.query(
-      "INSERT OR IGNORE INTO placements VALUES (?, ?, ?, ?, ?, ?)",
+      "INSERT OR IGNORE INTO placements VALUES (?, ?, ?, ?, ?)",
       [
         .blob(id), .integer(Int64(epoch)), .integer(Int64(placement.index)),
-        .text(placement.slave), .blob(placement.name), .blob(placement.tag),
+        .text(placement.slave), .blob(placement.name),
       ])
     try database.addToMeta("shadows", Int64(database.changes))
   }

@@ -99,7 +99,7 @@ struct UploadTable: StateTable {
     let replaced = try records.removeOtherCopy(of: record, at: time)
     try imageTable.insert(row)
     try ownerTable.count(images: 1, bytes: Int64(clamping: record.sealedBytes), of: record.owner)
-    // The tags are known only now.
+    // The commit has the last word about the places.
     try placementTable.removePlacements(of: id, epoch: commit.epoch)
     for placement in commit.placements {
       try placementTable.insert(placement, of: id, epoch: commit.epoch)

@@ -15,7 +15,7 @@ struct FileRoutes {
     let parameters = try visit.parameters(["name", "label", "collection"])
     guard let name = try parameters.text("name") else { throw Problem(400, "'name' is missing.") }
     let header = StoreImageHeader(
-      fileName: name, fileBytes: try visit.fileBytes(), labels: parameters.labels,
+      fileName: name, fileBytes: try visit.fileBytes(isQuery: false), labels: parameters.labels,
       collection: try parameters.text("collection") ?? "")
     let reply = try await visit.site.send(
       ImageOwnerMethods.storeImage, header, pieces: visit.request.body.next

@@ -49,7 +49,7 @@ final class Visit: Sendable {
     }
   }
 
-  private static let largestFileBytes = 448 << 20
+  private static let largestQueryBytes = 448 << 20
   private static let maximumValues = 110_000
 
   private static func separators(in text: UnsafeRawBufferPointer) -> Int {
@@ -59,14 +59,14 @@ final class Visit: Sendable {
   func releaseBody() { memory.withLock { $0.take() }?.leave() }
 
   /// The size of a body that is a file.
-  func fileBytes() throws(Problem) -> UInt64 {
+  func fileBytes(isQuery: Bool = true) throws(Problem) -> UInt64 {
     guard let sizeBytes = request.body.sizeBytes else {
       throw Problem(411, "A file needs the field Content-Length.")
     }
     // A daemon's refusal reaches the client only after the whole body.
-    guard sizeBytes <= Self.largestFileBytes else {
+    guard !isQuery || sizeBytes <= Self.largestQueryBytes else {
       throw Problem(
-        413, "No daemon accepts a file of more than \(Self.largestFileBytes >> 20) MiB.")
+        413, "A query has at most \(Self.largestQueryBytes >> 20) MiB. Store the file first.")
     }
     return sizeBytes
   }

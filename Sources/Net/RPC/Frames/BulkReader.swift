@@ -1,0 +1,43 @@
+/// Announced raw bytes that are too many for memory, in portions of the reader's choice. For one
+/// task at a time.
+public final class BulkReader: @unchecked Sendable {
+  /// The bytes that ``next(_:)`` has not returned yet.
+  public private(set) var remaining: Int
+  private let piece: @Sendable () async throws -> [UInt8]?
+  private let end: @Sendable () async throws -> Void
+  private var rest: ArraySlice<UInt8> = []
+
+  /// - Parameters:
+  ///   - piece: returns the next bytes, or nil if there are none.
+  ///   - end: runs before the last bytes are returned.
+  public init(
+    count: Int, piece: @escaping @Sendable () async throws -> [UInt8]?,
+    end: @escaping @Sendable () async throws -> Void = {}
+  ) { (remaining, self.piece, self.end) = (count, piece, end) }
+
+  /// Returns `count` bytes, or all that remain if they are fewer. Throws INVALID_ARGUMENT if more
+  /// or fewer arrive than were announced.
+  public func next(_ count: Int) async throws -> [UInt8] {
+    let count = min(count, remaining)
+    var bytes: [UInt8] = []
+    while bytes.count < count {
+      if rest.isEmpty {
+        let missing = remaining - bytes.count
+        guard let arrived = try await piece() else {
+          throw RPCError(.invalidArgument, "\(missing) of the announced bytes are missing")
+        }
+        guard arrived.count <= missing else {
+          throw RPCError(.invalidArgument, "more than the announced bytes arrived")
+        }
+        rest = arrived[...]
+      }
+      let taken = rest.prefix(count - bytes.count)
+      bytes.reserveCapacity(count)
+      bytes += taken
+      rest = rest.dropFirst(taken.count)
+    }
+    remaining -= count
+    if remaining == 0, count > 0 { try await end() }
+    return bytes
+  }
+}

@@ -1,0 +1,53 @@
+#include "sfm_zstd.h"
+
+#include <stdlib.h>
+#include <zstd.h>
+
+int sfm_has_planes(const uint8_t *bytes, size_t count) {
+  // The upper byte of a sample often equals that of the next one, and seldom its neighbours.
+  size_t samples = 0, neighbours = 0, next_but_one = 0;
+  for (size_t at = 0; at + 2 < count; at += 61) {
+    samples++;
+    neighbours += bytes[at] == bytes[at + 1];
+    next_but_one += bytes[at] == bytes[at + 2];
+  }
+  return next_but_one > neighbours + samples / 32;
+}
+
+size_t sfm_compress(const uint8_t *bytes, size_t count, int planes, uint8_t *target,
+                    size_t capacity) {
+  uint8_t *restrict sorted = planes ? malloc(count) : NULL;
+  if (planes) {
+    if (!sorted) return 0;
+    size_t even = (count + 1) / 2;
+    for (size_t n = 0; n < count / 2; n++) {
+      sorted[n] = bytes[2 * n];
+      sorted[even + n] = bytes[2 * n + 1];
+    }
+    if (count % 2) sorted[even - 1] = bytes[count - 1];
+  }
+  size_t length = ZSTD_compress(target, capacity, planes ? sorted : bytes, count, 1);
+  free(sorted);
+  return ZSTD_isError(length) ? 0 : length;
+}
+
+int sfm_expand(const uint8_t *packed, size_t packed_count, int planes, uint8_t *target,
+               size_t count) {
+  // The library also has decoders for formats from before its version 0.8.
+  if (packed_count < 4 || packed[0] != (ZSTD_MAGICNUMBER & 0xFF) ||
+      ZSTD_findFrameCompressedSize(packed, packed_count) != packed_count)
+    return 0;
+  if (!planes) return ZSTD_decompress(target, count, packed, packed_count) == count;
+  uint8_t *restrict sorted = malloc(count);
+  int is_exact = sorted && ZSTD_decompress(sorted, count, packed, packed_count) == count;
+  if (is_exact) {
+    size_t even = (count + 1) / 2;
+    for (size_t n = 0; n < count / 2; n++) {
+      target[2 * n] = sorted[n];
+      target[2 * n + 1] = sorted[even + n];
+    }
+    if (count % 2) target[count - 1] = sorted[even - 1];
+  }
+  free(sorted);
+  return is_exact;
+}

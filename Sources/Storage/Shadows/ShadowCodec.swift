@@ -1,0 +1,160 @@
+import Base
+
+/// Consecutive stripes of one of the s shadows of a secret. Invariant: their tags are valid.
+public struct Shadow: Equatable, Sendable {
+  /// 1 to 255.
+  public let index: Int
+  public let stripes: Range<Int>
+  /// What a slave stores of these stripes.
+  public let body: [UInt8]
+
+  fileprivate init(index: Int, stripes: Range<Int>, body: [UInt8]) {
+    (self.index, self.stripes, self.body) = (index, stripes, body)
+  }
+}
+
+/// Splits, verifies, joins and repairs any stripes of one sharing (docs/formats/shadow.md).
+///
+/// All methods take time in proportion to the stripes, which must not be empty.
+public struct ShadowCodec: Sendable {
+  public static let tagKeyBytes = AES256GCM.keyBytes
+
+  public let layout: StripeLayout
+  private let imageID: ImageID
+  private let tagKey: SecretBytes
+  /// What each tag covers besides its share.
+  private let header: [UInt8]
+
+  /// - Parameter tagKey: random, and used for this sharing only.
+  public init(_ layout: StripeLayout, imageID: ImageID, epoch: UInt32, tagKey: SecretBytes) {
+    (self.layout, self.imageID, self.tagKey) = (layout, imageID, tagKey)
+    var header = imageID.bytes
+    header.append(bigEndian: epoch)
+    header.append(bigEndian: UInt64(layout.secretByteCount))
+    self.header = header
+  }
+
+  /// Returns the shadows 1 to s. Split each stripe once: a second split would repeat the nonces of
+  /// its tags.
+  ///
+  /// - Parameter bytes: those of the secret in these stripes.
+  public func split(
+    _ bytes: ArraySlice<UInt8>, stripes: Range<Int>, shadowCount: Int, entropy: any Entropy
+  ) -> [Shadow] {
+    precondition(
+      bytes.count == layout.secretRange(of: stripes).count
+        && shadowCount > layout.threshold && shadowCount <= 255,
+      "\(bytes.count) bytes for stripes \(stripes) and \(shadowCount) shadows")
+    let count = layout.bodyRange(of: stripes).count
+    let bodies = makeBodies(count: shadowCount, byteCount: count) { bodies in
+      bytes.withUnsafeBytes { secret in
+        for place in places(of: stripes) {
+          let shares = bodies.map { $0 + place.share.lowerBound }
+          layout.scheme.split(
+            UnsafeRawBufferPointer(rebasing: secret[place.secret]), of: imageID,
+            threshold: layout.threshold, into: shares, entropy: entropy)
+          for (index, share) in zip(1..., shares) { appendTag(to: share, index, place) }
+        }
+      }
+    }
+    return zip(1..., bodies).map { Shadow(index: $0, stripes: stripes, body: $1) }
+  }
+
+  /// Nil unless the bytes are exactly these stripes of this shadow.
+  public func verify(_ body: [UInt8], index: Int, stripes: Range<Int>) -> Shadow? {
+    guard (1...255).contains(index), body.count == layout.bodyRange(of: stripes).count else {
+      return nil
+    }
+    let isValid = withArrays([body]) { start in
+      places(of: stripes).allSatisfy { place in
+        let stored = Array(body[place.share.upperBound...].prefix(AES256GCM.tagBytes))
+        return constantTimeEqual(tag(of: start[0] + place.share.lowerBound, index, place), stored)
+      }
+    }
+    return isValid ? Shadow(index: index, stripes: stripes, body: body) : nil
+  }
+
+  /// Restores the bytes of the secret from the first r different shadows, which must have the same
+  /// stripes.
+  public func join(_ shadows: [Shadow]) throws(ShadowError) -> [UInt8] {
+    let (bodies, indices, stripes) = try choose(shadows)
+    let secret = makeBytes(layout.secretRange(of: stripes).count) { secret in
+      withArrays(bodies) { bodies in
+        places(of: stripes).allSatisfy { place in
+          layout.scheme.join(
+            bodies.map { $0 + place.share.lowerBound }, indices: indices, of: imageID,
+            into: UnsafeMutableRawBufferPointer(rebasing: secret[place.secret]))
+        }
+      }
+    }
+    guard let secret else { throw .contradictoryShadows }
+    return secret
+  }
+
+  /// Restores the same stripes of another shadow, byte for byte and without the secret.
+  public func repair(_ lost: Int, from shadows: [Shadow]) throws(ShadowError) -> Shadow {
+    guard (1...255).contains(lost) else { throw .contradictoryShadows }
+    let (bodies, indices, stripes) = try choose(shadows.filter { $0.index != lost })
+    let body = makeBytes(bodies[0].count) { body in
+      withArrays(bodies) { bodies in
+        places(of: stripes).allSatisfy { place in
+          let share = body.assumingMemoryBound(to: UInt8.self).baseAddress! + place.share.lowerBound
+          defer { appendTag(to: share, lost, place) }
+          return layout.scheme.repair(
+            lost, from: bodies.map { $0 + place.share.lowerBound }, indices: indices,
+            stripeByteCount: place.secret.count, into: share)
+        }
+      }
+    }
+    guard let body else { throw .contradictoryShadows }
+    return Shadow(index: lost, stripes: stripes, body: body)
+  }
+
+  private func choose(_ shadows: [Shadow]) throws(ShadowError)
+    -> (bodies: [[UInt8]], indices: [Int], stripes: Range<Int>)
+  {
+    var seen: Set<Int> = []
+    let chosen = shadows.filter { seen.insert($0.index).inserted }.prefix(layout.threshold)
+    guard chosen.count == layout.threshold else {
+      throw .notEnoughShadows(have: chosen.count, need: layout.threshold)
+    }
+    let stripes = chosen[0].stripes
+    let count = layout.bodyRange(of: stripes).count
+    guard chosen.allSatisfy({ $0.stripes == stripes && $0.body.count == count }) else {
+      throw .contradictoryShadows
+    }
+    return (chosen.map(\.body), chosen.map(\.index), stripes)
+  }
+
+  /// A stripe, with offsets from the first of the given stripes.
+  private typealias Place = (number: Int, secret: Range<Int>, share: Range<Int>)
+
+  private func places(of stripes: Range<Int>) -> [Place] {
+    let (secretStart, bodyStart) = (
+      layout.secretRange(of: stripes).lowerBound, layout.bodyRange(of: stripes).lowerBound
+    )
+    return stripes.map { number in
+      let secret = layout.secretRange(of: number..<number + 1)
+      let share = layout.bodyRange(of: number..<number + 1).dropLast(AES256GCM.tagBytes)
+      return (
+        number, secret.lowerBound - secretStart..<secret.upperBound - secretStart,
+        share.lowerBound - bodyStart..<share.upperBound - bodyStart
+      )
+    }
+  }
+
+  private func tag(of share: UnsafePointer<UInt8>, _ index: Int, _ place: Place) -> [UInt8] {
+    var nonce: [UInt8] = []
+    nonce.append(bigEndian: UInt64(place.number))
+    nonce.append(bigEndian: UInt32(index))
+    let code = tagKey.withBytes { GMAC(key: $0, nonce: nonce) }
+    header.withUnsafeBytes { code.update($0) }
+    code.update(UnsafeRawBufferPointer(start: share, count: place.share.count))
+    return code.finalize()
+  }
+
+  private func appendTag(to share: UnsafeMutablePointer<UInt8>, _ index: Int, _ place: Place) {
+    (share + place.share.count).update(
+      from: tag(of: share, index, place), count: AES256GCM.tagBytes)
+  }
+}

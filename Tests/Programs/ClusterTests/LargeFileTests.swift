@@ -1,0 +1,55 @@
+import Base
+import ImageTestSupport
+import TestScheduling
+import TestSupport
+import Testing
+
+/// Files that owner and user do not hold in memory.
+@Suite(.calls) struct LargeFileTests {
+  @Test func aLargeFileIsStoredFoundReturnedAndBackedUp() async throws {
+    try await TestCluster.run(slaves: 4) { cluster in
+      for node in ["mo-1", "mu-1"] {
+        let file = "dev/config/\(node).toml"
+        try cluster.directory.write(
+          file, text: "whole_file_bytes = \(1 << 20)\n" + cluster.directory.text(file))
+        try await cluster.restart(node)
+      }
+      // Noise in the lower byte keeps the encrypted image above a master's window.
+      let (side, noise) = (512, SystemEntropy().bytes(512 * 512))
+      let frames = (0..<20).map { frame in
+        noise.indices.map { UInt16(noise[$0]) + 1024 * UInt16(($0 % side / (20 + 9 * frame)) % 2) }
+      }
+      let volume = try cluster.directory.write(
+        "volume.dcm", TestFiles.ct(frames: frames, side: side, number: 1))
+      let cut = try cluster.directory.write(
+        "cut.dcm", TestFiles.ct(frames: frames, side: side, number: 2).dropLast(9 << 20))
+      let lines = try await cluster.lines(of: ["upload", volume, cut])
+      let ids = try [volume, cut].map { path in
+        try #require(lines.first { $0["path"]?.text == path }?["image_id"]?.text)
+      }
+      for (id, path) in zip(ids, [volume, cut]) {
+        #expect(try await cluster.get(id, like: path).isIdentical)
+      }
+
+      let slice = try cluster.directory.write(
+        "slice.dcm", TestFiles.ct(frames: [frames[13]], side: side, number: 3))
+      let results = try await cluster.lines(of: [
+        "query", slice, "--out", cluster.directory.path("found"),
+      ])
+      .filter { $0["type"]?.text == "result" }
+      #expect(results.map { $0["image_id"]?.text } == [ids[0]])
+      #expect(results.first?["slice"]?.number == 14)
+      #expect(try !cluster.log("mu-1").contains("does not match"))
+      try await cluster.require([
+        "cmp found/*volume.dcm volume.dcm", "sfmedir admin backup --make-key safe.key",
+        "sfmedir admin backup --out today.backup --to safe.key.pub",
+        "sfmedir admin test-backup today.backup --key safe.key --kce-config dev/config/kce-1.toml",
+      ])
+
+      let junk = try cluster.directory.write("junk.dcm", [UInt8](repeating: 0x41, count: 2 << 20))
+      #expect(try await cluster.run(["upload", junk]).status != 0)
+      #expect(
+        try !SystemDisk().listDirectory(cluster.state("mo-1")).contains { $0.hasPrefix("upload") })
+    }
+  }
+}

@@ -1,0 +1,98 @@
+import Base
+import Messages
+import RPC
+import Shadows
+import TestScheduling
+import TestSupport
+import Testing
+
+@testable import MasterCloud
+@testable import MasterState
+
+/// Images of several windows, whose shadows have several parts.
+@Suite(.calls, .teardown) struct LargeImageTests {
+  private static let window = StripeLayout.windowBytes
+
+  private func image(_ count: Int = 9 << 20 + 5) -> TestImage {
+    var image = TestImage(seed: 1, bytes: 16)
+    image.sealed = SystemEntropy().bytes(count - 16) + image.sealed
+    image.record.sealedBytes = UInt64(count)
+    return image
+  }
+
+  private func harness(scheme: String = "bai") async throws -> MasterHarness {
+    try await MasterHarness(
+      slaves: 5, sharing: Sharing(threshold: 2, shadowCount: 4), scheme: scheme, background: false,
+      change: RepairTests.repairAtOnce)
+  }
+
+  @Test(arguments: ShadowSchemes.names) func anyRangeComesBack(scheme: String) async throws {
+    let harness = try await harness(scheme: scheme)
+    let image = try await harness.store(image())
+    let (id, count) = (image.record.imageID, image.sealed.count)
+    for range in [0..<count, 0..<1, Self.window - 3..<2 * Self.window + 9, count - 7..<count] {
+      let isEqual =
+        try await fetch(id, on: harness.user, range: range).bytes[...] == image.sealed[range]
+      #expect(isEqual, "\(range)")
+    }
+    for range in [0..<0, 0..<count + 1, Int.max - 1..<Int.max] {
+      let error = await #expect(throws: RPCError.self) {
+        try await fetch(id, on: harness.user, range: range)
+      }
+      #expect(error?.code == .invalidArgument)
+    }
+    #expect(try await harness.shadowsOnSlaves() == 4)
+  }
+
+  @Test func anUploadThatEndsWronglyStoresNothingAndBlamesNoSlave() async throws {
+    let harness = try await harness()
+    var (short, forged) = (image(), image())
+    short.sealed.removeLast(1 << 20)
+    forged.sealed[forged.sealed.count - 16] ^= 1
+    for wrong in [short, forged] {
+      let error = await #expect(throws: RPCError.self) { try await wrong.put(on: harness.owner) }
+      #expect(error?.code != .unavailable)
+    }
+    #expect(try await harness.status().images == 0)
+    #expect(harness.slaves.allSatisfy { harness.accepts($0.node, for: .upload) })
+    #expect(try await harness.returns(harness.store(image())))
+  }
+
+  @Test func repairRebuildsAllWindows() async throws {
+    let harness = try await harness()
+    let image = try await harness.store(image())
+    let before = try #require(try await harness.master.state.image(image.record.imageID))
+    let holders = before.placements.map { place in harness.slaves.first { $0.node == place.slave }!
+    }
+    await holders[0].kill()
+    try await harness.master.poller.poll()
+    try await harness.repairRound()
+    // The rebuilt shadow is one of the two that are left.
+    for holder in holders[1...2] { await holder.kill() }
+    #expect(try await harness.returns(image))
+  }
+
+  /// No two shadows are whole, but each window has two good ones.
+  @Test func shadowsThatAreDamagedAtDifferentPlacesRepairEachOther() async throws {
+    let harness = try await harness()
+    let image = try await harness.store(image())
+    let stored = try #require(try await harness.master.state.image(image.record.imageID))
+    for (place, offset) in zip(stored.placements, [100_000, 2_500_000, 4_400_000]) {
+      let folder = try #require(harness.slaves.first { $0.node == place.slave }).directory
+      let name = try #require(
+        SystemDisk().listDirectory(folder.path("segments")).first { $0.hasSuffix(".segment") })
+      let file = try SystemDisk().open(folder.path("segments/\(name)"), mode: .readWrite)
+      try file.write([UInt8](repeating: 0, count: 32), at: UInt64(offset))
+    }
+    #expect(try await harness.returns(image))
+    func verified() async throws -> UInt32 {
+      try await harness.channel(.operator, "ada").ask(
+        MasterCloudMethods.explainImage,
+        ExplainImageRequest(imageID: image.record.imageID, verify: true)
+      ).good
+    }
+    #expect(try await verified() == 1)
+    for _ in 0..<3 { try await harness.repairRound() }
+    #expect(try await verified() == 4)
+  }
+}
