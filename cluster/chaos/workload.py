@@ -1,4 +1,4 @@
-"""Clients that upload, fetch, list, search and remove images with the command line."""
+"""Clients that upload, fetch, list, search, remove and erase images with the command line."""
 
 import filecmp
 import json
@@ -10,19 +10,21 @@ import time
 from cluster import ClusterFailed
 
 # Percentages of the operations. Removals are rare, so that most images exist most of the time.
-MIX = {"upload": 40, "remove": 18, "get": 24, "list": 8, "query": 10}
+MIX = {"upload": 36, "remove": 18, "get": 22, "list": 8, "query": 8, "series": 8}
 CALL_SECONDS = 4
 # An upload retries after temporary errors. A call that takes longer than this hangs.
 PATIENCE_SECONDS = 25
 OWN, SHARED = 2, 4
 # No client writes these again, so no later call can hide their loss.
 UNTOUCHED = 1
+# Each is uploaded as a pack. Then one slice is removed, and officers erase another one.
+SERIES = 4
 
 
 class Image:
-    def __init__(self, path):
+    def __init__(self, path, prefix=""):
         self.path = path
-        self.name = path.name
+        self.name = prefix + path.name
         self.id = None
         # According to the last call that wrote the image.
         self.is_stored = False
@@ -35,6 +37,7 @@ class Workload:
         self.folder = folder
         self.seed = seed
         self.images = []
+        self.series = []
         self._clients = []
         self._stop = threading.Event()
 
@@ -54,6 +57,13 @@ class Workload:
         )
         self.images = [Image(path) for path in sorted((self.folder / "images").iterdir())]
         Caller(self, 0).upload_all()
+        self.cluster.programs.run(
+            "sfmedir", "dev", "phantom", "--out", self.folder / "series", "--archive",
+            "--count", SERIES, "--seed", self.seed + 1, "--side", 64,
+        )
+        for folder in sorted((self.folder / "series").glob("*/")):
+            slices = [Image(path, f"{folder.name}-") for path in sorted(folder.glob("*.dcm"))]
+            self.series += [slices] if slices else []
         shared = self.images[:SHARED]
         for number in range(1, count + 1):
             own = self.images[SHARED + (number - 1) * OWN : SHARED + number * OWN]
@@ -109,6 +119,7 @@ class Caller:
         self.workload = workload
         self.number = number
         self.history = workload.history
+        self._steps = self._life_of_series()
 
     def _call(self, *words):
         """Returns exit status (None if the call hung), JSON lines, error text, start and end."""
@@ -170,6 +181,38 @@ class Caller:
             "upload all", call, [(image.name, "upload", "stored") for image in self.workload.images]
         )
 
+    def series(self, _):
+        next(self._steps, None)
+
+    def _life_of_series(self):
+        """Makes one call in each step."""
+        while self.workload.series:
+            try:
+                slices = self.workload.series.pop()
+            except IndexError:
+                return
+            while not all(image.id for image in slices):
+                yield self._upload_slices(slices)
+            self.workload.images += slices
+            yield self.remove(slices[0])
+            # The masters erase it when they get the order, so the time is unknown.
+            call = self._call("rm", "--erase", slices[1].id)
+            effects = [(slices[1].name, "remove", None)]
+            yield self._record("erase", (call[0] or 75, *call[1:]), effects)
+            yield self.get(slices[2])
+
+    def _upload_slices(self, slices):
+        call = self._call("upload", *[image.path for image in slices])
+        lines = {line.get("path"): line for line in call[1]}
+        effects = []
+        for image in slices:
+            line = lines.get(str(image.path), {})
+            is_stored = line.get("status") in ("stored", "already_stored")
+            image.id = line["image_id"] if is_stored else image.id
+            effects.append((image.name, "upload", "stored" if is_stored else None))
+        # Exit status 1 says that only some files are stored.
+        return self._record("upload series", (75 if call[0] == 1 else call[0], *call[1:]), effects)
+
     def remove(self, image):
         call = self._call("rm", image.id)
         line = next((line for line in call[1] if line.get("type") == "image"), {})
@@ -194,7 +237,8 @@ class Caller:
         return outcome, text
 
     def list(self, _):
-        call = self._call("ls")
+        images = list(self.workload.images)
+        call = self._call("ls", "--files")
         if call[0] != 0:
             self._record("ls", call, [(self.workload.images[0].name, "read", None)])
             return None
@@ -204,7 +248,7 @@ class Caller:
             call,
             [
                 (image.name, "read", "found" if image.id in ids else "absent")
-                for image in self.workload.images
+                for image in images
             ],
         )
         return ids

@@ -20,6 +20,7 @@ from sfmedir._http import Connection, Error, checked
 from sfmedir._tables import TARGETS, Cases, case_table, label_rows
 
 Place = str | os.PathLike
+PACK_BYTES, PACK_FILE_BYTES = 64 << 20, 3 << 20
 REQUESTS_AT_ONCE = 4
 # The limits of one search: files that travel inside JSON, and results.
 BATCH_BYTES, BATCH_QUERIES, BATCH_RESULTS = 2 << 20, 32, 2000
@@ -122,8 +123,11 @@ class Archive:
             for start in range(0, len(paths), 500):
                 part = paths[start:start + 500]
                 ids = self._json("POST", "digests", json={"digests": [*map(_digest, part)]})["ids"]
+                packed = self._store_slices(
+                    [path for path, id in zip(part, ids) if not id], pending, collection)
                 for _, result in _map(
-                        lambda pair: self._store(*pair, pending, collection), [*zip(part, ids)]):
+                        lambda pair: packed.get(pair[0]) or self._store(*pair, pending, collection),
+                        [*zip(part, ids)]):
                     results.append(result)
                     bar.update()
         table = pd.DataFrame(results, columns=["path", "id", "outcome", "detail"])
@@ -191,13 +195,34 @@ class Archive:
             if isinstance(query, Path) else {"image": query} for query in batch]
         return self._json("POST", "search", json={"queries": queries}, params=params)["searches"]
 
+    def _store_slices(self, paths: list[Path], pending: dict[Path, Any], collection: str | None):
+        """Stores DICOM files with the same labels together. Returns their results by path."""
+        alike: dict[str, list[Path]] = {}
+        for path in filter(_is_slice, paths):
+            alike.setdefault(json.dumps(_short_labels(pending, path)), []).append(path)
+        results = {}
+        for text, group in alike.items():
+            params = _query({}, collection=collection, label=(pairs := json.loads(text)) or None)
+            for batch in _packs(group):
+                bodies = [path.read_bytes() for path in batch]
+                names = [{"name": p.name, "bytes": len(body)} for p, body in zip(batch, bodies)]
+                content = b"".join([json.dumps({"files": names}).encode(), b"\n", *bodies])
+                try:
+                    answers = self._json("POST", "series", content=content, params=params)["files"]
+                except Error as error:
+                    if error.is_temporary or error.status in (401, 403):
+                        raise
+                    continue
+                for path, answer in zip(batch, answers):
+                    if answer:
+                        results[path] = _result(path, answer, pairs, pending)
+        return results
+
     def _store(self, path: Path, id: str | None, pending: dict[Path, Any], collection: str | None):
         if id:
             return str(path), id, "already_stored", ""
-        pairs = {key: text for key, text in pending.get(path.resolve(), {}).items() if text}
-        # A report would not fit into the URL.
-        is_short = 0 < len(json.dumps(pairs)) < 2000 and "report" not in pairs
-        params = _query({}, name=path.name, collection=collection, label=is_short and pairs or None)
+        pairs = _short_labels(pending, path)
+        params = _query({}, name=path.name, collection=collection, label=pairs or None)
         try:
             answer = self._json("POST", "files", file=path, params=params)
         except Error as error:
@@ -206,9 +231,7 @@ class Archive:
             pending.pop(path.resolve(), None)
             outcome = "skipped" if error.reason == "NotAnImage" else "failed"
             return str(path), "", outcome, str(error)
-        if is_short and answer["outcome"] == "stored":
-            pending.pop(path.resolve(), None)
-        return str(path), answer["id"], answer["outcome"], "; ".join(answer["remarks"])
+        return _result(path, answer, pairs, pending)
 
     def _label(self, column: str, rows: list[tuple[Any, dict[str, str]]]) -> pd.DataFrame:
         def send(part):
@@ -301,6 +324,35 @@ def _digest(path: Path) -> str:
         while piece := file.read(1 << 20):
             digest.update(piece)
     return digest.hexdigest()
+
+
+def _short_labels(pending: dict[Path, Any], path: Path) -> dict[str, str]:
+    """The labels of a file, if they fit into a URL."""
+    pairs = {key: text for key, text in pending.get(path.resolve(), {}).items() if text}
+    return pairs if len(json.dumps(pairs)) < 2000 and "report" not in pairs else {}
+
+
+def _result(path: Path, answer: Any, pairs: dict[str, str], pending: dict[Path, Any]):
+    if pairs and answer["outcome"] == "stored":
+        pending.pop(path.resolve(), None)
+    return str(path), answer["id"], answer["outcome"], "; ".join(answer["remarks"])
+
+
+def _is_slice(path: Path) -> bool:
+    with path.open("rb") as file:
+        return path.stat().st_size <= PACK_FILE_BYTES and file.read(132)[128:] == b"DICM"
+
+
+def _packs(paths: list[Path]) -> list[list[Path]]:
+    """Groups of at least two files that each fit into one request."""
+    groups, room = [], 0
+    for path in paths:
+        if (size := path.stat().st_size) > room:
+            groups.append([])
+            room = PACK_BYTES
+        groups[-1].append(path)
+        room -= size
+    return [group for group in groups if len(group) > 1]
 
 
 def _map(work: Callable, items: list[Any], at_once: int = REQUESTS_AT_ONCE) -> Iterator[Any]:

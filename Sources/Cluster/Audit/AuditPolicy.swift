@@ -62,6 +62,7 @@ enum AuditPolicy {
     MasterCloudMethods.fetchImage.name: ("opened", .sent),
     MasterCloudMethods.reportResults.name: ("opened", .sent),
     ImageOwnerMethods.storeImage.name: ("stored", .received),
+    ImageOwnerMethods.storeSeries.name: ("stored", .received),
     MasterCloudMethods.putImage.name: ("stored", .received),
     ImageOwnerMethods.checkImages.name: ("checked", .query),
     MasterCloudMethods.hasImages.name: ("checked", .query),

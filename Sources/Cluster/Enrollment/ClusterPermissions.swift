@@ -75,6 +75,7 @@ extension PermissionTable {
       FederationMethods.exportCampaign.name: [.officer],
 
       ImageOwnerMethods.storeImage.name: [.uploader, .gateway, .web],
+      ImageOwnerMethods.storeSeries.name: [.uploader, .gateway, .web],
       ImageOwnerMethods.checkImages.name: [.uploader, .web],
       ImageOwnerMethods.labelImages.name: [.uploader, .web],
       ImageOwnerMethods.checkInstances.name: [.uploader, .gateway],

@@ -24,7 +24,7 @@ public struct ImageListing: Sendable {
   public func page(
     _ request: ListOwnImagesRequest, owner: String, study: [UInt8] = [], _ context: CallContext
   ) async throws -> ListOwnImagesReply {
-    guard request.after.isEmpty || request.after.count == ImageID.byteCount else {
+    guard [0, ImageID.byteCount, ImageID.byteCount + 2].contains(request.after.count) else {
       throw RPCError(
         .invalidArgument, "an image id has 16 bytes, but \(request.after.count) were given")
     }
@@ -44,8 +44,11 @@ public struct ImageListing: Sendable {
     repeat {
       question.limit = limit
       let records = try await ask(question, context)
-      for record in records.records where record.owner == owner {
-        let image = await ImageOpener(for: record, keys: keys).entry(for: record)
+      var images: [OwnImage] = []
+      for record in records.records {
+        images += await ImageOpener(for: record, keys: keys).entries(for: record)
+      }
+      for image in images where image.owner == owner {
         // A master could list any record. An entry without tags reports its problem.
         if let tags = image.tags, !request.selects(tags) { continue }
         let size = image.encoded().count
@@ -57,12 +60,29 @@ public struct ImageListing: Sendable {
         reply.images.append(image)
         context.audit(images: [image.imageID])
       }
-      guard records.more, let last = records.records.last else { return reply }
-      guard question.after.lexicographicallyPrecedes(last.imageID) else {
+      guard records.more, let last = images.last else { return reply }
+      guard question.after.lexicographicallyPrecedes(last.position) else {
         throw RPCError(.internalError, "the master's list does not advance")
       }
-      question.after = last.imageID
+      question.after = last.position
     } while true
+  }
+
+  /// The files of a pack that are not removed, in the order of their instance numbers.
+  public func files(ofPack id: [UInt8], maximumAgeMilliseconds: UInt64 = 0, _ context: CallContext)
+    async throws -> [OwnImage]
+  {
+    var question = ListImagesRequest(maximumAgeMilliseconds: maximumAgeMilliseconds, packID: id)
+    var files: [OwnImage] = []
+    while files.count < PackLimits.files {
+      let page = try await ask(question, context)
+      guard let pack = page.records.first, pack.imageID == id, !pack.files.isEmpty else { break }
+      let opener = await ImageOpener(for: pack, keys: keys)
+      files += try await offload { opener.entries(for: pack) }
+      guard page.more, let last = files.last else { break }
+      question.after = last.position
+    }
+    return files
   }
 
   /// Asks the masters for the ids that begin with these digits.

@@ -61,6 +61,14 @@ public struct ImageNaming: Sendable {
     return Array(code.prefix(byteCount))
   }
 
+  /// The same files get the same pack, so that an upload can be repeated.
+  func packID(of files: [ImageID]) -> ImageID {
+    guard let id = ImageID(token([[12]] + files.map(\.bytes), byteCount: ImageID.byteCount)) else {
+      preconditionFailure("a token has too few bytes")
+    }
+    return id
+  }
+
   /// - Parameter fileDigest: SHA-256 of the original file, not of the pseudonymised one.
   public func imageID(fileDigest: [UInt8]) -> ImageID {
     precondition(fileDigest.count == 32, "a SHA-256 has 32 bytes, not \(fileDigest.count)")

@@ -52,16 +52,60 @@ public struct ImageOpener: Sendable {
   /// The wrapped key is bound to the id and the owner's collection, and the tags to that key.
   /// So a master can neither exchange records nor assign an image to another owner.
   public func open(_ record: ImageRecord) throws(PipelineError) -> OpenedRecord {
-    guard let imageID = ImageID(record.imageID) else {
-      throw .malformedRecord("it has an image id of \(record.imageID.count) bytes")
+    guard let imageID = ImageID(record.storedID) else {
+      throw .malformedRecord("it has an image id of \(record.storedID.count) bytes")
     }
     let dataKey = try dataKey(of: record, imageID)
-    var contents = RecordContents(shared: try tags(of: record, dataKey))
+    let isPack = record.fileCount > 0
+    var contents = RecordContents(shared: try Self.tags(record.sealedTags, dataKey, isPack: isPack))
     // A dishonest owner could fill the catalogues of other sites with texts.
-    contents.shared.labels = contents.shared.sharedLabels
+    (contents.shared.labels, contents.shared.fileLabels) = (
+      contents.shared.sharedLabels, contents.shared.sharedFileLabels
+    )
     try addIdentity(of: record, imageID, to: &contents)
-    return OpenedRecord(
+    let opened = OpenedRecord(
       owner: record.owner, contents: contents, sealedBytes: record.sealedBytes, dataKey: dataKey)
+    guard let file = record.packedFile else { return opened }
+    guard file.imageID == record.imageID else { throw .malformedRecord("it names another file") }
+    return try Self.open(file, in: opened)
+  }
+
+  /// The keys of a file are bound to its pack, its number and its id.
+  private static func open(_ file: PackedFile, in pack: OpenedRecord) throws(PipelineError)
+    -> OpenedRecord
+  {
+    guard let sealed = file.sealed, let id = ImageID(file.imageID) else {
+      throw .malformedRecord("its description is in a pack that cannot be read now")
+    }
+    let dataKey = pack.dataKey.key(of: file)
+    var contents = RecordContents(shared: try tags(sealed.sealedTags, dataKey, isPack: false))
+    contents.shared.labels = pack.contents.shared.labels(ofFile: file.number)
+    contents.shared.labels = contents.shared.sharedLabels
+    if let secret = pack.identity?.packKey {
+      let key = SecretBytes(secret).key(of: file)
+      try contents.open(
+        sealed.sealedIdentity, sealed.sealedRemainder, of: id, under: key, isPack: false)
+      contents.identity?.tags?.labels = pack.tags.labels(ofFile: file.number)
+    }
+    return OpenedRecord(
+      owner: pack.owner, contents: contents, sealedBytes: file.sealedBytes, dataKey: dataKey)
+  }
+
+  /// The entries for a list: that of a single file, or those of the files that come with a pack.
+  public func entries(for record: ImageRecord) -> [OwnImage] {
+    var whole = entry(for: record)
+    whole.position = record.listPosition
+    guard record.isPack else { return [whole] }
+    let pack = try? open(record)
+    return record.files.map { file in
+      var image = whole
+      (image.imageID, image.sealedBytes, image.tags) = (file.imageID, file.sealedBytes, nil)
+      image.removedAtMilliseconds = file.removedAtMilliseconds
+      image.position = ImageRecord(files: [file], packID: record.imageID).listPosition
+      guard let pack else { return image }
+      do { image.tags = try Self.open(file, in: pack).tags } catch { image.problem = "\(error)" }
+      return image
+    }
   }
 
   /// The record for a list. A failure is reported in the entry, so that the rest of the list stays
@@ -132,19 +176,9 @@ public struct ImageOpener: Sendable {
     guard let key = keys.key(name.name, version: name.version) else {
       throw .keyMissing(name.name, version: name.version)
     }
-    func opened(_ sealed: [UInt8], _ part: SealedIdentity) throws(PipelineError) -> [UInt8] {
-      if sealed.isEmpty { return [] }
-      return try Self.opening("the identity") { () throws(SealedRecordError) in
-        try part.open(sealed, of: id, under: key)
-      }
-    }
-    let text = try opened(record.sealedIdentity, .description)
-    guard let identity = try? ImageIdentity(decoding: text), let tags = identity.tags else {
-      throw .malformedRecord("its identity has no tags")
-    }
-    try Self.check(tags)
-    contents.identity = identity
-    contents.remainder = try opened(record.sealedRemainder, .remainder)
+    try contents.open(
+      record.sealedIdentity, record.sealedRemainder, of: id, under: key,
+      isPack: record.fileCount > 0)
   }
 
   private func dataKey(
@@ -167,11 +201,11 @@ public struct ImageOpener: Sendable {
     }
   }
 
-  private func tags(
-    of record: ImageRecord, _ dataKey: SecretBytes
-  ) throws(PipelineError) -> ImageTags {
+  private static func tags(_ sealed: [UInt8], _ dataKey: SecretBytes, isPack: Bool)
+    throws(PipelineError) -> ImageTags
+  {
     let bytes = try Self.opening("the tags") { () throws(SealedRecordError) in
-      try SealedTags.open(record.sealedTags, dataKey: dataKey)
+      try SealedTags.open(sealed, dataKey: dataKey)
     }
     let tags: ImageTags
     do throws(WireError) {
@@ -179,12 +213,16 @@ public struct ImageOpener: Sendable {
     } catch {
       throw .malformedRecord("its tags: \(error)")
     }
-    try Self.check(tags)
+    try Self.check(tags, isPack: isPack)
     return tags
   }
 
-  private static func check(_ tags: ImageTags) throws(PipelineError) {
-    guard tags.fileDigest.count == 32 else {
+  fileprivate static func check(_ tags: ImageTags, isPack: Bool) throws(PipelineError) {
+    let (count, named) = (tags.instanceNumbers.count, tags.fileLabels.map(\.numbers))
+    guard (isPack ? 2...PackLimits.files : 0...0).contains(count), !named.contains([]),
+      named.joined().count <= count
+    else { throw .malformedRecord("its tags describe \(count) files of a pack") }
+    guard tags.fileDigest.count == (isPack ? 0 : 32) else {
       throw .malformedRecord("its tags have a digest of \(tags.fileDigest.count) bytes")
     }
     guard tags.fileBytes <= StripeCipher.maximumFileBytes else {
@@ -193,6 +231,7 @@ public struct ImageOpener: Sendable {
     do throws(PipelineError) {
       try FileName.check(tags.fileName)
       try tags.labels.check()
+      for group in tags.fileLabels { try group.labels.check() }
     } catch {
       throw .malformedRecord("its tags: \(error)")
     }
@@ -208,6 +247,26 @@ public struct ImageOpener: Sendable {
     } catch {
       throw .malformedRecord("\(what): \(error)")
     }
+  }
+}
+
+extension RecordContents {
+  fileprivate mutating func open(
+    _ sealedIdentity: [UInt8], _ sealedRemainder: [UInt8], of id: ImageID, under key: SecretBytes,
+    isPack: Bool
+  ) throws(PipelineError) {
+    func opened(_ sealed: [UInt8], _ part: SealedIdentity) throws(PipelineError) -> [UInt8] {
+      if sealed.isEmpty { return [] }
+      return try ImageOpener.opening("the identity") { () throws(SealedRecordError) in
+        try part.open(sealed, of: id, under: key)
+      }
+    }
+    let text = try opened(sealedIdentity, .description)
+    guard let identity = try? ImageIdentity(decoding: text), let tags = identity.tags else {
+      throw .malformedRecord("its identity has no tags")
+    }
+    try ImageOpener.check(tags, isPack: isPack)
+    (self.identity, remainder) = (identity, try opened(sealedRemainder, .remainder))
   }
 }
 

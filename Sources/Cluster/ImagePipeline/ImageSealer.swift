@@ -51,20 +51,22 @@ public struct PlainImage: Sendable {
 /// image.
 public struct SealedImage: Sendable {
   public var record: ImageRecord
-  /// Empty if the file is spooled.
-  public let bytes: [UInt8]
+  /// The encrypted image. Empty if the file is spooled.
+  let pieces: [[UInt8]]
   let spooled: SpooledFile?
   /// The tags in plain text, for the owner's reply to the client.
   public let tags: ImageTags
   /// Warnings about the picture, for the person who uploads it.
   public let remarks: [PictureRemark]
   public let effects: StudyEffects
-  /// The sealed ``NetworkInputs``, which stay at the owner. Empty if none are kept.
-  public let inputs: [UInt8]
+
+  /// Empty if the file is spooled.
+  public var bytes: [UInt8] { Array(pieces.joined()) }
 
   /// Passes on the encrypted image.
   public func forEachPiece(_ take: ([UInt8]) async throws -> Void) async throws {
-    guard let file = spooled?.file else { return try await take(bytes) }
+    for piece in pieces { try await take(piece) }
+    guard let file = spooled?.file else { return }
     let reader = file.source(0..<file.sealedBytes)
     while reader.remaining > 0 { try await take(reader.next(StripeCipher.stripeBytes)) }
   }
@@ -72,24 +74,21 @@ public struct SealedImage: Sendable {
 
 /// Encrypts files, and creates the records that masters and slaves may see.
 public struct ImageSealer: Sendable {
-  private let owner: String
-  private let models: ModelSet
-  private let keys: KeyRing
-  private let pseudonymises: Bool
-  private let keepsInputs: Bool
-  private let entropy: any Entropy
+  let owner: String
+  let models: ModelSet
+  let keys: KeyRing
+  let pseudonymises: Bool
+  let entropy: any Entropy
 
   /// - Parameter owner: the owner's node name.
   public init(
     owner: String, models: ModelSet, keys: KeyRing, pseudonymises: Bool = true,
-    keepsInputs: Bool = false,
     entropy: any Entropy = SystemEntropy()
   ) {
     self.owner = owner
     self.keys = keys
     self.entropy = entropy
     self.models = models
-    self.keepsInputs = keepsInputs
     self.pseudonymises = pseudonymises
   }
 
@@ -103,49 +102,50 @@ public struct ImageSealer: Sendable {
   {
     let naming = try ImageNaming(owner: owner, keys: keys)
     let imageID = naming.imageID(fileDigest: file.digest)
-    let name = KeyName.image(CollectionName(owner: owner, name: collection))
-    guard let current = keys.current(name) else { throw .keyMissing(name, version: 0) }
     let prepared = try PreparedFile(file, reading, naming: naming, pseudonymises: pseudonymises)
-    let tokens = SubjectTokens(
-      of: prepared.contents, owner: owner, imageID: imageID, naming: naming)
     let dataKey = file.spooled?.dataKey ?? SecretBytes(randomCount: QMS1.keyBytes, entropy: entropy)
-    var record = ImageRecord(
-      imageID: imageID.bytes, owner: owner,
-      wrappedDataKey: DataKeyWrap.wrap(
-        dataKey, under: current.key, keyVersion: current.version, imageID: imageID,
-        entropy: entropy),
-      imageKeyVersion: current.version,
-      imageKeyFingerprint: KeyRing.fingerprint(of: current.key), collection: collection,
-      patientToken: tokens.withholding, aliasToken: tokens.alias, tokens: prepared.tokens)
-    var remarks: [PictureRemark] = []
-    var inputs = NetworkInputs()
-    for found in reading.pictures {
-      guard let description = found.descriptions.first else { continue }
-      let picture = PlainPicture(
-        frame: found.frame, coded: try coded(found.descriptions, tokens))
-      record.pictures.append(
-        picture.sealed(in: imageID, owner: owner, under: current, entropy: entropy))
-      if keepsInputs { inputs.add(description.canvas, frame: picture.frame) }
-      // The middle frame speaks for the file.
-      if found.frame <= reading.frameCount / 2 { remarks = description.remarks }
-    }
-    var sealed: [UInt8] = []
+    let found = reading.pictures.filter { !$0.descriptions.isEmpty }
+    var record = try record(
+      imageID, prepared.contents, dataKey, pictures: found.map { ($0.frame, $0.descriptions) },
+      in: collection)
+    record.tokens = prepared.tokens
+    var pieces: [[UInt8]] = []
     if let spooled = file.spooled {
       (record.sealedBytes, record.sealedTag) = (UInt64(spooled.file.sealedBytes), spooled.sealedTag)
     } else {
-      sealed = StripeCipher(key: dataKey, fileBytes: prepared.bytes.count)
-        .seal(prepared.bytes, entropy: entropy)
-      record.sealedBytes = UInt64(sealed.count)
-      record.sealedTag = Array(sealed[(sealed.count - QMS1.tagBytes)...])
+      let cipher = StripeCipher(key: dataKey, fileBytes: prepared.bytes.count)
+      pieces = [cipher.seal(prepared.bytes, entropy: entropy)]
+      record.describe(pieces)
     }
-    try prepared.contents.seal(
-      into: &record, imageID, dataKey: dataKey, keys: keys, entropy: entropy)
+    // The middle frame speaks for the file.
+    let middle = found.last { $0.frame <= reading.frameCount / 2 }
     return SealedImage(
-      record: record, bytes: sealed, spooled: file.spooled, tags: prepared.contents.tags,
-      remarks: remarks,
-      effects: prepared.effects,
-      inputs: inputs.canvases.isEmpty
-        ? [] : inputs.sealed(of: imageID, dataKey: dataKey, entropy: entropy))
+      record: record, pieces: pieces, spooled: file.spooled, tags: prepared.contents.tags,
+      remarks: middle?.descriptions[0].remarks ?? [], effects: prepared.effects)
+  }
+
+  /// A record without its study's tokens and without the length of its image.
+  func record(
+    _ id: ImageID, _ contents: RecordContents, _ dataKey: SecretBytes,
+    pictures: [(frame: UInt32, descriptions: [PictureDescription])], in collection: String
+  ) throws(PipelineError) -> ImageRecord {
+    let name = KeyName.image(CollectionName(owner: owner, name: collection))
+    guard let current = keys.current(name) else { throw .keyMissing(name, version: 0) }
+    let naming = try ImageNaming(owner: owner, keys: keys)
+    let tokens = SubjectTokens(of: contents, owner: owner, imageID: id, naming: naming)
+    var record = ImageRecord(
+      imageID: id.bytes, owner: owner,
+      wrappedDataKey: DataKeyWrap.wrap(
+        dataKey, under: current.key, keyVersion: current.version, imageID: id, entropy: entropy),
+      imageKeyVersion: current.version,
+      imageKeyFingerprint: KeyRing.fingerprint(of: current.key), collection: collection,
+      patientToken: tokens.withholding, aliasToken: tokens.alias)
+    for (frame, descriptions) in pictures {
+      let picture = PlainPicture(frame: frame, coded: try coded(descriptions, tokens))
+      record.pictures.append(picture.sealed(in: id, owner: owner, under: current, entropy: entropy))
+    }
+    try contents.seal(into: &record, id, dataKey: dataKey, keys: keys, entropy: entropy)
+    return record
   }
 
   private func coded(_ descriptions: [PictureDescription], _ tokens: SubjectTokens)
@@ -157,6 +157,15 @@ public struct ImageSealer: Sendable {
         try CodedPicture(description, by: model, tokens: tokens.patient + tokens.study, keys: keys))
     }
     return coded
+  }
+}
+
+extension ImageRecord {
+  /// Notes the length and the end of the encrypted image.
+  mutating func describe(_ pieces: [[UInt8]]) {
+    let last = pieces[pieces.count - 1]
+    sealedBytes = UInt64(pieces.reduce(0) { $0 + $1.count })
+    sealedTag = Array(last[(last.count - QMS1.tagBytes)...])
   }
 }
 

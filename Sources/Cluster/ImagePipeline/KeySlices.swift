@@ -6,6 +6,25 @@ public enum KeySlices {
   public static let maximum = 32
   private static let spacingMicrometres = 15_000.0
 
+  /// A short pack keeps some pictures if a person removes others.
+  private static let leastDescribed = 8
+
+  /// The files of a new pack that get a descriptor and a code. Embeddings are chosen among them.
+  ///
+  /// - Parameter positions: in millimetres.
+  static func described(at positions: [Double?]) -> [UInt32] {
+    func chosen(_ positions: [Double?], least: Int) -> [UInt32] {
+      let slices = positions.enumerated().map {
+        Slice(file: 0, frame: UInt32($0), position: $1.map { 1000 * $0 }, isKey: false)
+      }
+      return Self.chosen(slices, least: least).map(\.frame).sorted()
+    }
+    let numbers = chosen(positions, least: leastDescribed)
+    guard numbers.count < min(leastDescribed, positions.count) else { return numbers }
+    // Files share their positions, as the phases of a heart beat do.
+    return chosen(positions.indices.map { Double($0) / 1000 }, least: leastDescribed)
+  }
+
   /// A stored file of the series.
   public struct File: Sendable {
     public let record: ImageRecord
@@ -53,14 +72,14 @@ public enum KeySlices {
   }
 
   /// Divides the stack into equal parts, and takes one slice of each.
-  private static func chosen(_ slices: [Slice]) -> [Slice] {
+  private static func chosen(_ slices: [Slice], least: Int = 1) -> [Slice] {
     var positions = slices.compactMap(\.position)
     // Pictures without positions, such as the views of a mammogram, are all different.
     if positions.count < slices.count {
       positions = slices.indices.map { Double($0) * spacingMicrometres }
     }
     guard let first = positions.min(), let last = positions.max() else { return [] }
-    let parts = min(maximum, Int((last - first) / spacingMicrometres) + 1)
+    let parts = min(maximum, max(least, Int((last - first) / spacingMicrometres) + 1))
     let places = positions.map { ($0 - first) / (last - first + 1) * Double(parts) }
     return Dictionary(grouping: slices.indices) { min(parts - 1, Int(places[$0])) }.compactMap {
       part, members in
@@ -86,6 +105,9 @@ extension ImageTags {
   /// In micrometres.
   /// - Parameter isAlone: no other file of the series needs a common origin.
   fileprivate func position(of frame: UInt32, isAlone: Bool) -> Double? {
+    if let place = slicePositions.dropFirst(Int(frame)).first {
+      return ImageTags(slicePosition: place).position.map { 1000 * $0 }
+    }
     guard frames > 1 else { return position.map { 1000 * $0 } }
     // A smaller spacing has another unit than millimetres.
     guard isAlone, frameSpacingMicrometres >= 100 else { return nil }

@@ -25,7 +25,26 @@ public enum PlainFile: Sendable {
   }
 }
 
+/// What has the pictures of a record.
+public enum PictureSource: Sendable {
+  case file(PlainFile)
+  /// Returns the file with a number.
+  case pack(@Sendable (UInt32) async throws -> PlainFile)
+}
+
 extension ReaderPool {
+  public func read(pictures source: PictureSource, _ job: ReadJob, inBackground: Bool = false)
+    async throws -> Reading
+  {
+    switch source {
+    case .file(let file): try await read(file, job, for: nil, inBackground: inBackground)
+    case .pack(let file):
+      try await Reading(ofPack: job) {
+        try await read(file($0), $1, for: nil, inBackground: inBackground)
+      }
+    }
+  }
+
   public func read(
     _ file: PlainFile, _ job: ReadJob, for caller: Identity?, inBackground: Bool = false
   ) async throws -> Reading {

@@ -18,14 +18,19 @@ struct RecordContents: Sendable {
   var needsRemainder: Bool { tags.fileDigest != shared.fileDigest }
 
   /// Gives the own site all labels, and other sites only a coded diagnosis.
-  mutating func set(labels: [Label], of id: ImageID) throws(PipelineError) {
+  ///
+  /// - Parameter ofFiles: nil keeps the exceptions of a pack.
+  mutating func set(labels: [Label], ofFiles: [FileLabels]? = nil, of id: ImageID)
+    throws(PipelineError)
+  {
     try labels.check()
+    for group in ofFiles ?? [] { try group.labels.check() }
     if identity == nil, labels.isEmpty { return }
     var own = tags
-    own.labels = labels
+    (own.labels, own.fileLabels) = (labels, ofFiles ?? own.fileLabels)
     identity = identity ?? ImageIdentity()
     identity?.tags = own
-    shared.labels = own.sharedLabels
+    (shared.labels, shared.fileLabels) = (own.sharedLabels, own.sharedFileLabels)
     // File names often repeat the patient's id.
     if own.dicom == nil, labels[Label.patient] != nil {
       (shared.fileName, shared.pseudonymised) = ("\(id).\(own.format)", true)

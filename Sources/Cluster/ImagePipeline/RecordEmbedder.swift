@@ -31,14 +31,14 @@ public struct RecordEmbedder: Sendable {
 
   /// A frame that cannot be decoded gets no embedding, so that it does not stay in the backlog.
   public func embedded(
-    _ record: ImageRecord, frames: [UInt32], from file: PlainFile, by readers: ReaderPool
+    _ record: ImageRecord, frames: [UInt32], from source: PictureSource, by readers: ReaderPool
   )
     async throws -> RecodedImage
   {
     let (id, key) = try record.sealingKey(in: keys)
     let job = ReadJob(.listed, frames: frames, withEncoderInputs: true)
     var result = skipped(record)
-    for picture in try await readers.read(file, job, for: nil, inBackground: true).pictures {
+    for picture in try await readers.read(pictures: source, job, inBackground: true).pictures {
       guard let at = record.pictures.firstIndex(where: { $0.frame == picture.frame }) else {
         continue
       }

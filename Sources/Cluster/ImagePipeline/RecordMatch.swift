@@ -39,7 +39,7 @@ public enum RecordMatch: Comparable, Sendable {
       return
     default: break
     }
-    guard let id = ImageID(record.imageID) else { return }
+    guard let id = ImageID(record.storedID) else { return }
     let (opener, versions) = (DescriptorOpener(keys), models.judges(of: record).map(\.version))
     for picture in record.pictures {
       guard let found = reading.pictures.first(where: { $0.frame == picture.frame })?.descriptions,

@@ -11,7 +11,6 @@ import Similarity
 public struct RecordRecoder: Sendable {
   private let record: ImageRecord
   private let id: ImageID
-  private let opened: OpenedRecord
   private let key: (version: UInt32, key: SecretBytes)
   private let target: Coding
   /// The models whose codes the record lacks.
@@ -23,49 +22,28 @@ public struct RecordRecoder: Sendable {
   public init(
     _ record: ImageRecord, models: ModelSet, keys: KeyRing, entropy: any Entropy = SystemEntropy()
   ) throws(PipelineError) {
-    opened = try ImageOpener(keys: keys).open(record)
+    _ = try ImageOpener(keys: keys).open(record)
     (id, key) = try record.sealingKey(in: keys)
     (self.record, self.keys, self.entropy) = (record, keys, entropy)
     target = models.target(for: record.coding)
     self.models = models.stored.filter { !record.coding.origins.contains($0.origin) }
   }
 
-  /// Nil if the image itself is needed. Deleting a code needs no inputs.
-  public func recoded(fromInputs sealed: [UInt8], by readers: ReaderPool) async throws
-    -> RecodedImage?
+  /// Throws ``Unreadable`` if a file is.
+  ///
+  /// - Parameter source: is not called if the record only loses a code.
+  public func recoded(by readers: ReaderPool, from source: () async throws -> PictureSource)
+    async throws -> RecodedImage
   {
-    if models.isEmpty { return try recoded([]).image }
-    guard models.allSatisfy(\.readsCanvas) else { return nil }
-    let inputs = NetworkInputs(sealed: sealed, of: id, dataKey: opened.dataKey)
-    let frames = Set(record.pictures.map(\.frame)).sorted()
-    let canvases = frames.compactMap { inputs.canvases[$0] }
-    guard canvases.count == frames.count else { return nil }
-    let bytes = canvases.flatMap { $0.samples.map { UInt8(truncatingIfNeeded: $0) } }
-    return try await recoded(.canvases, of: .whole(bytes), by: readers).image
-  }
-
-  /// Also returns the sealed inputs for the next time. Throws ``Unreadable`` if the file is.
-  public func recoded(from file: PlainFile, by readers: ReaderPool) async throws
-    -> (image: RecodedImage, inputs: [UInt8])
-  {
-    let (image, inputs) = try await recoded(.listed, of: file, by: readers)
-    return (image, inputs.sealed(of: id, dataKey: opened.dataKey, entropy: entropy))
-  }
-
-  private func recoded(_ choice: FrameChoice, of file: PlainFile, by readers: ReaderPool)
-    async throws -> (image: RecodedImage, inputs: NetworkInputs)
-  {
-    let job = ReadJob(choice, frames: record.pictures.map(\.frame), models: models)
-    let reading = try await readers.read(file, job, for: nil, inBackground: true)
+    if models.isEmpty { return try recoded([]) }
+    let job = ReadJob(.listed, frames: record.pictures.map(\.frame), models: models)
+    let reading = try await readers.read(pictures: source(), job, inBackground: true)
     if let failure = reading.failure { throw failure }
     return try recoded(reading.pictures)
   }
 
-  private func recoded(_ found: [Reading.Picture]) throws
-    -> (image: RecodedImage, inputs: NetworkInputs)
-  {
+  private func recoded(_ found: [Reading.Picture]) throws -> RecodedImage {
     var result = RecodedImage(imageID: record.imageID, previousDigest: record.revision)
-    var inputs = NetworkInputs()
     let opener = DescriptorOpener(keys)
     for picture in record.pictures {
       var plain = try PlainPicture(picture, in: id, of: record.collectionName, opener: opener)
@@ -75,7 +53,6 @@ public struct RecordRecoder: Sendable {
       let descriptions = found.first { $0.frame == picture.frame }?.descriptions ?? []
       for (model, description) in zip(models, descriptions) {
         plain.coded.append(try CodedPicture(description, by: model, tokens: tokens, keys: keys))
-        inputs.add(description.canvas, frame: picture.frame)
       }
       // The masters would refuse such a picture, and with it all other images of the call.
       guard Coding(sorting: plain.coded.map(\.code.origin)).origins == target.origins else {
@@ -85,7 +62,7 @@ public struct RecordRecoder: Sendable {
         plain.sealed(in: id, owner: record.owner, under: key, entropy: entropy))
     }
     result.pictures.alignEncoders()
-    return (result, inputs)
+    return result
   }
 }
 

@@ -36,8 +36,11 @@ public struct RecordResealer: Sendable {
   ///   - labels: replace all labels.
   public func resealed(
     _ record: ImageRecord, into collection: String, keyOf stored: ImageRecord? = nil,
-    labels: [Label]? = nil
+    labels: [Label]? = nil, fileLabels: [FileLabels]? = nil
   ) throws(PipelineError) -> ImageRecord {
+    guard record.packedFile == nil, stored?.packedFile == nil else {
+      throw .malformedRecord("only a whole pack can be sealed anew")
+    }
     let opener = ImageOpener(keys: keys)
     let opened = try opener.open(record)
     var (new, dataKey) = (record, opened.dataKey)
@@ -51,7 +54,7 @@ public struct RecordResealer: Sendable {
     var subject: SubjectTokens?
     if let labels {
       let before = contents.tags.labels
-      try contents.set(labels: labels, of: id)
+      try contents.set(labels: labels, ofFiles: fileLabels, of: id)
       if [Label.patient, Label.study].contains(where: { before[$0] != labels[$0] }) {
         let naming = try ImageNaming(owner: record.owner, keys: keys)
         subject = SubjectTokens(of: contents, owner: record.owner, imageID: id, naming: naming)

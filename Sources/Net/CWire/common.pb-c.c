@@ -412,6 +412,96 @@ void   sfmedir__v1__study_tokens__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__study_tokens__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   sfmedir__v1__file_description__init
+                     (Sfmedir__V1__FileDescription         *message)
+{
+  static const Sfmedir__V1__FileDescription init_value = SFMEDIR__V1__FILE_DESCRIPTION__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__file_description__get_packed_size
+                     (const Sfmedir__V1__FileDescription *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__file_description__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__file_description__pack
+                     (const Sfmedir__V1__FileDescription *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__file_description__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__file_description__pack_to_buffer
+                     (const Sfmedir__V1__FileDescription *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__file_description__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__FileDescription *
+       sfmedir__v1__file_description__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__FileDescription *)
+     protobuf_c_message_unpack (&sfmedir__v1__file_description__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__file_description__free_unpacked
+                     (Sfmedir__V1__FileDescription *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__file_description__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__packed_file__init
+                     (Sfmedir__V1__PackedFile         *message)
+{
+  static const Sfmedir__V1__PackedFile init_value = SFMEDIR__V1__PACKED_FILE__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__packed_file__get_packed_size
+                     (const Sfmedir__V1__PackedFile *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__packed_file__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__packed_file__pack
+                     (const Sfmedir__V1__PackedFile *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__packed_file__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__packed_file__pack_to_buffer
+                     (const Sfmedir__V1__PackedFile *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__packed_file__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__PackedFile *
+       sfmedir__v1__packed_file__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__PackedFile *)
+     protobuf_c_message_unpack (&sfmedir__v1__packed_file__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__packed_file__free_unpacked
+                     (Sfmedir__V1__PackedFile *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__packed_file__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   sfmedir__v1__image_record__init
                      (Sfmedir__V1__ImageRecord         *message)
 {
@@ -1265,7 +1355,200 @@ const ProtobufCMessageDescriptor sfmedir__v1__study_tokens__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__study_tokens__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__image_record__field_descriptors[18] =
+static const ProtobufCFieldDescriptor sfmedir__v1__file_description__field_descriptors[3] =
+{
+  {
+    "sealed_tags",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FileDescription, sealed_tags),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "sealed_identity",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FileDescription, sealed_identity),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "sealed_remainder",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FileDescription, sealed_remainder),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__file_description__field_indices_by_name[] = {
+  1,   /* field[1] = sealed_identity */
+  2,   /* field[2] = sealed_remainder */
+  0,   /* field[0] = sealed_tags */
+};
+static const ProtobufCIntRange sfmedir__v1__file_description__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__file_description__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.FileDescription",
+  "FileDescription",
+  "Sfmedir__V1__FileDescription",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__FileDescription),
+  3,
+  sfmedir__v1__file_description__field_descriptors,
+  sfmedir__v1__file_description__field_indices_by_name,
+  1,  sfmedir__v1__file_description__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__file_description__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__packed_file__field_descriptors[8] =
+{
+  {
+    "number",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PackedFile, number),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "image_id",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PackedFile, image_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "removed_at_milliseconds",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PackedFile, removed_at_milliseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "erased",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PackedFile, erased),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "instance_token",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PackedFile, instance_token),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "salt",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PackedFile, salt),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "sealed_bytes",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PackedFile, sealed_bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "sealed",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PackedFile, sealed),
+    &sfmedir__v1__file_description__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__packed_file__field_indices_by_name[] = {
+  3,   /* field[3] = erased */
+  1,   /* field[1] = image_id */
+  4,   /* field[4] = instance_token */
+  0,   /* field[0] = number */
+  2,   /* field[2] = removed_at_milliseconds */
+  5,   /* field[5] = salt */
+  7,   /* field[7] = sealed */
+  6,   /* field[6] = sealed_bytes */
+};
+static const ProtobufCIntRange sfmedir__v1__packed_file__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 8 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__packed_file__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.PackedFile",
+  "PackedFile",
+  "Sfmedir__V1__PackedFile",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__PackedFile),
+  8,
+  sfmedir__v1__packed_file__field_descriptors,
+  sfmedir__v1__packed_file__field_indices_by_name,
+  1,  sfmedir__v1__packed_file__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__packed_file__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__image_record__field_descriptors[22] =
 {
   {
     "image_id",
@@ -1483,14 +1766,66 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_record__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "file_count",
+    19,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ImageRecord, file_count),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "part_bytes",
+    20,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_UINT32,
+    offsetof(Sfmedir__V1__ImageRecord, n_part_bytes),
+    offsetof(Sfmedir__V1__ImageRecord, part_bytes),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "files",
+    21,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ImageRecord, n_files),
+    offsetof(Sfmedir__V1__ImageRecord, files),
+    &sfmedir__v1__packed_file__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "pack_id",
+    22,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ImageRecord, pack_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__image_record__field_indices_by_name[] = {
   14,   /* field[14] = alias_token */
   10,   /* field[10] = collection */
+  18,   /* field[18] = file_count */
+  20,   /* field[20] = files */
   0,   /* field[0] = image_id */
   9,   /* field[9] = image_key_fingerprint */
   4,   /* field[4] = image_key_version */
   1,   /* field[1] = owner */
+  21,   /* field[21] = pack_id */
+  19,   /* field[19] = part_bytes */
   11,   /* field[11] = patient_token */
   2,   /* field[2] = pictures */
   13,   /* field[13] = removed_at_milliseconds */
@@ -1507,7 +1842,7 @@ static const unsigned sfmedir__v1__image_record__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__image_record__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 18 }
+  { 0, 22 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__image_record__descriptor =
 {
@@ -1517,7 +1852,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__image_record__descriptor =
   "Sfmedir__V1__ImageRecord",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ImageRecord),
-  18,
+  22,
   sfmedir__v1__image_record__field_descriptors,
   sfmedir__v1__image_record__field_indices_by_name,
   1,  sfmedir__v1__image_record__number_ranges,

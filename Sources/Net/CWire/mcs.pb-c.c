@@ -2282,7 +2282,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__put_image_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__put_image_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__has_images_request__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__has_images_request__field_descriptors[4] =
 {
   {
     "image_ids",
@@ -2308,15 +2308,41 @@ static const ProtobufCFieldDescriptor sfmedir__v1__has_images_request__field_des
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "candidates",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__HasImagesRequest, n_candidates),
+    offsetof(Sfmedir__V1__HasImagesRequest, candidates),
+    &sfmedir__v1__packed_file__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "study_token",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__HasImagesRequest, study_token),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__has_images_request__field_indices_by_name[] = {
+  2,   /* field[2] = candidates */
   0,   /* field[0] = image_ids */
   1,   /* field[1] = instance_tokens */
+  3,   /* field[3] = study_token */
 };
 static const ProtobufCIntRange sfmedir__v1__has_images_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__has_images_request__descriptor =
 {
@@ -2326,7 +2352,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__has_images_request__descriptor =
   "Sfmedir__V1__HasImagesRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__HasImagesRequest),
-  2,
+  4,
   sfmedir__v1__has_images_request__field_descriptors,
   sfmedir__v1__has_images_request__field_indices_by_name,
   1,  sfmedir__v1__has_images_request__number_ranges,
@@ -3791,7 +3817,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__set_withheld_request__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__set_withheld_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_images_request__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_images_request__field_descriptors[7] =
 {
   {
     "after",
@@ -3865,11 +3891,24 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_images_request__field_de
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "pack_id",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListImagesRequest, pack_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__list_images_request__field_indices_by_name[] = {
   0,   /* field[0] = after */
   1,   /* field[1] = limit */
   2,   /* field[2] = maximum_age_milliseconds */
+  6,   /* field[6] = pack_id */
   5,   /* field[5] = patient_token */
   3,   /* field[3] = removed */
   4,   /* field[4] = study_token */
@@ -3877,7 +3916,7 @@ static const unsigned sfmedir__v1__list_images_request__field_indices_by_name[] 
 static const ProtobufCIntRange sfmedir__v1__list_images_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_images_request__descriptor =
 {
@@ -3887,7 +3926,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_images_request__descriptor =
   "Sfmedir__V1__ListImagesRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListImagesRequest),
-  6,
+  7,
   sfmedir__v1__list_images_request__field_descriptors,
   sfmedir__v1__list_images_request__field_indices_by_name,
   1,  sfmedir__v1__list_images_request__number_ranges,

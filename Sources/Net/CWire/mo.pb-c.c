@@ -97,6 +97,51 @@ void   sfmedir__v1__dicom_tags__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__dicom_tags__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   sfmedir__v1__file_labels__init
+                     (Sfmedir__V1__FileLabels         *message)
+{
+  static const Sfmedir__V1__FileLabels init_value = SFMEDIR__V1__FILE_LABELS__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__file_labels__get_packed_size
+                     (const Sfmedir__V1__FileLabels *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__file_labels__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__file_labels__pack
+                     (const Sfmedir__V1__FileLabels *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__file_labels__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__file_labels__pack_to_buffer
+                     (const Sfmedir__V1__FileLabels *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__file_labels__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__FileLabels *
+       sfmedir__v1__file_labels__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__FileLabels *)
+     protobuf_c_message_unpack (&sfmedir__v1__file_labels__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__file_labels__free_unpacked
+                     (Sfmedir__V1__FileLabels *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__file_labels__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   sfmedir__v1__image_tags__init
                      (Sfmedir__V1__ImageTags         *message)
 {
@@ -275,6 +320,141 @@ void   sfmedir__v1__store_image_reply__free_unpacked
   if(!message)
     return;
   assert(message->base.descriptor == &sfmedir__v1__store_image_reply__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__series_file__init
+                     (Sfmedir__V1__SeriesFile         *message)
+{
+  static const Sfmedir__V1__SeriesFile init_value = SFMEDIR__V1__SERIES_FILE__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__series_file__get_packed_size
+                     (const Sfmedir__V1__SeriesFile *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__series_file__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__series_file__pack
+                     (const Sfmedir__V1__SeriesFile *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__series_file__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__series_file__pack_to_buffer
+                     (const Sfmedir__V1__SeriesFile *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__series_file__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__SeriesFile *
+       sfmedir__v1__series_file__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__SeriesFile *)
+     protobuf_c_message_unpack (&sfmedir__v1__series_file__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__series_file__free_unpacked
+                     (Sfmedir__V1__SeriesFile *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__series_file__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__store_series_header__init
+                     (Sfmedir__V1__StoreSeriesHeader         *message)
+{
+  static const Sfmedir__V1__StoreSeriesHeader init_value = SFMEDIR__V1__STORE_SERIES_HEADER__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__store_series_header__get_packed_size
+                     (const Sfmedir__V1__StoreSeriesHeader *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__store_series_header__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__store_series_header__pack
+                     (const Sfmedir__V1__StoreSeriesHeader *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__store_series_header__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__store_series_header__pack_to_buffer
+                     (const Sfmedir__V1__StoreSeriesHeader *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__store_series_header__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__StoreSeriesHeader *
+       sfmedir__v1__store_series_header__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__StoreSeriesHeader *)
+     protobuf_c_message_unpack (&sfmedir__v1__store_series_header__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__store_series_header__free_unpacked
+                     (Sfmedir__V1__StoreSeriesHeader *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__store_series_header__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__stored_series_file__init
+                     (Sfmedir__V1__StoredSeriesFile         *message)
+{
+  static const Sfmedir__V1__StoredSeriesFile init_value = SFMEDIR__V1__STORED_SERIES_FILE__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__stored_series_file__get_packed_size
+                     (const Sfmedir__V1__StoredSeriesFile *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__stored_series_file__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__stored_series_file__pack
+                     (const Sfmedir__V1__StoredSeriesFile *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__stored_series_file__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__stored_series_file__pack_to_buffer
+                     (const Sfmedir__V1__StoredSeriesFile *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__stored_series_file__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__StoredSeriesFile *
+       sfmedir__v1__stored_series_file__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__StoredSeriesFile *)
+     protobuf_c_message_unpack (&sfmedir__v1__stored_series_file__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__stored_series_file__free_unpacked
+                     (Sfmedir__V1__StoredSeriesFile *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__stored_series_file__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__check_images_request__init
@@ -1307,7 +1487,58 @@ const ProtobufCMessageDescriptor sfmedir__v1__dicom_tags__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__dicom_tags__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors[16] =
+static const ProtobufCFieldDescriptor sfmedir__v1__file_labels__field_descriptors[2] =
+{
+  {
+    "numbers",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_UINT32,
+    offsetof(Sfmedir__V1__FileLabels, n_numbers),
+    offsetof(Sfmedir__V1__FileLabels, numbers),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "labels",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__FileLabels, n_labels),
+    offsetof(Sfmedir__V1__FileLabels, labels),
+    &sfmedir__v1__label__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__file_labels__field_indices_by_name[] = {
+  1,   /* field[1] = labels */
+  0,   /* field[0] = numbers */
+};
+static const ProtobufCIntRange sfmedir__v1__file_labels__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__file_labels__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.FileLabels",
+  "FileLabels",
+  "Sfmedir__V1__FileLabels",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__FileLabels),
+  2,
+  sfmedir__v1__file_labels__field_descriptors,
+  sfmedir__v1__file_labels__field_indices_by_name,
+  1,  sfmedir__v1__file_labels__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__file_labels__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors[19] =
 {
   {
     "file_name",
@@ -1501,22 +1732,61 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "instance_numbers",
+    21,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_UINT32,
+    offsetof(Sfmedir__V1__ImageTags, n_instance_numbers),
+    offsetof(Sfmedir__V1__ImageTags, instance_numbers),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "slice_positions",
+    22,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_UINT32,
+    offsetof(Sfmedir__V1__ImageTags, n_slice_positions),
+    offsetof(Sfmedir__V1__ImageTags, slice_positions),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "file_labels",
+    23,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ImageTags, n_file_labels),
+    offsetof(Sfmedir__V1__ImageTags, file_labels),
+    &sfmedir__v1__file_labels__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__image_tags__field_indices_by_name[] = {
   11,   /* field[11] = burnt_in_text */
   8,   /* field[8] = dicom */
   5,   /* field[5] = file_bytes */
   6,   /* field[6] = file_digest */
+  18,   /* field[18] = file_labels */
   0,   /* field[0] = file_name */
   1,   /* field[1] = format */
   14,   /* field[14] = frame_spacing_micrometres */
   4,   /* field[4] = frames */
   3,   /* field[3] = height */
+  16,   /* field[16] = instance_numbers */
   7,   /* field[7] = labels */
   15,   /* field[15] = may_show_face */
   12,   /* field[12] = no_case */
   9,   /* field[9] = pseudonymised */
   13,   /* field[13] = slice_position */
+  17,   /* field[17] = slice_positions */
   10,   /* field[10] = stays_at_site */
   2,   /* field[2] = width */
 };
@@ -1525,7 +1795,7 @@ static const ProtobufCIntRange sfmedir__v1__image_tags__number_ranges[3 + 1] =
   { 1, 0 },
   { 11, 9 },
   { 20, 15 },
-  { 0, 16 }
+  { 0, 19 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__image_tags__descriptor =
 {
@@ -1535,14 +1805,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__image_tags__descriptor =
   "Sfmedir__V1__ImageTags",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ImageTags),
-  16,
+  19,
   sfmedir__v1__image_tags__field_descriptors,
   sfmedir__v1__image_tags__field_indices_by_name,
   3,  sfmedir__v1__image_tags__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__image_tags__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__image_identity__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__image_identity__field_descriptors[6] =
 {
   {
     "tags",
@@ -1604,10 +1874,23 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_identity__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "pack_key",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ImageIdentity, pack_key),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__image_identity__field_indices_by_name[] = {
   1,   /* field[1] = content_digest */
   3,   /* field[3] = lossy */
+  5,   /* field[5] = pack_key */
   4,   /* field[4] = patient_issuer */
   2,   /* field[2] = subject_digest */
   0,   /* field[0] = tags */
@@ -1615,7 +1898,7 @@ static const unsigned sfmedir__v1__image_identity__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__image_identity__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__image_identity__descriptor =
 {
@@ -1625,7 +1908,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__image_identity__descriptor =
   "Sfmedir__V1__ImageIdentity",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ImageIdentity),
-  5,
+  6,
   sfmedir__v1__image_identity__field_descriptors,
   sfmedir__v1__image_identity__field_indices_by_name,
   1,  sfmedir__v1__image_identity__number_ranges,
@@ -1849,6 +2132,172 @@ const ProtobufCMessageDescriptor sfmedir__v1__store_image_reply__descriptor =
   sfmedir__v1__store_image_reply__field_indices_by_name,
   1,  sfmedir__v1__store_image_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__store_image_reply__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__series_file__field_descriptors[2] =
+{
+  {
+    "file_name",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SeriesFile, file_name),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "file_bytes",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SeriesFile, file_bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__series_file__field_indices_by_name[] = {
+  1,   /* field[1] = file_bytes */
+  0,   /* field[0] = file_name */
+};
+static const ProtobufCIntRange sfmedir__v1__series_file__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__series_file__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.SeriesFile",
+  "SeriesFile",
+  "Sfmedir__V1__SeriesFile",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__SeriesFile),
+  2,
+  sfmedir__v1__series_file__field_descriptors,
+  sfmedir__v1__series_file__field_indices_by_name,
+  1,  sfmedir__v1__series_file__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__series_file__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__store_series_header__field_descriptors[3] =
+{
+  {
+    "files",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__StoreSeriesHeader, n_files),
+    offsetof(Sfmedir__V1__StoreSeriesHeader, files),
+    &sfmedir__v1__series_file__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "labels",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__StoreSeriesHeader, n_labels),
+    offsetof(Sfmedir__V1__StoreSeriesHeader, labels),
+    &sfmedir__v1__label__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "collection",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoreSeriesHeader, collection),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__store_series_header__field_indices_by_name[] = {
+  2,   /* field[2] = collection */
+  0,   /* field[0] = files */
+  1,   /* field[1] = labels */
+};
+static const ProtobufCIntRange sfmedir__v1__store_series_header__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__store_series_header__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.StoreSeriesHeader",
+  "StoreSeriesHeader",
+  "Sfmedir__V1__StoreSeriesHeader",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__StoreSeriesHeader),
+  3,
+  sfmedir__v1__store_series_header__field_descriptors,
+  sfmedir__v1__store_series_header__field_indices_by_name,
+  1,  sfmedir__v1__store_series_header__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__store_series_header__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__stored_series_file__field_descriptors[2] =
+{
+  {
+    "index",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredSeriesFile, index),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "reply",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoredSeriesFile, reply),
+    &sfmedir__v1__store_image_reply__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__stored_series_file__field_indices_by_name[] = {
+  0,   /* field[0] = index */
+  1,   /* field[1] = reply */
+};
+static const ProtobufCIntRange sfmedir__v1__stored_series_file__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__stored_series_file__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.StoredSeriesFile",
+  "StoredSeriesFile",
+  "Sfmedir__V1__StoredSeriesFile",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__StoredSeriesFile),
+  2,
+  sfmedir__v1__stored_series_file__field_descriptors,
+  sfmedir__v1__stored_series_file__field_indices_by_name,
+  1,  sfmedir__v1__stored_series_file__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__stored_series_file__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__check_images_request__field_descriptors[1] =
@@ -2285,7 +2734,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__remove_image_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__remove_image_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__move_image_request__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__move_image_request__field_descriptors[3] =
 {
   {
     "image_id",
@@ -2311,15 +2760,28 @@ static const ProtobufCFieldDescriptor sfmedir__v1__move_image_request__field_des
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "named",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__MoveImageRequest, n_named),
+    offsetof(Sfmedir__V1__MoveImageRequest, named),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__move_image_request__field_indices_by_name[] = {
   1,   /* field[1] = collection */
   0,   /* field[0] = image_id */
+  2,   /* field[2] = named */
 };
 static const ProtobufCIntRange sfmedir__v1__move_image_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 0, 3 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__move_image_request__descriptor =
 {
@@ -2329,7 +2791,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__move_image_request__descriptor =
   "Sfmedir__V1__MoveImageRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__MoveImageRequest),
-  2,
+  3,
   sfmedir__v1__move_image_request__field_descriptors,
   sfmedir__v1__move_image_request__field_indices_by_name,
   1,  sfmedir__v1__move_image_request__number_ranges,
@@ -2528,7 +2990,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_own_images_request__descripto
   (ProtobufCMessageInit) sfmedir__v1__list_own_images_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__own_image__field_descriptors[9] =
+static const ProtobufCFieldDescriptor sfmedir__v1__own_image__field_descriptors[10] =
 {
   {
     "image_id",
@@ -2638,11 +3100,24 @@ static const ProtobufCFieldDescriptor sfmedir__v1__own_image__field_descriptors[
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "position",
+    10,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__OwnImage, position),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__own_image__field_indices_by_name[] = {
   6,   /* field[6] = collection */
   0,   /* field[0] = image_id */
   1,   /* field[1] = owner */
+  9,   /* field[9] = position */
   5,   /* field[5] = problem */
   8,   /* field[8] = removed_at_milliseconds */
   3,   /* field[3] = sealed_bytes */
@@ -2653,7 +3128,7 @@ static const unsigned sfmedir__v1__own_image__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__own_image__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 9 }
+  { 0, 10 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__own_image__descriptor =
 {
@@ -2663,7 +3138,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__own_image__descriptor =
   "Sfmedir__V1__OwnImage",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__OwnImage),
-  9,
+  10,
   sfmedir__v1__own_image__field_descriptors,
   sfmedir__v1__own_image__field_indices_by_name,
   1,  sfmedir__v1__own_image__number_ranges,
@@ -3096,9 +3571,10 @@ const ProtobufCMessageDescriptor sfmedir__v1__node_status_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__node_status_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descriptors[11] =
+static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descriptors[12] =
 {
   { "StoreImage", &sfmedir__v1__store_image_header__descriptor, &sfmedir__v1__store_image_reply__descriptor },
+  { "StoreSeries", &sfmedir__v1__store_series_header__descriptor, &sfmedir__v1__stored_series_file__descriptor },
   { "CheckImages", &sfmedir__v1__check_images_request__descriptor, &sfmedir__v1__check_images_reply__descriptor },
   { "CheckInstances", &sfmedir__v1__check_instances_request__descriptor, &sfmedir__v1__check_instances_reply__descriptor },
   { "RemoveImage", &sfmedir__v1__remove_image_request__descriptor, &sfmedir__v1__remove_image_reply__descriptor },
@@ -3111,17 +3587,18 @@ static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descript
   { "OwnerStatus", &sfmedir__v1__empty__descriptor, &sfmedir__v1__node_status_reply__descriptor },
 };
 const unsigned sfmedir__v1__image_owner__method_indices_by_name[] = {
-  1,        /* CheckImages */
-  2,        /* CheckInstances */
-  9,        /* CompleteID */
-  7,        /* LabelImages */
-  8,        /* ListOwnImages */
-  5,        /* MoveImage */
-  10,        /* OwnerStatus */
-  3,        /* RemoveImage */
-  4,        /* RestoreImage */
+  2,        /* CheckImages */
+  3,        /* CheckInstances */
+  10,        /* CompleteID */
+  8,        /* LabelImages */
+  9,        /* ListOwnImages */
+  6,        /* MoveImage */
+  11,        /* OwnerStatus */
+  4,        /* RemoveImage */
+  5,        /* RestoreImage */
   0,        /* StoreImage */
-  6         /* WithholdPatient */
+  1,        /* StoreSeries */
+  7         /* WithholdPatient */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__image_owner__descriptor =
 {
@@ -3130,7 +3607,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__image_owner__descriptor =
   "ImageOwner",
   "Sfmedir__V1__ImageOwner",
   "sfmedir.v1",
-  11,
+  12,
   sfmedir__v1__image_owner__method_descriptors,
   sfmedir__v1__image_owner__method_indices_by_name
 };
@@ -3142,13 +3619,21 @@ void sfmedir__v1__image_owner__store_image(ProtobufCService *service,
   assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
   service->invoke(service, 0, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
+void sfmedir__v1__image_owner__store_series(ProtobufCService *service,
+                                            const Sfmedir__V1__StoreSeriesHeader *input,
+                                            Sfmedir__V1__StoredSeriesFile_Closure closure,
+                                            void *closure_data)
+{
+  assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
+  service->invoke(service, 1, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
 void sfmedir__v1__image_owner__check_images(ProtobufCService *service,
                                             const Sfmedir__V1__CheckImagesRequest *input,
                                             Sfmedir__V1__CheckImagesReply_Closure closure,
                                             void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
-  service->invoke(service, 1, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 2, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__image_owner__check_instances(ProtobufCService *service,
                                                const Sfmedir__V1__CheckInstancesRequest *input,
@@ -3156,7 +3641,7 @@ void sfmedir__v1__image_owner__check_instances(ProtobufCService *service,
                                                void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
-  service->invoke(service, 2, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 3, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__image_owner__remove_image(ProtobufCService *service,
                                             const Sfmedir__V1__RemoveImageRequest *input,
@@ -3164,7 +3649,7 @@ void sfmedir__v1__image_owner__remove_image(ProtobufCService *service,
                                             void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
-  service->invoke(service, 3, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 4, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__image_owner__restore_image(ProtobufCService *service,
                                              const Sfmedir__V1__RemoveImageRequest *input,
@@ -3172,7 +3657,7 @@ void sfmedir__v1__image_owner__restore_image(ProtobufCService *service,
                                              void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
-  service->invoke(service, 4, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 5, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__image_owner__move_image(ProtobufCService *service,
                                           const Sfmedir__V1__MoveImageRequest *input,
@@ -3180,7 +3665,7 @@ void sfmedir__v1__image_owner__move_image(ProtobufCService *service,
                                           void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
-  service->invoke(service, 5, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__image_owner__withhold_patient(ProtobufCService *service,
                                                 const Sfmedir__V1__WithholdRequest *input,
@@ -3188,7 +3673,7 @@ void sfmedir__v1__image_owner__withhold_patient(ProtobufCService *service,
                                                 void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
-  service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 7, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__image_owner__label_images(ProtobufCService *service,
                                             const Sfmedir__V1__LabelImagesRequest *input,
@@ -3196,7 +3681,7 @@ void sfmedir__v1__image_owner__label_images(ProtobufCService *service,
                                             void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
-  service->invoke(service, 7, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 8, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__image_owner__list_own_images(ProtobufCService *service,
                                                const Sfmedir__V1__ListOwnImagesRequest *input,
@@ -3204,7 +3689,7 @@ void sfmedir__v1__image_owner__list_own_images(ProtobufCService *service,
                                                void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
-  service->invoke(service, 8, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 9, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__image_owner__complete_id(ProtobufCService *service,
                                            const Sfmedir__V1__CompletionRequest *input,
@@ -3212,7 +3697,7 @@ void sfmedir__v1__image_owner__complete_id(ProtobufCService *service,
                                            void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
-  service->invoke(service, 9, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 10, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__image_owner__owner_status(ProtobufCService *service,
                                             const Sfmedir__V1__Empty *input,
@@ -3220,7 +3705,7 @@ void sfmedir__v1__image_owner__owner_status(ProtobufCService *service,
                                             void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
-  service->invoke(service, 10, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 11, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__image_owner__init (Sfmedir__V1__ImageOwner_Service *service,
                                      Sfmedir__V1__ImageOwner_ServiceDestroy destroy)

@@ -2717,7 +2717,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_result__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__query_result__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__get_image_request__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__get_image_request__field_descriptors[3] =
 {
   {
     "image_id",
@@ -2743,15 +2743,28 @@ static const ProtobufCFieldDescriptor sfmedir__v1__get_image_request__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "further_ids",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__GetImageRequest, n_further_ids),
+    offsetof(Sfmedir__V1__GetImageRequest, further_ids),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__get_image_request__field_indices_by_name[] = {
+  2,   /* field[2] = further_ids */
   0,   /* field[0] = image_id */
   1,   /* field[1] = maximum_age_milliseconds */
 };
 static const ProtobufCIntRange sfmedir__v1__get_image_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 0, 3 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__get_image_request__descriptor =
 {
@@ -2761,7 +2774,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__get_image_request__descriptor =
   "Sfmedir__V1__GetImageRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__GetImageRequest),
-  2,
+  3,
   sfmedir__v1__get_image_request__field_descriptors,
   sfmedir__v1__get_image_request__field_indices_by_name,
   1,  sfmedir__v1__get_image_request__number_ranges,

@@ -2051,7 +2051,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__shadow_placement__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__shadow_placement__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__begin_upload__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__begin_upload__field_descriptors[7] =
 {
   {
     "image_id",
@@ -2125,9 +2125,22 @@ static const ProtobufCFieldDescriptor sfmedir__v1__begin_upload__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "file_count",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__BeginUpload, file_count),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__begin_upload__field_indices_by_name[] = {
   1,   /* field[1] = epoch */
+  6,   /* field[6] = file_count */
   0,   /* field[0] = image_id */
   5,   /* field[5] = lost_epoch */
   3,   /* field[3] = owner */
@@ -2137,7 +2150,7 @@ static const unsigned sfmedir__v1__begin_upload__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__begin_upload__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__begin_upload__descriptor =
 {
@@ -2147,7 +2160,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__begin_upload__descriptor =
   "Sfmedir__V1__BeginUpload",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__BeginUpload),
-  6,
+  7,
   sfmedir__v1__begin_upload__field_descriptors,
   sfmedir__v1__begin_upload__field_indices_by_name,
   1,  sfmedir__v1__begin_upload__number_ranges,

@@ -690,22 +690,20 @@ const ProtobufCMessageDescriptor sfmedir__v1__reader_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__reader_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCEnumValue sfmedir__v1__frame_choice__enum_values_by_number[6] =
+static const ProtobufCEnumValue sfmedir__v1__frame_choice__enum_values_by_number[5] =
 {
   { "FRAME_CHOICE_UNSPECIFIED", "SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_UNSPECIFIED", 0 },
   { "FRAME_CHOICE_INDEXED", "SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_INDEXED", 1 },
   { "FRAME_CHOICE_MIDDLE", "SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_MIDDLE", 2 },
   { "FRAME_CHOICE_LISTED", "SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_LISTED", 3 },
-  { "FRAME_CHOICE_CANVASES", "SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_CANVASES", 4 },
-  { "FRAME_CHOICE_ENCODER_INPUT", "SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_ENCODER_INPUT", 5 },
+  { "FRAME_CHOICE_ENCODER_INPUT", "SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_ENCODER_INPUT", 4 },
 };
 static const ProtobufCIntRange sfmedir__v1__frame_choice__value_ranges[] = {
-{0, 0},{0, 6}
+{0, 0},{0, 5}
 };
-static const ProtobufCEnumValueIndex sfmedir__v1__frame_choice__enum_values_by_name[6] =
+static const ProtobufCEnumValueIndex sfmedir__v1__frame_choice__enum_values_by_name[5] =
 {
-  { "FRAME_CHOICE_CANVASES", 4 },
-  { "FRAME_CHOICE_ENCODER_INPUT", 5 },
+  { "FRAME_CHOICE_ENCODER_INPUT", 4 },
   { "FRAME_CHOICE_INDEXED", 1 },
   { "FRAME_CHOICE_LISTED", 3 },
   { "FRAME_CHOICE_MIDDLE", 2 },
@@ -718,9 +716,9 @@ const ProtobufCEnumDescriptor sfmedir__v1__frame_choice__descriptor =
   "FrameChoice",
   "Sfmedir__V1__FrameChoice",
   "sfmedir.v1",
-  6,
+  5,
   sfmedir__v1__frame_choice__enum_values_by_number,
-  6,
+  5,
   sfmedir__v1__frame_choice__enum_values_by_name,
   1,
   sfmedir__v1__frame_choice__value_ranges,

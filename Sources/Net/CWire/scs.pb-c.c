@@ -7,6 +7,96 @@
 #endif
 
 #include "scs.pb-c.h"
+void   sfmedir__v1__shadow_file__init
+                     (Sfmedir__V1__ShadowFile         *message)
+{
+  static const Sfmedir__V1__ShadowFile init_value = SFMEDIR__V1__SHADOW_FILE__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__shadow_file__get_packed_size
+                     (const Sfmedir__V1__ShadowFile *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__shadow_file__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__shadow_file__pack
+                     (const Sfmedir__V1__ShadowFile *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__shadow_file__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__shadow_file__pack_to_buffer
+                     (const Sfmedir__V1__ShadowFile *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__shadow_file__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__ShadowFile *
+       sfmedir__v1__shadow_file__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__ShadowFile *)
+     protobuf_c_message_unpack (&sfmedir__v1__shadow_file__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__shadow_file__free_unpacked
+                     (Sfmedir__V1__ShadowFile *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__shadow_file__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__shadow_contents__init
+                     (Sfmedir__V1__ShadowContents         *message)
+{
+  static const Sfmedir__V1__ShadowContents init_value = SFMEDIR__V1__SHADOW_CONTENTS__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__shadow_contents__get_packed_size
+                     (const Sfmedir__V1__ShadowContents *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__shadow_contents__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__shadow_contents__pack
+                     (const Sfmedir__V1__ShadowContents *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__shadow_contents__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__shadow_contents__pack_to_buffer
+                     (const Sfmedir__V1__ShadowContents *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__shadow_contents__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__ShadowContents *
+       sfmedir__v1__shadow_contents__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__ShadowContents *)
+     protobuf_c_message_unpack (&sfmedir__v1__shadow_contents__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__shadow_contents__free_unpacked
+                     (Sfmedir__V1__ShadowContents *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__shadow_contents__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   sfmedir__v1__put_shadow_header__init
                      (Sfmedir__V1__PutShadowHeader         *message)
 {
@@ -547,7 +637,96 @@ void   sfmedir__v1__slave_status_reply__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__slave_status_reply__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
-static const ProtobufCFieldDescriptor sfmedir__v1__put_shadow_header__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__shadow_file__field_descriptors[2] =
+{
+  {
+    "name",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ShadowFile, name),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "ranges",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ShadowFile, n_ranges),
+    offsetof(Sfmedir__V1__ShadowFile, ranges),
+    &sfmedir__v1__byte_range__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__shadow_file__field_indices_by_name[] = {
+  0,   /* field[0] = name */
+  1,   /* field[1] = ranges */
+};
+static const ProtobufCIntRange sfmedir__v1__shadow_file__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__shadow_file__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ShadowFile",
+  "ShadowFile",
+  "Sfmedir__V1__ShadowFile",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ShadowFile),
+  2,
+  sfmedir__v1__shadow_file__field_descriptors,
+  sfmedir__v1__shadow_file__field_indices_by_name,
+  1,  sfmedir__v1__shadow_file__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__shadow_file__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__shadow_contents__field_descriptors[1] =
+{
+  {
+    "files",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ShadowContents, n_files),
+    offsetof(Sfmedir__V1__ShadowContents, files),
+    &sfmedir__v1__shadow_file__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__shadow_contents__field_indices_by_name[] = {
+  0,   /* field[0] = files */
+};
+static const ProtobufCIntRange sfmedir__v1__shadow_contents__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__shadow_contents__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.ShadowContents",
+  "ShadowContents",
+  "Sfmedir__V1__ShadowContents",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__ShadowContents),
+  1,
+  sfmedir__v1__shadow_contents__field_descriptors,
+  sfmedir__v1__shadow_contents__field_indices_by_name,
+  1,  sfmedir__v1__shadow_contents__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__shadow_contents__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__put_shadow_header__field_descriptors[4] =
 {
   {
     "name",
@@ -585,16 +764,29 @@ static const ProtobufCFieldDescriptor sfmedir__v1__put_shadow_header__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "contents",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PutShadowHeader, contents),
+    &sfmedir__v1__shadow_contents__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__put_shadow_header__field_indices_by_name[] = {
   1,   /* field[1] = body_bytes */
+  3,   /* field[3] = contents */
   2,   /* field[2] = mark */
   0,   /* field[0] = name */
 };
 static const ProtobufCIntRange sfmedir__v1__put_shadow_header__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__put_shadow_header__descriptor =
 {
@@ -604,7 +796,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__put_shadow_header__descriptor =
   "Sfmedir__V1__PutShadowHeader",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__PutShadowHeader),
-  3,
+  4,
   sfmedir__v1__put_shadow_header__field_descriptors,
   sfmedir__v1__put_shadow_header__field_indices_by_name,
   1,  sfmedir__v1__put_shadow_header__number_ranges,
@@ -664,12 +856,12 @@ static const ProtobufCFieldDescriptor sfmedir__v1__get_shadow_request__field_des
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "range",
+    "ranges",
     2,
-    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_LABEL_REPEATED,
     PROTOBUF_C_TYPE_MESSAGE,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__GetShadowRequest, range),
+    offsetof(Sfmedir__V1__GetShadowRequest, n_ranges),
+    offsetof(Sfmedir__V1__GetShadowRequest, ranges),
     &sfmedir__v1__byte_range__descriptor,
     NULL,
     0,             /* flags */
@@ -678,7 +870,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__get_shadow_request__field_des
 };
 static const unsigned sfmedir__v1__get_shadow_request__field_indices_by_name[] = {
   0,   /* field[0] = names */
-  1,   /* field[1] = range */
+  1,   /* field[1] = ranges */
 };
 static const ProtobufCIntRange sfmedir__v1__get_shadow_request__number_ranges[1 + 1] =
 {
@@ -776,7 +968,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__shadow_names__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__shadow_names__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__delete_shadows_request__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__delete_shadows_request__field_descriptors[5] =
 {
   {
     "names",
@@ -826,17 +1018,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__delete_shadows_request__field
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "packs",
+    5,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__DeleteShadowsRequest, n_packs),
+    offsetof(Sfmedir__V1__DeleteShadowsRequest, packs),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__delete_shadows_request__field_indices_by_name[] = {
   3,   /* field[3] = image_ids */
   0,   /* field[0] = names */
   1,   /* field[1] = order */
   2,   /* field[2] = owner */
+  4,   /* field[4] = packs */
 };
 static const ProtobufCIntRange sfmedir__v1__delete_shadows_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__delete_shadows_request__descriptor =
 {
@@ -846,7 +1051,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__delete_shadows_request__descriptor
   "Sfmedir__V1__DeleteShadowsRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__DeleteShadowsRequest),
-  4,
+  5,
   sfmedir__v1__delete_shadows_request__field_descriptors,
   sfmedir__v1__delete_shadows_request__field_indices_by_name,
   1,  sfmedir__v1__delete_shadows_request__number_ranges,
@@ -955,7 +1160,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_shadows_request__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__list_shadows_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_shadows_reply__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_shadows_reply__field_descriptors[3] =
 {
   {
     "names",
@@ -981,15 +1186,28 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_shadows_reply__field_des
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "orders",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__ListShadowsReply, n_orders),
+    offsetof(Sfmedir__V1__ListShadowsReply, orders),
+    &sfmedir__v1__erasure_order__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__list_shadows_reply__field_indices_by_name[] = {
   1,   /* field[1] = more */
   0,   /* field[0] = names */
+  2,   /* field[2] = orders */
 };
 static const ProtobufCIntRange sfmedir__v1__list_shadows_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 0, 3 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_shadows_reply__descriptor =
 {
@@ -999,7 +1217,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_shadows_reply__descriptor =
   "Sfmedir__V1__ListShadowsReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListShadowsReply),
-  2,
+  3,
   sfmedir__v1__list_shadows_reply__field_descriptors,
   sfmedir__v1__list_shadows_reply__field_indices_by_name,
   1,  sfmedir__v1__list_shadows_reply__number_ranges,

@@ -47,7 +47,6 @@ package struct PictureReader {
     var answer = Answer(request: request, models: request.models.compactMap { models[$0] })
     switch request.choice {
     case .indexed, .middle, .listed: answer.read(bulk)
-    case .canvases: answer.read(canvases: bulk)
     case .encoderInput:
       return (answer.reply, encoder?.tokens(of: bulk).withUnsafeBytes { Array($0) } ?? [])
     case _ where !request.encoder.isEmpty:
@@ -95,15 +94,6 @@ private struct Answer {
     }
     for index in wanted {
       do { add(try file.frame(index), at: index) } catch { recordFailure(error) }
-    }
-  }
-
-  mutating func read(canvases: [UInt8]) {
-    let (side, size) = (ModelInput.canvasSide, PictureReader.canvasBytes)
-    for (number, index) in request.frames.enumerated() {
-      var frame = ReaderFrame(index: index, width: UInt32(side), height: UInt32(side))
-      describe(GrayImage(canvas: canvases[(number * size)...].prefix(size)), in: &frame)
-      reply.frames.append(frame)
     }
   }
 

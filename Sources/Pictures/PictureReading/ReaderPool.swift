@@ -119,7 +119,7 @@ public final class ReaderPool: Sendable {
     _ file: [UInt8], _ job: ReadJob, for caller: Identity?, inBackground: Bool = false
   ) async throws -> Reading {
     guard
-      [.canvases, .encoderInput].contains(job.request.choice)
+      job.request.choice == .encoderInput
         || ImageFormat.sniffed(from: file) != nil
     else {
       return Reading(ofUnknown: file)

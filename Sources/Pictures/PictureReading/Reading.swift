@@ -7,7 +7,7 @@ import Similarity
 /// the reader.
 public struct Reading: Sendable {
   public struct Picture: Sendable {
-    public let frame: UInt32
+    public fileprivate(set) var frame: UInt32
     /// With square pixels.
     public let size: (width: Int, height: Int)
     public let storedSize: (width: UInt32, height: UInt32)
@@ -66,6 +66,21 @@ public struct Reading: Sendable {
       pictures[at].descriptions = []
     }
     frameCount = UInt32(clamping: count)
+    if pictures.isEmpty, failure == nil { failure = .crashed }
+  }
+
+  /// Does a job with listed frames for a pack, whose files are its frames.
+  ///
+  /// - Parameter read: gets the number of a file and the job for it.
+  public init(ofPack job: ReadJob, read: (UInt32, ReadJob) async throws -> Reading) async throws {
+    for number in job.request.frames {
+      let one = try await read(number, job.ofOnlyFrame)
+      for var picture in one.pictures {
+        picture.frame = number
+        pictures.append(picture)
+      }
+      failure = failure ?? one.failure
+    }
     if pictures.isEmpty, failure == nil { failure = .crashed }
   }
 

@@ -18,10 +18,14 @@ protocol Catalogue: AnyObject {
   func series(meeting condition: Condition, after position: Int64, limit: Int) throws -> [SeriesRow]
   func numbers(meeting condition: Condition) throws -> SeriesSet
   func counts(meeting condition: Condition) throws -> FilterCounts
-  /// In the order of their instance numbers.
+  /// Files and packs, in the order of their first instance numbers.
   func files(ofSeries number: UInt32, from offset: Int, limit: Int) throws -> [OwnImage]
+  /// Of the files in a pack, it knows only those that its record names.
   func file(_ id: ImageID) throws -> OwnImage?
   func slice(_ id: ImageID) throws -> CatalogueSlice?
+  func fileID(_ number: UInt32, ofPack id: ImageID) throws -> ImageID?
+  /// - Parameter file: its description; nil finds it among those that the record names.
+  func slice(_ number: UInt32, ofPack id: ImageID, file: OwnImage?) throws -> CatalogueSlice?
 }
 
 /// A series in a list.
@@ -40,14 +44,58 @@ package struct CatalogueSlice: Sendable {
   package let series: SeriesEntry
   /// The number of slices in the files before it.
   package let slicesBefore: UInt64
+  /// Whether `file` has only what its pack says about it.
+  package var isPartial = false
 }
 
-/// A stored file, with the names of the groups that it belongs to.
+/// A pack as the catalogue keeps it.
+struct CataloguePack {
+  let image: OwnImage
+  /// Only the count and the named files.
+  let record: ImageRecord
+
+  private var tags: ImageTags { image.tags ?? ImageTags() }
+
+  /// The files that are not removed, with their instance numbers.
+  var visible: [(number: UInt32, instance: UInt32)] {
+    let hidden = record.hiddenNumbers
+    return zip(0..<record.fileCount, tags.instanceNumbers).filter { !hidden.contains($0.0) }
+  }
+
+  var named: [PackedFile] { record.files.filter { $0.isVisible && ImageID($0.imageID) != nil } }
+
+  /// Stands for each set of labels that a visible file has.
+  var variants: [OwnImage] {
+    let visible = Set(visible.map(\.number))
+    let exceptions = tags.fileLabels.map { $0.numbers.filter(visible.contains) }
+    let numbers =
+      exceptions.compactMap(\.first) + visible.subtracting(exceptions.joined()).prefix(1)
+    return numbers.map { file(PackedFile(number: $0)) }
+  }
+
+  func file(_ file: PackedFile) -> OwnImage {
+    var one = image
+    (one.imageID, one.sealedBytes, one.tags) = (
+      file.imageID, 0, image.tags?.narrowed(toFile: file.number)
+    )
+    return one
+  }
+
+  /// The named file that is nearest to the visible one at this place.
+  func file(near place: Int) -> OwnImage {
+    let wanted = Int(visible.dropFirst(place).first?.number ?? 0)
+    let nearest = named.min { abs(Int($0.number) - wanted) < abs(Int($1.number) - wanted) }
+    return nearest.map(file) ?? image
+  }
+}
+
+/// A stored file or pack, with the names of the groups that it belongs to.
 struct CatalogueFile {
   let id: ImageID
   let image: OwnImage
   /// The number of its frames, or 0 if searches do not find it.
   let slices: UInt32
+  var pack: CataloguePack?
 
   var tags: ImageTags { image.tags ?? ImageTags() }
 

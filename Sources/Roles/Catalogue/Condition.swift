@@ -68,6 +68,13 @@ package struct Condition: Sendable {
     if !own.isEmpty { doubted.formUnion(own == .head ? .belowHead : .head) }
   }
 
+  /// Admits only this series of this site.
+  package func narrowed(toSeries uid: String, at site: String) -> Condition {
+    var condition = self
+    condition.groups += [[Facet(.name, uid)], [Facet(.site, site)]]
+    return condition
+  }
+
   var admitsAll: Bool { groups.isEmpty && words.isEmpty && dates == nil }
 
   /// 0 if the plane is unknown.

@@ -41,6 +41,8 @@ package actor ImageIndex {
   private var engine: (any Catalogue)?
   private var counts = Counts()
   private var toEmbed: Set<ImageID> = []
+  /// The number of visible files of each pack.
+  private var packs: [ImageID: Int] = [:]
   private var ledger = LabelLedger()
   /// The images with a part that cannot be decrypted, and the number of such pictures.
   private var unreadable: [ImageID: UInt64] = [:]
@@ -85,18 +87,17 @@ package actor ImageIndex {
       if record.coding.encoder != encoder {
         toEmbed.insert(id)
       } else if !record.withheld, record.pictures.contains(where: { !$0.sealedEmbedding.isEmpty }) {
-        labels = image.tags?.labels ?? []
+        labels = image.tags?.labels(sharedBy: record.pictures) ?? []
       }
     }
     counts.toEmbed = toEmbed.count
-    (counts.searchable, counts.others) = (tables.imageCount, others.count)
     return counts
   }
 
   private func remove(_ id: ImageID) throws {
     let isWithoutPictures = others.removeValue(forKey: id)
     guard isWithoutPictures != nil || tables.contains(id) else { return }
-    if isWithoutPictures == true { counts.withoutPictures -= 1 }
+    count(-(packs.removeValue(forKey: id) ?? 1), isWithoutPictures: isWithoutPictures)
     counts.unreadablePictures -= unreadable.removeValue(forKey: id) ?? 0
     if let site = unopenedSites.removeValue(forKey: id) { counts.unopened[site]? -= 1 }
     tables.remove(id)
@@ -104,13 +105,28 @@ package actor ImageIndex {
     try catalogue().remove(id)
   }
 
+  /// - Parameter isWithoutPictures: nil for files that a search can find.
+  private func count(_ files: Int, isWithoutPictures: Bool?) {
+    if isWithoutPictures == nil { counts.searchable += files } else { counts.others += files }
+    if isWithoutPictures == true { counts.withoutPictures += files }
+  }
+
   private func insert(
     _ record: ImageRecord, _ id: ImageID, _ image: OwnImage, _ opener: DescriptorOpener
   ) throws {
     let pictures = record.pictures.prefix(Self.maximumPictures)
-    let slices = pictures.isEmpty ? 0 : max(1, image.tags?.frames ?? 1)
+    var pack: CataloguePack?
+    if record.isPack {
+      packs[id] = record.visibleFiles
+      let files = Array(record.files.prefix(PackLimits.files))
+      pack = CataloguePack(
+        image: image, record: ImageRecord(fileCount: record.fileCount, files: files))
+    }
+    let slices =
+      pictures.isEmpty ? 0 : packs[id].map(UInt32.init) ?? max(1, image.tags?.frames ?? 1)
     let place = SeriesPlace(
-      series: try catalogue().insert(CatalogueFile(id: id, image: image, slices: slices)),
+      series: try catalogue().insert(
+        CatalogueFile(id: id, image: image, slices: slices, pack: pack)),
       plane: Condition.number(ofPlane: image.tags?.dicom?.plane ?? ""),
       traits: Traits(image.tags?.dicom ?? DicomTags()).rawValue)
     var failures: UInt64 = 0
@@ -127,9 +143,8 @@ package actor ImageIndex {
       unopenedSites[id] = site
       counts.unopened[site, default: 0] += 1
     }
-    guard !tables.contains(id) else { return }
-    others[id] = pictures.isEmpty
-    if pictures.isEmpty { counts.withoutPictures += 1 }
+    if !tables.contains(id) { others[id] = pictures.isEmpty }
+    count(packs[id] ?? 1, isWithoutPictures: others[id])
   }
 
   private func catalogue() throws -> any Catalogue {
@@ -197,7 +212,7 @@ package actor ImageIndex {
     try committed().counts(meeting: condition)
   }
 
-  /// In the order of their instance numbers, without their reports.
+  /// Files and packs in the order of their instance numbers, without their reports.
   package func files(ofSeries number: UInt32, from offset: Int, limit: Int) throws -> [OwnImage] {
     try committed().files(ofSeries: number, from: offset, limit: limit)
   }
@@ -214,6 +229,22 @@ package actor ImageIndex {
   }
 
   package func slice(_ id: ImageID) throws -> CatalogueSlice? { try committed().slice(id) }
+
+  package var hasPacks: Bool { !packs.isEmpty }
+
+  package func isPack(_ id: ImageID) -> Bool { packs[id] != nil }
+
+  /// The id of the file that has a picture: the image itself, or a file of that pack.
+  package func file(at frame: UInt32, of id: ImageID) throws -> ImageID? {
+    try isPack(id) ? committed().fileID(frame, ofPack: id) : id
+  }
+
+  /// - Parameter file: its description; nil finds a key slice.
+  package func slice(_ number: UInt32, ofPack id: ImageID, file: OwnImage? = nil) throws
+    -> CatalogueSlice?
+  {
+    try committed().slice(number, ofPack: id, file: file)
+  }
 
   package func slices(_ ids: [ImageID]) throws -> [CatalogueSlice?] { try ids.map(slice) }
 }

@@ -29,15 +29,18 @@ final class SQLiteCatalogue: Catalogue {
       -- counted is the SeriesFilter of FilterTally.
       CREATE TABLE series (
         number INTEGER PRIMARY KEY, name INTEGER NOT NULL UNIQUE, study INTEGER NOT NULL,
-        position INTEGER, central INTEGER, entry BLOB, facets TEXT, words TEXT, reports TEXT,
+        position INTEGER, central BLOB, entry BLOB, facets TEXT, words TEXT, reports TEXT,
         counted BLOB);
       CREATE INDEX series_by_study ON series (study);
-      -- Files of a series with the same variant have the same facets and labels.
+      -- Files of a series with the same variant have the same facets and labels. A pack is one
+      -- row, with the number of its visible files and the record of CataloguePack.
       CREATE TABLE files (
         id BLOB NOT NULL UNIQUE, series INTEGER NOT NULL, instance INTEGER NOT NULL,
         slices INTEGER NOT NULL, bytes INTEGER NOT NULL, variant INTEGER NOT NULL,
-        report INTEGER NOT NULL, image BLOB NOT NULL);
+        report INTEGER NOT NULL, count INTEGER NOT NULL, pack BLOB NOT NULL, image BLOB NOT NULL);
       CREATE INDEX files_by_series ON files (series, instance, id, slices);
+      CREATE INDEX packs_by_series ON files (series) WHERE pack != x'';
+      CREATE TABLE named (id BLOB PRIMARY KEY, row INTEGER NOT NULL) WITHOUT ROWID;
       -- Each slice of a study may carry the same report. It is stored once.
       CREATE TABLE reports (
         hash INTEGER PRIMARY KEY, study INTEGER NOT NULL, files INTEGER NOT NULL, text TEXT);
@@ -77,24 +80,41 @@ final class SQLiteCatalogue: Catalogue {
         [.integer(report), .integer(study), .text(text)])
       try count(report: report, by: 1)
     }
+    image.tags?.slicePositions = []
+    let visible = file.pack?.visible
+    // A pack has only the sum of its files' sizes.
+    let bytes = visible.map {
+      file.tags.fileBytes * UInt64($0.count) / UInt64(max(1, file.tags.instanceNumbers.count))
+    }
     try database.query(
-      "INSERT INTO files VALUES (?, ?, ?, ?, ?, ?, ?, ?)",
+      "INSERT INTO files VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
       [
         .blob(image.imageID), .integer(series),
-        .integer(Int64(file.tags.dicom?.instanceNumber ?? 0)), .integer(Int64(file.slices)),
-        .integer(Int64(clamping: file.tags.fileBytes)), .integer(Self.hash(Facet.all(of: image))),
-        .integer(report), .blob(image.encoded()),
+        .integer(Int64(visible?.first?.instance ?? file.tags.dicom?.instanceNumber ?? 0)),
+        .integer(Int64(file.slices)), .integer(Int64(clamping: bytes ?? file.tags.fileBytes)),
+        .integer(visible == nil ? Self.hash(Facet.all(of: image)) : Self.hash(image.imageID)),
+        .integer(report), .integer(Int64(visible?.count ?? 1)),
+        .blob(file.pack?.record.encoded() ?? []), .blob(image.encoded()),
       ])
+    for named in file.pack?.named ?? [] {
+      try database.query(
+        "INSERT OR REPLACE INTO named SELECT ?, rowid FROM files WHERE id = ?",
+        [.blob(named.imageID), .blob(image.imageID)])
+    }
     changed.insert(series)
     return UInt32(series)
   }
 
   func remove(_ id: ImageID) throws {
     let found = try database.first(
-      "SELECT series, report FROM files WHERE id = ?", [.blob(id.bytes)]
-    ) { (series: $0.integer(0), report: $0.integer(1)) }
+      "SELECT series, report, rowid FROM files WHERE id = ?", [.blob(id.bytes)]
+    ) { (series: $0.integer(0), report: $0.integer(1), row: $0.integer(2)) }
     guard let found else { return }
     try database.begin()
+    for named in try pack(inRow: found.row)?.named ?? [] {
+      try database.query(
+        "DELETE FROM named WHERE id = ? AND row = ?", [.blob(named.imageID), .integer(found.row)])
+    }
     try database.query("DELETE FROM files WHERE id = ?", [.blob(id.bytes)])
     changed.insert(found.series)
     if found.report != 0 { try count(report: found.report, by: -1) }
@@ -169,14 +189,14 @@ final class SQLiteCatalogue: Catalogue {
     let key = DatabaseValue.integer(number)
     let files = try database.all(
       """
-      SELECT rowid, slices, bytes, variant, report FROM files WHERE series = ?
+      SELECT rowid, slices, bytes, variant, report, count FROM files WHERE series = ?
       ORDER BY instance, id
       """,
       [key]
     ) {
       (
         row: $0.integer(0), slices: $0.integer(1), bytes: $0.integer(2), variant: $0.integer(3),
-        report: $0.integer(4)
+        report: $0.integer(4), count: Int($0.integer(5))
       )
     }
     guard !files.isEmpty else {
@@ -184,15 +204,21 @@ final class SQLiteCatalogue: Catalogue {
       return nil
     }
     let pictures = files.contains { $0.slices > 0 } ? files.filter { $0.slices > 0 } : files
-    let central = pictures[pictures.count / 2]
+    var (rest, place) = (pictures[...], pictures.reduce(0) { $0 + $1.count } / 2)
+    while rest.count > 1, place >= rest[rest.startIndex].count { place -= rest.removeFirst().count }
+    let central = rest[rest.startIndex]
     var entry = SeriesEntry(
-      files: UInt64(files.count), bytes: files.reduce(0) { $0.addingClamped(UInt64($1.bytes)) },
+      files: UInt64(files.reduce(0) { $0 + $1.count }),
+      bytes: files.reduce(0) { $0.addingClamped(UInt64($1.bytes)) },
       slices: files.reduce(0) { $0 + UInt64($1.slices) })
-    let first = try image(inRow: central.row)
+    let first = try pack(inRow: central.row)?.file(near: place) ?? image(inRow: central.row)
     var terms = SeriesTerms(first)
-    var variants: Set = [central.variant]
+    var variants: Set<Int64> = central.count == 1 ? [central.variant] : []
     for file in files where variants.count < Self.maximumVariants {
-      if variants.insert(file.variant).inserted { terms.add(try image(inRow: file.row)) }
+      guard variants.insert(file.variant).inserted else { continue }
+      for image in try pack(inRow: file.row)?.variants ?? [image(inRow: file.row)] {
+        terms.add(image)
+      }
     }
     (entry.labels, entry.collections) = (terms.labels, Array(terms.collections.sorted().prefix(64)))
     let reports = try reports(ofSeries: number, own: files.map(\.report))
@@ -207,7 +233,7 @@ final class SQLiteCatalogue: Catalogue {
       WHERE number = ?
       """,
       [
-        .integer(position), .integer(central.row), .blob(entry.encoded()),
+        .integer(position), .blob(first.imageID), .blob(entry.encoded()),
         .text(terms.facets.map(Self.token).joined(separator: " ")),
         .text(terms.texts.joined(separator: "\n")), .text(reports.joined(separator: " ")),
         .blob(FilterTally.values(of: first, labels: terms.labels).encoded()), key,
@@ -228,7 +254,7 @@ final class SQLiteCatalogue: Catalogue {
       let number = Self.number(at: position)
       guard let row = try entry(of: number) else { return nil }
       var entry = row.entry
-      entry.central = try image(inRow: row.central)
+      entry.central = try ImageID(row.central).flatMap(file)
       return SeriesRow(number: UInt32(number), position: position, entry: entry)
     }
   }
@@ -264,23 +290,83 @@ final class SQLiteCatalogue: Catalogue {
   }
 
   func file(_ id: ImageID) throws -> OwnImage? {
-    try database.first("SELECT image FROM files WHERE id = ?", [.blob(id.bytes)]) { $0.blob(0) }
-      .map { try OwnImage(decoding: $0) }
+    if let row = try row(of: id) { return try image(inRow: row.number) }
+    return try named(id).map { $0.pack.file($0.file) }
   }
 
   func slice(_ id: ImageID) throws -> CatalogueSlice? {
-    let found = try database.first(
-      """
-      SELECT rowid, series, (
-        SELECT total(slices) FROM files b
-        WHERE b.series = f.series AND (b.instance, b.id) < (f.instance, f.id))
-      FROM files f WHERE id = ?
-      """, [.blob(id.bytes)]
-    ) { (row: $0.integer(0), series: $0.integer(1), before: $0.integer(2)) }
-    guard let found, let series = try entry(of: found.series)?.entry else { return nil }
+    guard let row = try row(of: id) else {
+      guard let (pack, file) = try named(id), let packID = ImageID(pack.image.imageID) else {
+        return nil
+      }
+      return try slice(file.number, ofPack: packID, file: nil)
+    }
+    return try slice(image(inRow: row.number), in: row, placeInPack: 0)
+  }
+
+  func slice(_ number: UInt32, ofPack id: ImageID, file: OwnImage?) throws -> CatalogueSlice? {
+    guard let row = try row(of: id), let pack = try pack(inRow: row.number),
+      let place = pack.visible.firstIndex(where: { $0.number == number }),
+      let image = file ?? pack.named.first(where: { $0.number == number }).map(pack.file)
+    else { return nil }
+    var slice = try slice(image, in: row, placeInPack: place)
+    slice?.isPartial = file == nil
+    return slice
+  }
+
+  func fileID(_ number: UInt32, ofPack id: ImageID) throws -> ImageID? {
+    let bytes = try database.first("SELECT pack FROM files WHERE id = ?", [.blob(id.bytes)]) {
+      $0.blob(0)
+    }
+    let file = try ImageRecord(decoding: bytes ?? []).files.first { $0.number == number }
+    return ImageID(file?.imageID ?? [])
+  }
+
+  private typealias Row = (number: Int64, series: Int64)
+
+  private func slice(_ file: OwnImage, in row: Row, placeInPack: Int) throws -> CatalogueSlice? {
+    guard let series = try entry(of: row.series)?.entry else { return nil }
+    let instance = file.tags?.dicom?.instanceNumber ?? 0
+    var before =
+      try database.first(
+        """
+        SELECT total(slices) FROM files WHERE series = ? AND (instance, id) < (?, ?) AND pack = x''
+        """,
+        [.integer(row.series), .integer(Int64(instance)), .blob(file.imageID)]
+      ) { Int($0.integer(0)) } ?? 0
+    let packs = try database.all(
+      "SELECT rowid FROM files WHERE series = ? AND pack != x'' AND slices > 0",
+      [.integer(row.series)]
+    ) { $0.integer(0) }
+    for other in packs where other != row.number {
+      before += try pack(inRow: other)?.visible.count { $0.instance < instance } ?? 0
+    }
     return CatalogueSlice(
-      file: try image(inRow: found.row), seriesNumber: UInt32(found.series), series: series,
-      slicesBefore: UInt64(found.before))
+      file: file, seriesNumber: UInt32(row.series), series: series,
+      slicesBefore: UInt64(before + placeInPack))
+  }
+
+  private func row(of id: ImageID) throws -> Row? {
+    try database.first("SELECT rowid, series FROM files WHERE id = ?", [.blob(id.bytes)]) {
+      ($0.integer(0), $0.integer(1))
+    }
+  }
+
+  private func named(_ id: ImageID) throws -> (pack: CataloguePack, file: PackedFile)? {
+    let row = try database.first("SELECT row FROM named WHERE id = ?", [.blob(id.bytes)]) {
+      $0.integer(0)
+    }
+    guard let pack = try row.flatMap(pack(inRow:)) else { return nil }
+    return pack.named.first { $0.imageID == id.bytes }.map { (pack, $0) }
+  }
+
+  /// Nil if the row has a single file.
+  private func pack(inRow row: Int64) throws -> CataloguePack? {
+    try database.first(
+      "SELECT image, pack FROM files WHERE rowid = ? AND pack != x''", [.integer(row)]
+    ) {
+      ($0.blob(0), $0.blob(1))
+    }.map { try CataloguePack(image: OwnImage(decoding: $0), record: ImageRecord(decoding: $1)) }
   }
 
   private func scan(_ condition: Condition, after position: Int64, _ visit: (Int64) -> Bool) throws
@@ -310,10 +396,10 @@ final class SQLiteCatalogue: Catalogue {
     ]
   }
 
-  private func entry(of number: Int64) throws -> (entry: SeriesEntry, central: Int64)? {
+  private func entry(of number: Int64) throws -> (entry: SeriesEntry, central: [UInt8])? {
     let found = try database.first(
       "SELECT entry, central, reports FROM series WHERE number = ?", [.integer(number)]
-    ) { (entry: $0.blob(0), central: $0.integer(1), reports: $0.text(2)) }
+    ) { (entry: $0.blob(0), central: $0.blob(1), reports: $0.text(2)) }
     guard let found else { return nil }
     var entry = try SeriesEntry(decoding: found.entry)
     let text = try reports(found.reports).joined(separator: "\n\n")

@@ -34,8 +34,6 @@ struct SpaceTables: Sendable {
     SearchedPictures(sets: zip(codeSpaces, tables).map { ($0, $1.pictures) }, scope: scope)
   }
 
-  var imageCount: Int { tables.reduce(0) { $0 + $1.imageCount } }
-
   func contains(_ image: ImageID) -> Bool { tables.contains { $0.contains(image) } }
 
   func entries(of image: ImageID) -> [DescriptorSet.Entry] {

@@ -1,3 +1,5 @@
+import Messages
+
 /// The order in which spooled objects go to the owner.
 struct Backlog {
   static let concurrency = 4
@@ -7,9 +9,11 @@ struct Backlog {
   /// What they take of the quota, by calling title.
   private(set) var refusedBytes: [String: UInt64] = [:]
   private var waiting: ArraySlice<SpoolEntry> = []
-  private var running: [SpoolEntry] = []
+  private(set) var running: [SpoolEntry] = []
   /// The number of waiting and running copies of each instance.
   private var copies: [String: Int] = [:]
+  /// The series that may get more objects, with the time of the last one and the room in a pack.
+  private var arriving: [String: (last: ContinuousClock.Instant, files: Int, bytes: Int)] = [:]
 
   var count: Int { waiting.count + running.count }
   var oldestSeconds: UInt64 { (running + waiting.prefix(1)).map(\.ageSeconds).max() ?? 0 }
@@ -31,19 +35,63 @@ struct Backlog {
     copies[entry.instance, default: 0] += 1
   }
 
-  /// Starts the oldest object that overtakes no copy of itself. A note overtakes nothing.
-  mutating func next() -> SpoolEntry? {
-    guard running.count < Self.concurrency else { return nil }
-    var blocked = Set(running.map(\.instance))
+  /// Holds the objects of this series back until they fill a pack, or until
+  /// ``endSeries(quietSince:)``.
+  mutating func expectMore(like entry: SpoolEntry, at now: ContinuousClock.Instant) {
+    guard let series = entry.series else { return }
+    let before = arriving[series] ?? (now, 0, 0)
+    arriving[series] = (now, before.files + 1, before.bytes + Int(entry.sizeBytes))
+  }
+
+  /// Returns whether other series are still held back.
+  mutating func endSeries(quietSince time: ContinuousClock.Instant) -> Bool {
+    arriving = arriving.filter { $0.value.last > time }
+    return !arriving.isEmpty
+  }
+
+  /// Starts the oldest object that overtakes no copy of itself, with others of its series. A note
+  /// overtakes nothing.
+  mutating func next() -> [SpoolEntry] {
+    var held = Set(running.compactMap(\.series))
+    guard held.count + running.count(where: { $0.series == nil }) < Self.concurrency else {
+      return []
+    }
+    for (series, size) in arriving
+    where size.files < PackLimits.files && size.bytes < PackLimits.bytes {
+      held.insert(series)
+    }
+    var (blocked, batch, room) = (Set(running.map(\.instance)), [SpoolEntry](), PackLimits.bytes)
     for (index, entry) in zip(waiting.indices, waiting) {
       let isFirst = index == waiting.startIndex
-      guard blocked.insert(entry.instance).inserted,
-        entry.kind != .note || isFirst && running.allSatisfy({ $0.number > entry.number })
+      guard blocked.insert(entry.instance).inserted, entry.series.map(held.contains) != true,
+        entry.kind != .note || isFirst && running.allSatisfy({ $0.number > entry.number }),
+        batch.first.map({ ($0.series ?? "", $0.title) == (entry.series ?? "", entry.title) })
+          != false
       else { continue }
-      running.append(isFirst ? waiting.removeFirst() : waiting.remove(at: index))
-      return entry
+      guard batch.isEmpty || entry.sizeBytes <= room else { break }
+      batch.append(entry)
+      guard entry.series != nil, batch.count < PackLimits.files else { break }
+      room -= Int(entry.sizeBytes)
     }
-    return nil
+    if let series = batch.first?.series {
+      arriving[series]?.files -= batch.count
+      arriving[series]?.bytes -= PackLimits.bytes - room
+    }
+    let numbers = Set(batch.map(\.number))
+    if waiting.prefix(batch.count).allSatisfy({ numbers.contains($0.number) }) {
+      waiting.removeFirst(batch.count)
+    } else {
+      waiting.removeAll { numbers.contains($0.number) }
+    }
+    running += batch
+    return batch
+  }
+
+  /// Lets running objects wait again, in the order of their arrival.
+  mutating func putBack(_ entries: [SpoolEntry]) {
+    let numbers = Set(entries.map(\.number))
+    running.removeAll { numbers.contains($0.number) }
+    waiting = (entries + waiting).sorted { $0.number < $1.number }[...]
   }
 
   mutating func finish(_ entry: SpoolEntry) {

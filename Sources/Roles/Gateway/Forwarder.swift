@@ -12,6 +12,9 @@ final class Forwarder: Sendable {
   /// The task of each running object. It changes only under the lock of `backlog`.
   private let tasks = Locked<[UInt64: Task<Void, Never>]>([:])
 
+  /// Whether a task waits for the end of a series. It changes only under the lock of `backlog`.
+  private let isWatching = Locked(false)
+
   /// An object is refused after so many failures that no outage explains.
   private static let maximumFailures = 8
   /// By default, the owner takes no more.
@@ -45,9 +48,39 @@ final class Forwarder: Sendable {
     }
   }
 
-  func add(_ entry: SpoolEntry) {
-    backlog.withLock { $0.add(entry) }
+  /// - Parameter series: the UID of its series, if it is known.
+  func add(_ entries: [(entry: SpoolEntry, series: String?)]) {
+    let needsWatch = backlog.withLock { backlog in
+      var hasSeries = false
+      for (var entry, series) in entries {
+        if entry.kind == .object, entry.refusal == nil, series != "",
+          (1...UInt64(PackLimits.fileBytes)).contains(entry.sizeBytes)
+        {
+          entry.series = series
+        }
+        backlog.add(entry)
+        backlog.expectMore(like: entry, at: .now)
+        hasSeries = hasSeries || entry.series != nil
+      }
+      return hasSeries && !isWatching.withLock { exchange(&$0, with: true) }
+    }
+    if needsWatch { context.spawn { try? await self.watchSeries() } }
     startMore()
+  }
+
+  /// Nothing in DICOM marks the end of a series, and some senders open an association for each
+  /// object.
+  private func watchSeries() async throws {
+    var isNeeded = true
+    while isNeeded {
+      try await Task.sleep(for: context.seriesPause / 4)
+      isNeeded = backlog.withLock { backlog in
+        let isNeeded = backlog.endSeries(quietSince: .now - context.seriesPause)
+        isWatching.withLock { $0 = isNeeded }
+        return isNeeded
+      }
+      startMore()
+    }
   }
 
   func retry(_ numbers: [UInt64]) -> Int {
@@ -74,12 +107,17 @@ final class Forwarder: Sendable {
     entries += backlog.withLock { backlog in
       // A cancelled task stays in the list. A retry may have started another one meanwhile.
       let ended = running.filter { number, task in tasks.withLock { $0[number] == task } }
-      for number in ended.keys { forget(number) }
+      let others = tasks.withLock {
+        $0.filter { running[$0.key] == nil && ended.values.contains($0.value) }
+      }
+      for number in [ended.keys, others.keys].joined() { forget(number) }
+      // They were to share a pack with a discarded object.
+      backlog.putBack(backlog.running.filter { others[$0.number] != nil })
       return backlog.takePending { ended[$0] != nil } + backlog.takeRefused(chosen)
     }
     defer { startMore() }
     do { try await offload { [context, entries] in try context.spool.remove(entries) } } catch {
-      for entry in entries { add(entry) }
+      add(entries.map { ($0, $0.series) })
       throw error
     }
     return entries.count
@@ -103,10 +141,12 @@ final class Forwarder: Sendable {
 
   private func startMore() {
     backlog.withLock { backlog in
-      while let entry = backlog.next() {
-        // It fails only if it is cancelled, and then the object stays in the spool.
-        let task = context.spawn { try? await self.forward(entry) }
-        tasks.withLock { $0[entry.number] = task }
+      while case let batch = backlog.next(), !batch.isEmpty {
+        // It fails only if it is cancelled, and then the objects stay in the spool.
+        let task = context.spawn {
+          try? await batch.count == 1 ? self.forward(batch[0]) : self.forward(series: batch)
+        }
+        tasks.withLock { for entry in batch { $0[entry.number] = task } }
       }
     }
   }
@@ -118,32 +158,57 @@ final class Forwarder: Sendable {
 
   private func forward(_ original: SpoolEntry) async throws {
     var entry = original
-    do { try await store(entry) } catch {
+    do {
+      try await retrying(entry) { [context] in
+        let file = try await offload { try context.spool.open(original) }
+        try await context.site.store(file, named: "\(original.instance).dcm", from: original.title)
+      }
+    } catch {
       try Task.checkCancellation()
       entry.refusal = String("\(error)".prefix(300))
       context.warn(
         "object refused; it stays in the spool, see 'sfmedir admin pacs status'",
         ["object": "\(entry.number)", "title": "\(entry.title)", "reason": "\(error)"])
     }
+    try await finish([entry])
+  }
+
+  /// The objects that the owner does not take into a pack go alone.
+  private func forward(series batch: [SpoolEntry]) async throws {
+    var stored: Set<Int> = []
+    try? await retrying(batch[0]) { [context] in
+      let files = try await offload {
+        try batch.map { (try context.spool.open($0), "\($0.instance).dcm") }
+      }
+      stored = try await context.site.store(series: files, from: batch[0].title)
+    }
+    try Task.checkCancellation()
+    var others = batch.indices.filter { !stored.contains($0) }.map { batch[$0] }
+    for at in others.indices { others[at].series = nil }
+    try await finish(batch.indices.filter(stored.contains).map { batch[$0] }, puttingBack: others)
+  }
+
+  private func finish(_ entries: [SpoolEntry], puttingBack others: [SpoolEntry] = []) async throws {
     try await context.backoff.run {
-      try await offload { [entry] in try self.record(entry) }
+      if !entries.isEmpty { try await offload { try self.record(entries) } }
     } shouldRetry: {
-      logFailure($0, original)
+      logFailure($0, entries[0])
       return true
     }
-    if entry.refusal == nil { context.counters.withLock { $0.stored += 1 } }
-    backlog.withLock {
-      forget(entry.number)
-      $0.finish(entry)
+    context.counters.withLock { $0.stored += UInt64(entries.count { $0.refusal == nil }) }
+    backlog.withLock { backlog in
+      for entry in entries + others { forget(entry.number) }
+      for entry in entries { backlog.finish(entry) }
+      if !others.isEmpty { backlog.putBack(others) }
     }
     startMore()
   }
 
-  private func store(_ entry: SpoolEntry) async throws {
+  /// - Parameter entry: is named in the log and in the status.
+  private func retrying(_ entry: SpoolEntry, _ store: () async throws -> Void) async throws {
     var (failures, stored) = (0, context.counters.withLock { $0.stored })
     try await context.backoff.run {
-      let file = try await offload { [context] in try context.spool.open(entry) }
-      try await context.site.store(file, named: "\(entry.instance).dcm", from: entry.title)
+      try await store()
     } shouldRetry: { error in
       let failure = RPCError(answering: error)
       if failure.refusesObject { return false }
@@ -155,15 +220,18 @@ final class Forwarder: Sendable {
   }
 
   /// Writes the outcome to the spool. Blocks on the disk.
-  private func record(_ entry: SpoolEntry) throws {
-    // A refused copy with other bytes may be the only good one.
-    for older in backlog.withLock({ $0.refused[entry.instance] ?? [] })
-    where (try? context.spool.open(older).isCopy(of: context.spool.open(entry))) == true {
-      try context.spool.remove([older])
-      backlog.withLock { $0.forget(refused: older) }
+  private func record(_ entries: [SpoolEntry]) throws {
+    for entry in entries {
+      // A refused copy with other bytes may be the only good one.
+      for older in backlog.withLock({ $0.refused[entry.instance] ?? [] })
+      where (try? context.spool.open(older).isCopy(of: context.spool.open(entry))) == true {
+        try context.spool.remove([older])
+        backlog.withLock { $0.forget(refused: older) }
+      }
+      if let reason = entry.refusal { try context.spool.refuse(entry, because: reason) }
     }
-    guard let reason = entry.refusal else { return try context.spool.remove([entry]) }
-    try context.spool.refuse(entry, because: reason)
+    let stored = entries.filter { $0.refusal == nil }
+    if !stored.isEmpty { try context.spool.remove(stored) }
   }
 
   private func logFailure(_ error: any Error, _ entry: SpoolEntry) {

@@ -19,6 +19,8 @@ final class GatewayContext: Sendable {
   let loop: EventLoop
   let logger: Logger
   let backoff: Backoff
+  /// After this time without another object, a series is stored.
+  let seriesPause: Duration
   let tls: (server: TLSContext, client: TLSContext)?
   /// The number of admitted callers.
   let associations = Locked(0)
@@ -34,14 +36,15 @@ final class GatewayContext: Sendable {
   init(
     _ settings: GatewaySettings, folder: String, disk: any Disk = SystemDisk(), site: any Site,
     audit: any AuditTrail, loop: EventLoop, logger: Logger,
-    backoff: Backoff = Backoff(first: .milliseconds(500), longest: .seconds(16))
+    backoff: Backoff = Backoff(first: .milliseconds(500), longest: .seconds(16)),
+    seriesPause: Duration = .seconds(2)
   ) throws {
     self.settings = settings
     self.site = site
     self.audit = audit
     self.loop = loop
     self.logger = logger
-    self.backoff = backoff
+    (self.backoff, self.seriesPause) = (backoff, seriesPause)
     tls = try (settings.tls?.read()).map {
       try (TLSContext.foreign($0, server: true), TLSContext.foreign($0, server: false))
     }

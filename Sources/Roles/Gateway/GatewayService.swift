@@ -31,13 +31,16 @@ package final class GatewayService: NodeService {
     self.identity = identity
     services = Services(context)
     reception = try Reception(services)
+    var objects: [(SpoolEntry, String?)] = []
     for entry in try context.spool.recover() {
       if entry.kind == .query {
         services.queries.add(entry, (try? context.spool.open(entry).head().dataSet) ?? DataSet())
       } else {
-        services.forwarder.add(entry)
+        let head = try? context.spool.open(entry).head(bytes: 16 << 10)
+        objects.append((entry, head?.dataSet.string(.seriesUID)))
       }
     }
+    services.forwarder.add(objects)
   }
 
   package var interceptors: [any ServerInterceptor] { [SiteGate(identity)] }

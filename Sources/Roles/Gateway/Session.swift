@@ -145,9 +145,9 @@ struct Session: Sendable {
       try services.forwarder.checkRoom(for: draft.content.sizeBytes, from: title)
       let isNote = command.syntax.classUID == SOPClass.keyObjectSelection
       // The owner goes by the UID in the data set.
-      services.forwarder.add(
-        try draft.commit(
-          isNote ? .note : .object, title: title, instanceUID: head?.string(.instanceUID) ?? uid))
+      let entry = try draft.commit(
+        isNote ? .note : .object, title: title, instanceUID: head?.string(.instanceUID) ?? uid)
+      services.forwarder.add([(entry, head?.string(.seriesUID))])
     }
     return .success
   }

@@ -5,6 +5,10 @@ import RPC
 protocol Site: Sendable {
   /// Returns when the masters have committed the object.
   func store(_ file: SpoolFile, named name: String, from title: String) async throws
+  /// Stores objects of one series together. Returns the places of those that are committed.
+  func store(series files: [(file: SpoolFile, name: String)], from title: String) async throws
+    -> Set<Int>
+
   /// The instances among these that the masters have committed.
   func stored(among instanceUIDs: [String]) async throws -> Set<String>
   /// Returns the DICOM file of the answer.
@@ -21,8 +25,20 @@ struct SiteDaemons: Site {
 
   func store(_ file: SpoolFile, named name: String, from title: String) async throws {
     let header = StoreImageHeader(fileName: name, fileBytes: file.sizeBytes)
-    _ = try await send(file, header, ImageOwnerMethods.storeImage, owner, "sent by \(title)")
+    _ = try await send([file], header, ImageOwnerMethods.storeImage, owner, "sent by \(title)")
       .receiveOnly()
+  }
+
+  func store(series files: [(file: SpoolFile, name: String)], from title: String) async throws
+    -> Set<Int>
+  {
+    let header = StoreSeriesHeader(
+      files: files.map { SeriesFile(fileName: $0.name, fileBytes: $0.file.sizeBytes) })
+    let call = try await send(
+      files.map(\.file), header, ImageOwnerMethods.storeSeries, owner, "sent by \(title)")
+    var stored: Set<Int> = []
+    while let reply = try await call.receiveMessage() { stored.insert(Int(reply.index)) }
+    return stored
   }
 
   func stored(among instanceUIDs: [String]) async throws -> Set<String> {
@@ -39,7 +55,7 @@ struct SiteDaemons: Site {
 
   func similar(to file: SpoolFile, purpose: String) async throws -> [UInt8] {
     let call = try await send(
-      file, SimilarHeader(fileBytes: file.sizeBytes), ImageUserMethods.similar, user, purpose)
+      [file], SimilarHeader(fileBytes: file.sizeBytes), ImageUserMethods.similar, user, purpose)
     guard let header = try await call.receiveMessage() else {
       throw RPCError(.internalError, "the answer is empty")
     }
@@ -50,15 +66,18 @@ struct SiteDaemons: Site {
   }
 
   private func send<Header, Reply>(
-    _ file: SpoolFile, _ header: Header, _ method: Method<Header, Reply>, _ channel: Channel,
+    _ files: [SpoolFile], _ header: Header, _ method: Method<Header, Reply>, _ channel: Channel,
     _ purpose: String
   ) async throws -> ClientCall<Header, Reply> {
     // Allows for 128 KiB each second.
-    var options = CallOptions(timeout: .seconds(min(3600, 60 + file.sizeBytes >> 17)))
+    let sizeBytes = files.reduce(0) { $0 + $1.sizeBytes }
+    var options = CallOptions(timeout: .seconds(min(3600, 60 + sizeBytes >> 17)))
     options.metadata = [MetadataEntry(key: Attribution.purposeKey, value: Array(purpose.utf8))]
     let call = try await channel.open(method, options)
     try await call.send(header)
-    try await file.forEachPiece { piece, _ in try await call.send(bulk: piece) }
+    for file in files {
+      try await file.forEachPiece { piece, _ in try await call.send(bulk: piece) }
+    }
     try await call.finishSending()
     return call
   }

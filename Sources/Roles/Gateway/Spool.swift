@@ -180,6 +180,8 @@ struct SpoolEntry: Sendable, Equatable {
   let instance: String
   var sizeBytes: UInt64 = 0
   var refusal: String?
+  /// Not nil: it may share a pack with others of this Series Instance UID. It is not in the name.
+  var series: String?
 
   var ageSeconds: UInt64 { (max(SystemClock().wallMilliseconds(), number) - number) / 1000 }
 

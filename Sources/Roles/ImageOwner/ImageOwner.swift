@@ -13,7 +13,6 @@ import Similarity
 public final class ImageOwner: Sendable {
   let identity: Identity
   let models: ModelSource
-  let inputs: InputCache?
   let keys: KeySource
   let master: ServiceClient
   let limits: ImageOwnerLimits
@@ -28,6 +27,8 @@ public final class ImageOwner: Sendable {
   let imagesInWork: AdmissionGate
   /// Limits the deflated files that are sealed at the same time.
   let inflating: AdmissionGate
+  /// Changes for single files of packs take turns, because they replace the same records.
+  let packEdits = AdmissionGate(name: "changes of packs", places: 1, bytes: 1, queueLimit: 256)
   let readers: ReaderPool
   /// The images that re-coding does not try again.
   let unreadable = Locked<Set<[UInt8]>>([])
@@ -37,7 +38,7 @@ public final class ImageOwner: Sendable {
   private let requests: [UInt8]
   private let nextRequest = Locked<UInt64>(1)
   private let status: NodeStatus
-  private let listing: ImageListing
+  let listing: ImageListing
 
   static let idsPerQuestion = 1000
 
@@ -46,13 +47,12 @@ public final class ImageOwner: Sendable {
     models: ModelSource, readers: ReaderPool, keys: KeySource, master: ServiceClient,
     anyMaster: ServiceClient? = nil,
     limits: ImageOwnerLimits = ImageOwnerLimits(), rules: [CollectionRule] = [],
-    pseudonymises: Bool = true, inputs: InputCache? = nil, audit: (any AuditTrail)? = nil,
+    pseudonymises: Bool = true, audit: (any AuditTrail)? = nil,
     entropy: any Entropy = SystemEntropy(), logger: Logger
   ) {
     self.identity = identity
     self.models = models
     self.readers = readers
-    self.inputs = inputs
     self.keys = keys
     self.master = master
     self.limits = limits
@@ -89,6 +89,9 @@ public final class ImageOwner: Sendable {
 
   public func register(on router: inout Router) {
     router.streaming(ImageOwnerMethods.storeImage) { [self] in try await storeImage($0) }
+    router.streaming(ImageOwnerMethods.storeSeries) { [self] in
+      try await SeriesUpload(owner: self, call: $0).run()
+    }
     router.unary(ImageOwnerMethods.checkImages) { [self] in try await checkImages($0, $1) }
     router.unary(ImageOwnerMethods.checkInstances) { [self] in try await checkInstances($0, $1) }
     router.unary(ImageOwnerMethods.labelImages) { [self] in
@@ -186,7 +189,6 @@ public final class ImageOwner: Sendable {
       imageID: imageID.bytes, client: requests, sequence: sequence, forUpload: replaced != nil,
       replaces: replaced ?? [])
     let answer = try await ask(method, command, context)
-    if method.name == MasterCloudMethods.deleteImage.name { await inputs?.remove(id) }
     if !answer.existed { context.audit(detail: "no such image") }
     return RemoveImageReply(existed: answer.existed, undoDays: answer.undoDays)
   }

@@ -42,7 +42,11 @@ extension ImageOwner {
     else { return true }
     let isCorrected = new.subjectDigest != old.subjectDigest
     if new.contentDigest == old.contentDigest { return isCorrected }
-    let isWorse = (new.lossy && !old.lossy) || (record.pictures.isEmpty && !stored.pictures.isEmpty)
+    // Only the key slices of a pack have pictures.
+    let isSlice = stored.packedFile != nil && old.tags?.noCase == ""
+    let isWorse =
+      (new.lossy && !old.lossy)
+      || (record.pictures.isEmpty && (!stored.pictures.isEmpty || isSlice))
     let (before, after) = (old.tags?.dicom, new.tags?.dicom)
     // The content of a report includes its patient id, so a correction changes both.
     let isSameDocument =

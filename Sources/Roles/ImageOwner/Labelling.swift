@@ -34,16 +34,21 @@ struct Labelling: Sendable {
     }
   }
 
-  /// The ids of the images that a call has seen.
+  /// The ids of the records that a call has seen.
   private struct Tally {
-    var visible: Set<[UInt8]> = []
+    /// The number of files that count for each.
+    var visible: [[UInt8]: Int] = [:]
     var changed: Set<[UInt8]> = []
     var outranked: Set<[UInt8]> = []
 
     var reply: LabelImagesReply {
       LabelImagesReply(
-        images: UInt64(visible.count), changed: UInt64(changed.intersection(visible).count),
-        outranked: UInt64(outranked.intersection(visible).count))
+        images: files(in: visible.keys), changed: files(in: changed),
+        outranked: files(in: outranked))
+    }
+
+    private func files(in ids: some Sequence<[UInt8]>) -> UInt64 {
+      UInt64(ids.reduce(0) { $0 + visible[$1, default: 0] })
     }
   }
 
@@ -82,8 +87,14 @@ struct Labelling: Sendable {
   private func label(image id: [UInt8], _ labels: [Label]) async throws -> LabelImagesReply {
     guard let stored = try await visibleRecord(id) else { return LabelImagesReply() }
     let tally = Locked(Tally())
-    try await owner.update(stored, context) {
-      try await changed($0, by: labels.marked(ofStudy: false), tally)
+    let own = labels.marked(ofStudy: false)
+    if stored.packedFile != nil {
+      context.audit(images: [id])
+      try await PackEdit(stored, at: owner, context).update {
+        try await changed($0, by: own, file: $1, tally)
+      }
+    } else {
+      try await owner.update(stored, context) { try await changed($0, by: own, tally) }
     }
     return tally.withLock { $0.reply }
   }
@@ -94,12 +105,13 @@ struct Labelling: Sendable {
   {
     for group in groups {
       let token = try owner.naming.token(group.attribute, group.value)
-      let found = Locked(Set<String>())
+      let (found, packed) = (Locked(Set<String>()), Locked<[UInt8]?>(nil))
       _ = try await owner.updateAll(.token(token), within: context) { record in
         if record.removedAtMilliseconds == 0, let dicom = try await owner.opened(record).tags.dicom,
           group.contains(dicom)
         {
           found.withLock { _ = $0.insert(dicom.patientID) }
+          if record.packedFile != nil { packed.withLock { $0 = record.imageID } }
         }
         return nil
       }
@@ -110,6 +122,7 @@ struct Labelling: Sendable {
         throw RPCError(.severalPatients, "\(patients.count) patients have this \(name)")
       }
       guard request.patientIDs.isEmpty || request.patientIDs.contains(patient) else { break }
+      if let id = packed.withLock({ $0 }) { return try await label(image: id, request.labels) }
       return try await spread(request.labels.marked(ofStudy: group.isStudy), over: token) {
         group.contains($0) && $0.patientID == patient
       }
@@ -139,23 +152,28 @@ struct Labelling: Sendable {
   }
 
   /// Nil if the record has these labels already.
-  private func changed(_ record: ImageRecord, by changes: [Label], _ tally: Locked<Tally>)
-    async throws -> ImageRecord?
-  {
-    let (tags, id) = (try await owner.opened(record).tags, record.imageID)
+  ///
+  /// - Parameter file: the only one of a pack that changes.
+  private func changed(
+    _ record: ImageRecord, by changes: [Label], file: UInt32? = nil, _ tally: Locked<Tally>
+  ) async throws -> ImageRecord? {
+    let (before, id) = (try await owner.opened(record).tags, record.imageID)
     // A report of the whole study must not hide the text of a report that is a file itself.
-    let labels = tags.labels.changed(
-      by: changes.filter { !(tags.isDocument && $0.ofStudy && $0.key == Label.report) })
+    let tags = before.relabelled(
+      by: changes.filter { !(before.isDocument && $0.ofStudy && $0.key == Label.report) },
+      file: file)
+    let labels = file.map(tags.labels(ofFile:)) ?? tags.labels
     tally.withLock { tally in
-      if record.removedAtMilliseconds == 0 { tally.visible.insert(id) }
-      if labels != tags.labels { tally.changed.insert(id) }
+      tally.visible[id] = file == nil ? record.visibleFiles : 1
+      if tags != before { tally.changed.insert(id) }
       if let wanted = changes[Label.diagnosis], wanted != labels[Label.diagnosis] ?? "" {
         tally.outranked.insert(id)
       }
     }
-    guard labels != tags.labels else { return nil }
+    guard tags != before else { return nil }
     context.audit(images: [id])
-    return try await owner.resealed(record, into: record.collection, labels: labels)
+    return try await owner.resealed(
+      record, into: record.collection, labels: tags.labels, fileLabels: tags.fileLabels)
   }
 
   // MARK: Uploads
@@ -174,6 +192,13 @@ struct Labelling: Sendable {
     }
     if inherited.isEmpty { return nil }
     return try await adding(inherited, to: record)
+  }
+
+  /// Adds the labels that its study got during its upload. A pack gets them with its own upload.
+  func inherit(_ id: [UInt8], tags: ImageTags) async throws {
+    let record = try await owner.record(id, context)
+    guard record.packedFile == nil else { return }
+    try await owner.update(record, context) { try await inheriting($0, tags: tags) }
   }
 
   /// A new upload with the labels of the copy that it replaces or restores, for one patient.

@@ -20,9 +20,6 @@ extension NodeDaemon {
     let limits = try ImageOwnerLimits(file, spoolFolder: settings.stateDirectory)
     let rules = try file.tables("rules").map { try CollectionRule($0) }
     let pseudonymises = try file.boolean("pseudonymise", default: true)
-    let inputs = InputCache(
-      folder: settings.stateDirectory + "/inputs",
-      isOn: try file.boolean("keep_inputs", default: true))
     let trainingSettings = try TrainingSettings(file, stateDirectory: settings.stateDirectory)
     try file.finish()
     @Sendable func load() throws -> (ModelSource, summary: String) {
@@ -43,7 +40,6 @@ extension NodeDaemon {
         }, models: models, readers: readers, keys: try await node.keys(sealedWith: sealKey),
         master: leader,
         anyMaster: anyMaster, limits: limits, rules: rules, pseudonymises: pseudonymises,
-        inputs: inputs,
         audit: node.audit, logger: node.logger)
       owner.register(on: &router)
       let coordinator = CoordinatorRoute {
@@ -89,9 +85,6 @@ private struct OwnerServices: NodeService {
     await training.collect(into: &page)
   }
 
-  func purge(through logIndex: UInt64) async throws -> [String] {
-    try await owner.purge(through: logIndex)
-  }
 }
 
 extension ImageOwnerLimits {

@@ -86,18 +86,11 @@ extension ImageOwner {
       image.record = try await resealed(image.record, into: collection)
     }
     image.record = try await labelling.inheriting(image.record, tags: image.tags) ?? image.record
-    inputs?.expect(image.record.imageID)
-    defer { inputs?.stopExpecting(image.record.imageID) }
     var reply = try await commit(image, followsRules: requested.isEmpty, context)
-    // Without new shadows the image has its earlier data key, which does not open these inputs.
-    if reply.shadowBytes > 0 { await inputs?.write(image.inputs, of: reply.imageID) }
-    for id in reply.removedIDs { await inputs?.remove(id) }
     // Other uploads and imports may have committed meanwhile.
     removed += try await removeInstances(rejectedBy: image, context)
     if labelPasses.withLock({ $0 }) != passes, image.record.tokens != nil {
-      try await update(record(reply.imageID, context), context) {
-        try await labelling.inheriting($0, tags: image.tags)
-      }
+      try await labelling.inherit(reply.imageID, tags: image.tags)
     }
     reply.removedIDs += removed
     if !reply.existed { reply.staysAtSite = objection ?? "" }
@@ -109,7 +102,7 @@ extension ImageOwner {
   {
     let sealer = ImageSealer(
       owner: identity.node, models: models.set, keys: try await ring(with: collection),
-      pseudonymises: pseudonymises, keepsInputs: inputs?.isOn ?? false, entropy: entropy)
+      pseudonymises: pseudonymises, entropy: entropy)
     let reading = try await readers.read(file.file, sealer.job, for: caller)
     guard file.isDeflated else {
       return try await offload { try sealer.seal(file, reading, into: collection) }
@@ -195,7 +188,25 @@ extension ImageOwner {
     async throws
   {
     _ = try await repair(new.imageID, context)
-    try await update(record(new.imageID, context), context) { stored in
+    let present = try await record(new.imageID, context)
+    if present.packedFile != nil {
+      try await PackEdit(present, at: self, context).prepareRestoration(as: new)
+    } else {
+      try await prepareRestoration(of: present, as: new, context)
+    }
+    _ = try await change(
+      new.imageID, by: MasterCloudMethods.restoreImage, replacing: replaced, context)
+    let restored = try await record(new.imageID, context)
+    guard restored.removedAtMilliseconds == 0 else { throw Self.keepsChanging }
+    context.audit(detail: "restored in \(restored.collection)")
+  }
+
+  private func prepareRestoration(
+    of present: ImageRecord, as new: ImageRecord, _ context: CallContext
+  )
+    async throws
+  {
+    try await update(present, context) { stored in
       var record = new
       record.keepWithholding(of: stored)
       record = try await Labelling(owner: self, context: context).keepingLabels(
@@ -205,15 +216,10 @@ extension ImageOwner {
       return try await resealed(
         record, into: stays ? stored.collection : record.collection, keyOf: stored)
     }
-    _ = try await change(
-      new.imageID, by: MasterCloudMethods.restoreImage, replacing: replaced, context)
-    let restored = try await record(new.imageID, context)
-    guard restored.removedAtMilliseconds == 0 else { throw Self.keepsChanging }
-    context.audit(detail: "restored in \(restored.collection)")
   }
 
   /// Sends the image to the leader. Retries with the same bytes until the deadline.
-  private func put(
+  func put(
     _ image: SealedImage, replacing replaced: [UInt8], _ context: CallContext
   ) async throws -> PutImageReply {
     try await Retry.untilDeadline.run(within: context) { [master] in

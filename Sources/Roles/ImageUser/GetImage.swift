@@ -23,15 +23,34 @@ extension ImageUser {
       throw RPCError(
         .invalidArgument, "an image id has 16 bytes, but \(request.imageID.count) were given")
     }
+    guard request.furtherIDs.count <= Int(ImageUserLimits.maximumCount) else {
+      throw RPCError(
+        .invalidArgument, "a call may name \(ImageUserLimits.maximumCount) further images")
+    }
     call.context.audit(images: [imageID.bytes])
-    let opened = try await fetch(
-      imageID, request.maximumAgeMilliseconds, withFile: true, call.context)
-    defer { opened.memory?.leave() }
-    let header = GetImageHeader(
-      imageID: imageID.bytes, owner: opened.record.owner, tags: opened.record.tags,
-      fileBytes: UInt64(opened.file.byteCount))
-    try await call.send(header)
-    try await opened.file.forEachPiece { try await call.send(bulk: $0) }
+    let further = request.furtherIDs.map(ImageID.init).prefix { $0 != nil }
+    var rest = ([imageID] + further.compactMap { $0 })[...]
+    while !rest.isEmpty {
+      let (isFirst, age) = (rest.startIndex == 0, request.maximumAgeMilliseconds)
+      let batch: SealedBatch
+      do {
+        batch = try await SealedBatch(Array(rest), age, withFiles: true, for: self, call.context)
+      } catch  where !isFirst {
+        return
+      }
+      defer { batch.memory?.leave() }
+      for (record, image) in zip(batch.records, batch.images) {
+        let opened: Opened
+        do { opened = try await open(record, image) } catch  where rest.startIndex > 0 { return }
+        if rest.startIndex > 0 { call.context.audit(images: [record.imageID]) }
+        rest.removeFirst()
+        try await call.send(
+          GetImageHeader(
+            imageID: record.imageID, owner: opened.record.owner, tags: opened.record.tags,
+            fileBytes: UInt64(opened.file.byteCount)))
+        try await opened.file.forEachPiece { try await call.send(bulk: $0) }
+      }
+    }
   }
 
   /// Fetches an image's record and, if requested, its original file.
@@ -50,6 +69,9 @@ extension ImageUser {
   func open(_ sealed: ImageRecord, _ image: SealedBatch.Image?, isForOneFrame: Bool = false)
     async throws -> Opened
   {
+    var sealed = sealed
+    // Otherwise a master could make a record look false.
+    if let number = sealed.packedFile?.number { sealed.pictures.removeAll { $0.frame != number } }
     let opener = await ImageOpener(for: sealed, keys: keys)
     let record = try opener.open(sealed)
     guard let image else {

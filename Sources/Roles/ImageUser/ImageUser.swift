@@ -109,7 +109,11 @@ public final class ImageUser: Sendable {
     guard snapshot.isComplete else {
       throw RPCError(.catalogueBehind, "the catalogue is being filled")
     }
-    try await shelf.purge(keeping: snapshot.index, followsErasure: logIndex > 0)
+    let deadline = SystemClock().monotonicNanoseconds() + Duration.seconds(600).wholeNanoseconds
+    let context = CallContext(method: "purge", caller: nil, deadlineNanoseconds: deadline)
+    try await shelf.purge(
+      keeping: CatalogueView(index: snapshot.index, user: self, context: context),
+      followsErasure: logIndex > 0)
     return []
   }
 

@@ -10,8 +10,8 @@ import RPC
 struct Query: Sendable {
   let analysed: ImageUser.AnalysedQuery
   let tags: ImageTags
-  /// Nil for a file.
-  var stored: (image: ImageID, owner: String)?
+  /// Nil for a file. The record is that of the image or of its pack.
+  var stored: (image: ImageID, record: ImageID, owner: String)?
   /// Whether its own kind includes files that state no modality.
   var admitsUnstated = true
 
@@ -72,7 +72,9 @@ extension Query {
     }
     let analysed = try await user.analyse(
       opened.file, header, previewSide: previewSide, for: context.caller)
-    self.init(analysed: analysed, tags: opened.record.tags, stored: (id, opened.record.owner))
+    self.init(
+      analysed: analysed, tags: opened.record.tags,
+      stored: (id, ImageID(opened.sealed.storedID) ?? id, opened.record.owner))
   }
 
   init(

@@ -16,6 +16,8 @@ struct Ranking: Sendable {
     var distance = 0
     /// A search by codes returns it too.
     var record: ImageRecord?
+    /// Not nil for a file of a pack.
+    var place: (pack: ImageID, number: UInt32)?
     /// These are for the other searches.
     var likeness = Messages.Likeness.unspecified
     var percent = 0
@@ -29,6 +31,38 @@ struct Ranking: Sendable {
   var index: ImageIndex?
   /// Whether the index has all changes from before the query.
   var isCurrent = false
+}
+
+extension Ranking.Candidate {
+  /// Nil if its file has left the pack since the search.
+  fileprivate init?(_ match: Match, in index: ImageIndex) async throws {
+    self.init(
+      image: match.image, frame: match.frame, likeness: .init(match.likeness),
+      percent: match.percent,
+      isCopy: match.isCopy)
+    guard let file = try await index.file(at: match.frame, of: match.image) else { return nil }
+    if file != image { (image, frame, place) = (file, 0, (match.image, match.frame)) }
+  }
+
+  /// Of a pack it takes the file with the nearest code.
+  fileprivate init?(_ result: SearchResult, nearestTo codes: [MaskedCode]) {
+    guard let record = result.record, let id = ImageID(record.imageID) else { return nil }
+    self.init(image: id, distance: Int(result.distance), record: record)
+    guard record.isPack else { return }
+    func distance(_ picture: SearchablePicture) -> Int {
+      for own in codes {
+        for code in picture.codes
+        where code.codeSpace == own.codeSpace && code.indexKeyVersion == own.indexKeyVersion {
+          return (code.code ^ own.code).nonzeroBitCount
+        }
+      }
+      return .max
+    }
+    guard let number = record.pictures.min(by: { distance($0) < distance($1) })?.frame,
+      let file = ImageID(record.files.first { $0.number == number }?.imageID ?? [])
+    else { return nil }
+    (image, self.record, place) = (file, nil, (id, number))
+  }
 }
 
 extension ImageUser {
@@ -51,11 +85,7 @@ extension ImageUser {
       let records = try await nearestByCode(
         analysed, min(Self.preselected, Int(header.count) + spares), header, context)
       ranking.summary.byCode = true
-      ranking.candidates = records.compactMap { result in
-        ImageID(result.record?.imageID ?? []).map {
-          Ranking.Candidate(image: $0, distance: Int(result.distance), record: result.record)
-        }
-      }
+      ranking.candidates = records.compactMap { Ranking.Candidate($0, nearestTo: analysed.codes) }
       return ranking
     }
     var filter = header.filter ?? SeriesFilter()
@@ -97,7 +127,7 @@ extension ImageUser {
     let (analysed, index) = (query.analysed, ranking.index ?? snapshot.index)
     var pictures = try await index.pictures(meeting: condition)
     let unit: ResultUnit = header.everySeries ? .series : .patient
-    if let stored = query.stored, let own = await index.picture(of: stored.image) {
+    if let stored = query.stored, let own = await index.picture(of: stored.record) {
       if unit == .series {
         pictures.scope.omittedSeries = own.place.series
       } else {
@@ -129,10 +159,14 @@ extension ImageUser {
     } else if header.region != nil {
       ranking.summary.remarks.append(.regionIgnored)
     }
-    ranking.candidates = matches.map {
-      Ranking.Candidate(
-        image: $0.image, frame: $0.frame, likeness: .init($0.likeness), percent: $0.percent,
-        isCopy: $0.isCopy)
+    if header.region == nil, let own = try await ownSeries(of: query, condition, in: index, encoded)
+    {
+      matches = unit.first(count, of: [own] + matches)
+    }
+    for match in matches {
+      if let candidate = try await Ranking.Candidate(match, in: index) {
+        ranking.candidates.append(candidate)
+      }
     }
     if result.usesEmbeddings {
       (ranking.summary.encoder, ranking.summary.head) = (
@@ -145,6 +179,24 @@ extension ImageUser {
       (analysed.embedding == nil && !header.robust, .noEncoder),
     ]
     ranking.summary.remarks += remarks.filter(\.0).map(\.1)
+  }
+
+  /// The nearest key slice of the query's own series, if that is stored in a pack. The query may be
+  /// no key slice, and then another series could be nearer.
+  private func ownSeries(
+    of query: Query, _ condition: Condition, in index: ImageIndex, _ encoded: Search.Encoded?
+  ) async throws -> Match? {
+    guard query.stored == nil, let uid = query.tags.dicom?.seriesUid, !uid.isEmpty,
+      await index.hasPacks,
+      case let own = condition.narrowed(toSeries: uid, at: site),
+      try await !index.series(meeting: own, limit: 1).isEmpty
+    else { return nil }
+    let search = try await index.pictures(meeting: own).search(for: query.analysed.descriptor)
+    let match = try await offload {
+      search.nearest(1, oneFor: .picture, encoded: encoded, isGuarded: false).matches.first
+    }
+    guard let match, await index.isPack(match.image) else { return nil }
+    return match
   }
 
   /// The head that the request names, or else the one that suits the query.

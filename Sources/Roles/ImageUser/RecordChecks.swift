@@ -75,7 +75,9 @@ final class RecordChecks: Sendable {
   }
 
   func check(_ record: ImageRecord, file: PlainFile, keys: KeySource) async throws -> RecordMatch {
+    if record.pictures.isEmpty { return .matches }
     if let known = result(for: record) { return known }
+    let file: PictureSource = record.packedFile == nil ? .file(file) : .pack { _ in file }
     let needs = record.pictures.flatMap(\.codes).map {
       KeyNeed.key(.index, version: $0.indexKeyVersion)
     }
@@ -83,7 +85,7 @@ final class RecordChecks: Sendable {
     let set = models.set
     var match = RecordMatch.matches
     if let job = RecordMatch.job(for: record, models: set) {
-      let reading = try await readers.read(file, job, for: nil)
+      let reading = try await readers.read(pictures: file, job)
       match = try RecordMatch(record, reading, models: set, keys: ring)
     }
     if match != .otherPicture, match != .unreadable, let encoder = set.encoder,
@@ -117,14 +119,14 @@ final class RecordChecks: Sendable {
   /// Embeds one key slice again. That takes as long as a query, so of this site's own owners, which
   /// hold its keys anyway, it checks only the first records and then a sample.
   private func hasFalseEmbedding(
-    _ record: ImageRecord, _ file: PlainFile, _ encoder: EncoderModel, _ keys: KeyRing
+    _ record: ImageRecord, _ file: PictureSource, _ encoder: EncoderModel, _ keys: KeyRing
   )
     async throws -> Bool
   {
     let keySlices = record.pictures.filter {
       $0.encoder == encoder.id && !$0.sealedEmbedding.isEmpty
     }
-    guard let picture = keySlices.randomElement(), let id = ImageID(record.imageID) else {
+    guard let picture = keySlices.randomElement(), let id = ImageID(record.storedID) else {
       return false
     }
     let isSampled = results.withLock {
@@ -134,7 +136,7 @@ final class RecordChecks: Sendable {
     guard isSampled || Identity.site(of: record.owner) != site || isSuspect(owner: record.owner)
     else { return false }
     let job = ReadJob(.listed, frames: [picture.frame], withEncoderInputs: true)
-    guard let input = try await readers.read(file, job, for: nil).pictures.first?.encoderInput,
+    guard let input = try await readers.read(pictures: file, job).pictures.first?.encoderInput,
       let actual = try await readers.encode(input, with: encoder, for: nil)?.embedding
     else { return false }
     guard

@@ -94,7 +94,10 @@ struct ResultRelay: Sendable {
       (item.result.series, item.result.slice) = (
         known.series, known.slicesBefore + UInt64(candidate.frame) + 1
       )
-      if number < described.count, known.file.problem.isEmpty,
+      if known.isPartial {
+        // It stays if the shadows cannot be read.
+        (item.result.owner, item.result.tags) = (known.file.owner, known.file.tags)
+      } else if number < described.count, known.file.problem.isEmpty,
         !user.checks.isSuspect(owner: known.file.owner)
       {
         (item.result.owner, item.result.tags) = (known.file.owner, known.file.tags)
@@ -163,6 +166,11 @@ struct ResultRelay: Sendable {
       case .catalogue: return (result, nil)
       case .failed(let failure): throw failure
       case .sealed(let record, let image):
+        if let (pack, number) = candidate.place,
+          record.packID != pack.bytes || record.packedFile?.number != number
+        {
+          return nil
+        }
         let opened = try await user.open(record, image)
         (result.owner, result.tags) = (opened.record.owner, opened.record.tags)
         guard try await isCredible(opened, candidate.image) else { return nil }

@@ -7,11 +7,12 @@ import RPC
 struct SeriesListing {
   private let call: ServerCall<ListSeriesRequest, ListSeriesReply>
   private let request: ListSeriesRequest
-  private let index: ImageIndex
+  private let view: CatalogueView
+  private var index: ImageIndex { view.index }
   private var reply = ListSeriesReply()
   private var replyBytes = 0
 
-  /// Rows and files that are read at once. Queries wait for the catalogue meanwhile.
+  /// Rows that are read at once. Queries wait for the catalogue meanwhile.
   private static let pageRows = 200
   /// With one more item, a message still fits into a frame.
   private static let maximumReplyBytes = 256 << 10
@@ -19,8 +20,8 @@ struct SeriesListing {
 
   private init(
     call: ServerCall<ListSeriesRequest, ListSeriesReply>, request: ListSeriesRequest,
-    index: ImageIndex
-  ) { (self.call, self.request, self.index) = (call, request, index) }
+    view: CatalogueView
+  ) { (self.call, self.request, self.view) = (call, request, view) }
 
   static func run(_ call: ServerCall<ListSeriesRequest, ListSeriesReply>, at user: ImageUser)
     async throws
@@ -33,7 +34,10 @@ struct SeriesListing {
     }
     let index = try await user.currentCatalogue(
       call.context, maximumAgeMilliseconds: request.maximumAgeMilliseconds)
-    var listing = SeriesListing(call: call, request: request, index: index)
+    let view = CatalogueView(
+      index: index, user: user, context: call.context,
+      maximumAgeMilliseconds: request.maximumAgeMilliseconds)
+    var listing = SeriesListing(call: call, request: request, view: view)
     if request.imageIDs.isEmpty {
       try await listing.add(meeting: condition)
     } else {
@@ -63,7 +67,7 @@ struct SeriesListing {
   /// - Parameter site: admits only the series of this site's owners.
   private mutating func addNamed(at site: String?) async throws {
     for id in request.imageIDs.compactMap(ImageID.init) {
-      guard let slice = try await index.slice(id),
+      guard let slice = try await view.slice(id),
         site == nil || site == Identity.site(of: slice.file.owner),
         !(slice.file.withheld && request.filter?.consented == true)
       else { continue }
@@ -75,12 +79,8 @@ struct SeriesListing {
 
   private mutating func add(_ entry: SeriesEntry, number: UInt32) async throws {
     try await add(.series(entry), naming: request.withFiles ? nil : entry.central)
-    var offset = 0
-    while request.withFiles, offset < entry.files {
-      let files = try await index.files(ofSeries: number, from: offset, limit: Self.pageRows)
-      for file in files { try await add(.file(file), naming: file) }
-      offset += Self.pageRows
-    }
+    guard request.withFiles else { return }
+    for file in try await view.files(ofSeries: number) { try await add(.file(file), naming: file) }
   }
 
   private mutating func add(_ item: ListedItem.Item, naming image: OwnImage?) async throws {

@@ -376,6 +376,9 @@ package actor ClusterState: ReplicatedStateMachine {
       """
       SELECT image_id, removed_at FROM pictures
       WHERE image_id NOT IN (SELECT image_id FROM snapshot.pictures)
+      UNION ALL SELECT image_id, removed_at FROM files f WHERE salt != x'' AND NOT EXISTS (
+        SELECT 1 FROM snapshot.files g WHERE substr(g.image_id, 1, 6) = substr(f.image_id, 1, 6)
+        AND g.image_id = f.image_id AND g.salt = f.salt)
       """, []
     ) { (id: $0.blob(0), wasRemoved: $0.integer(1) > 0) }
     guard !gone.isEmpty else { return }

@@ -5,8 +5,8 @@ import Messages
 struct RecordParts {
   /// The record without its pictures.
   var record: ImageRecord
-  /// Owner, collection and pictures without regions. Appending these bytes to those of `record`
-  /// gives the whole record, because protobuf concatenates repeated fields.
+  /// Owner, collection, files and pictures without regions. Appending these bytes to those of
+  /// `record` gives the whole record, because protobuf concatenates repeated fields.
   var pictures = ImageRecord()
   /// Read only for the few images that a query ranks by region.
   var regions = ImageRegions()
@@ -15,6 +15,7 @@ struct RecordParts {
     self.record = record
     self.record.pictures = []
     self.record.sealedRemainder = []
+    (self.record.files, pictures.files) = ([], record.files)
     pictures.owner = record.owner
     pictures.collection = record.collection
     for var picture in record.pictures {

@@ -69,6 +69,38 @@ package enum RecordRules {
     return id
   }
 
+  /// Checks what only an upload states about the files of a record.
+  package static func checkFiles(_ record: ImageRecord) throws(RPCError) {
+    func require(_ holds: Bool, _ rule: String) throws(RPCError) {
+      guard holds else { throw RPCError(.invalidArgument, "a pack needs \(rule)") }
+    }
+    let (files, count, parts) = (record.files, Int(record.fileCount), record.partBytes)
+    try require(
+      record.packID.isEmpty && files.count == count && parts.count == 2 * count && count != 1
+        && count <= PackLimits.files, "2 to \(PackLimits.files) files, each with two parts")
+    if count == 0 { return }
+    try require(
+      parts[..<count].allSatisfy { (1...FetchBatch.recordBytes).contains(Int($0)) }
+        && parts[count...].allSatisfy { (1...FetchBatch.imageBytes).contains(UInt64($0)) }
+        && parts.reduce(0) { $0 + UInt64($1) } == record.sealedBytes,
+      "parts within the limits, which add up to its length")
+    try require(
+      zip(files, UInt32(0)...).allSatisfy {
+        $0
+          == PackedFile(
+            number: $1, imageID: $0.imageID, instanceToken: $0.instanceToken, salt: $0.salt)
+          && $0.imageID.count == ImageID.byteCount && $0.imageID != record.imageID
+          && $0.instanceToken.count == patientTokenBytes && $0.salt.count == PackLimits.saltBytes
+      }, "a number, an id, a token and a salt for each file")
+    try require(
+      [files.map(\.imageID), files.map(\.instanceToken)].allSatisfy {
+        Set($0.map { $0.prefix(PackTable.indexedBytes) }).count == count
+      }, "ids and tokens that begin differently")
+    try require(
+      record.pictures.allSatisfy { $0.frame < count } && record.tokens?.instance == []
+        && record.tokens?.rejected == [], "a file for each picture, and the tokens of a series")
+  }
+
   package static func check(_ set: SetCodes) throws(RPCError) {
     guard set.images.count <= maximumRecoded, set.encoded().count <= maximumRecodedBytes else {
       throw RPCError(
@@ -192,6 +224,11 @@ package enum RecordRules {
     guard command.proposedAtMilliseconds <= UInt64(Int64.max) else { return false }
     if case .eraseImages(let erase) = command.command { return erase.imageIDs.count <= 1000 }
     if case .setCodes(let set) = command.command { return (try? check(set)) != nil }
+    if case .commitUpload(let commit) = command.command, let record = commit.record,
+      (try? checkFiles(record)) == nil
+    {
+      return false
+    }
     let carried: ImageRecord? =
       switch command.command {
       case .commitUpload(let commit): commit.record

@@ -61,7 +61,9 @@ struct SearchIndex {
       preconditionFailure("a committed image id has \(record.imageID.count) bytes")
     }
     var counts: [Space: Int] = [:]
-    let codes = record.pictures.flatMap { picture in picture.codes.map { ($0, picture.codes) } }
+    let codes = record.visiblePictures.flatMap { picture in
+      picture.codes.map { ($0, picture.codes) }
+    }
     for (code, all) in codes {
       let other = all.first { $0.codeSpace != code.codeSpace }?.codeSpace ?? ""
       let space = Space(code, beside: other, in: record.collectionName)

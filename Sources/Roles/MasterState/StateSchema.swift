@@ -6,7 +6,7 @@ struct StateSchema {
   private let database: Database
 
   /// The version of these tables. A state with any other version is refused.
-  static let version: Int64 = 13
+  static let version: Int64 = 14
 
   init(_ database: Database) { self.database = database }
 
@@ -46,6 +46,17 @@ struct StateSchema {
     CREATE TABLE regions (image_id BLOB PRIMARY KEY, regions BLOB NOT NULL);
     -- What pseudonymisation has removed from a file. Lists do not read it.
     CREATE TABLE remainders (image_id BLOB NOT NULL UNIQUE, remainder BLOB NOT NULL);
+    -- The files of packs. There are hundreds of millions, so their indexes have only the first
+    -- bytes. A file that is gone has no salt and no instance token.
+    CREATE TABLE packs (number INTEGER PRIMARY KEY, image_id BLOB NOT NULL UNIQUE);
+    CREATE TABLE files (
+      pack INTEGER NOT NULL, number INTEGER NOT NULL, image_id BLOB NOT NULL,
+      instance BLOB NOT NULL, salt BLOB NOT NULL, removed_at INTEGER NOT NULL,
+      erased INTEGER NOT NULL, PRIMARY KEY (pack, number)
+    ) WITHOUT ROWID;
+    CREATE INDEX files_by_id ON files (substr(image_id, 1, 6));
+    CREATE INDEX files_by_instance ON files (substr(instance, 1, 6));
+    CREATE INDEX files_by_removal ON files (removed_at) WHERE removed_at > 0 AND salt != x'';
     -- The tokens of each record, removed ones too. purpose is a TokenPurpose.
     CREATE TABLE tokens (
       token BLOB NOT NULL, purpose INTEGER NOT NULL, image_id BLOB NOT NULL,
@@ -64,7 +75,8 @@ struct StateSchema {
     ) WITHOUT ROWID;
     CREATE TABLE uploads (
       image_id BLOB NOT NULL, epoch INTEGER NOT NULL, begun_at INTEGER NOT NULL,
-      owner TEXT NOT NULL, sealed_bytes INTEGER NOT NULL, PRIMARY KEY (image_id, epoch)
+      owner TEXT NOT NULL, sealed_bytes INTEGER NOT NULL, files INTEGER NOT NULL,
+      PRIMARY KEY (image_id, epoch)
     ) WITHOUT ROWID;
     CREATE TABLE placements (
       image_id BLOB NOT NULL, epoch INTEGER NOT NULL, shadow INTEGER NOT NULL,
@@ -129,9 +141,10 @@ struct StateSchema {
     CREATE TABLE withheld (
       owner TEXT NOT NULL, patient BLOB NOT NULL, PRIMARY KEY (owner, patient)
     ) WITHOUT ROWID;
-    -- The images that each order of officers has erased.
+    -- The images that each order of officers has erased. stored_id is the image's pack, or itself.
     CREATE TABLE erasures (
-      number INTEGER NOT NULL, image_id BLOB NOT NULL, PRIMARY KEY (number, image_id)
+      number INTEGER NOT NULL, stored_id BLOB NOT NULL, image_id BLOB NOT NULL,
+      PRIMARY KEY (number, stored_id, image_id)
     ) WITHOUT ROWID;
     -- The orders whose records are all erased, as ErasureOrder.
     CREATE TABLE orders (number INTEGER PRIMARY KEY, body BLOB NOT NULL);

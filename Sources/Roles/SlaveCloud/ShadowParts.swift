@@ -1,4 +1,5 @@
 import Base
+import Messages
 import RPC
 import SegmentStore
 
@@ -12,6 +13,11 @@ final class ShadowParts: Sendable {
   /// The keys of further parts sort after all names and markers.
   private static let prefix = [UInt8](repeating: 0xff, count: SlaveService.nameBytes + 1)
   private static let keyBytes = prefix.count + SlaveService.nameBytes + 4
+
+  /// The record of a pack's shadow that has its `ShadowContents`.
+  private static let contentsPart = Int(UInt32.max)
+  /// The record that has the orders by which it was overwritten, as a `ListShadowsReply`.
+  private static let ordersPart = contentsPart - 1
 
   private let store: SegmentStore
   private let further: Locked<Set<[UInt8]>>
@@ -70,11 +76,84 @@ final class ShadowParts: Sendable {
     _ = try await store.append(key: key, payload: bytes)
     guard part > 0 else { return true }
     further.withLock { _ = $0.insert(key) }
-    guard store.contains(key: name) else {
+    guard part == Self.contentsPart || store.contains(key: name) else {
       try await delete(name)
       throw RPCError(.aborted, "the shadow was destroyed while it was stored")
     }
     return true
+  }
+
+  /// Call it before the first part is written. A thief must not attach contents to another shadow,
+  /// because any order could then destroy that shadow.
+  func write(_ contents: ShadowContents, of name: [UInt8]) async throws {
+    guard isPack(name) || !store.contains(key: name) else { throw Self.nameTaken }
+    guard try await write(contents.encoded(), as: Self.contentsPart, of: name),
+      store.contains(key: name)
+    else { return }
+    let key = Self.key(name, Self.contentsPart)
+    try await store.delete(key: key)
+    further.withLock { _ = $0.remove(key) }
+    throw Self.nameTaken
+  }
+
+  func isPack(_ name: [UInt8]) -> Bool { store.contains(key: Self.key(name, Self.contentsPart)) }
+
+  /// The names of the files that a pack's shadow still has. Nil if they cannot be read.
+  func files(in name: [UInt8]) async throws -> [[UInt8]]? {
+    try await undamaged(Self.key(name, Self.contentsPart)).flatMap {
+      try? ShadowContents(decoding: $0)
+    }?.files.map(\.name)
+  }
+
+  /// Overwrites some files in the shadow of a pack with zeros. It can be repeated after a crash.
+  ///
+  /// - Parameter isErased: gets the name of each file.
+  /// - Returns: false if the whole shadow must go instead: nothing else is left, or it is broken.
+  func overwrite(in name: [UInt8], by order: ErasureOrder, where isErased: ([UInt8]) -> Bool)
+    async throws -> Bool
+  {
+    let key = Self.key(name, Self.contentsPart)
+    // Without its contents, nothing proves that the order concerns this shadow.
+    guard store.contains(key: key), let bytes = try await undamaged(key),
+      var contents = try? ShadowContents(decoding: bytes)
+    else { return true }
+    let erased = contents.files.filter { isErased($0.name) }
+    if erased.isEmpty { return true }
+    contents.files.removeAll { isErased($0.name) }
+    guard let size = sizeBytes(of: name), !contents.files.isEmpty else { return false }
+    if case let earlier = try await orders(of: name), !earlier.contains(order) {
+      let key = Self.key(name, Self.ordersPart)
+      _ = try await store.append(
+        key: key, payload: ListShadowsReply(orders: earlier + [order]).encoded())
+      further.withLock { _ = $0.insert(key) }
+    }
+    let ranges = erased.flatMap(\.ranges).compactMap { $0.within(size) }
+    for part in 0...size / Self.partBytes {
+      let start = part * Self.partBytes
+      let local = ranges.map { $0.clamped(to: start..<start + Self.partBytes) }.filter {
+        !$0.isEmpty
+      }
+      if local.isEmpty { continue }
+      guard var bytes = try await undamaged(Self.key(name, part)) else { return false }
+      for range in local {
+        bytes.replaceSubrange(
+          range.lowerBound - start..<range.upperBound - start,
+          with: repeatElement(0, count: range.count))
+      }
+      _ = try await store.append(key: Self.key(name, part), payload: bytes)
+    }
+    _ = try await store.append(key: key, payload: contents.encoded())
+    return true
+  }
+
+  func orders(of name: [UInt8]) async throws -> [ErasureOrder] {
+    let key = Self.key(name, Self.ordersPart)
+    guard store.contains(key: key), let bytes = try await undamaged(key) else { return [] }
+    return (try? ListShadowsReply(decoding: bytes))?.orders ?? []
+  }
+
+  private func undamaged(_ key: [UInt8]) async throws -> [UInt8]? {
+    do { return try await store.read(key: key) } catch SegmentStoreError.damaged { return nil }
   }
 
   static let nameTaken = RPCError(.shadowNameTaken, "another shadow has this name")

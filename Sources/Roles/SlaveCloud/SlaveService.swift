@@ -27,6 +27,8 @@ public final class SlaveService: Sendable {
   public static let nameBytes = 16
   private static let maximumShadowBytes: UInt64 = 1 << 41
   private static let maximumListed = 10_000
+  /// A page of a list ends when its orders have this size.
+  private static let maximumOrderBytes = 256 << 10
   private static let maximumShadowsInMemory = 1024
 
   /// Opens the segments and reads those without hints. Their maintenance begins with
@@ -86,7 +88,8 @@ public final class SlaveService: Sendable {
       }
     }
     router.unary(SlaveCloudMethods.findShadows) { request, _ in try self.find(request.names) }
-    router.unary(SlaveCloudMethods.listShadows) { request, _ in try self.listShadows(request) }
+    router.unary(SlaveCloudMethods.listShadows) { request, _ in try await self.listShadows(request)
+    }
     router.unary(SlaveCloudMethods.listBadShadows) { request, _ in self.listBadShadows(request) }
     router.unary(SlaveCloudMethods.startScrub) { _, _ in
       guard self.maintenance.configuration.scrubBytesPerSecond > 0 else {
@@ -120,7 +123,12 @@ public final class SlaveService: Sendable {
       throw RPCError(.invalidShadow, "no shadow has \(header.bodyBytes) bytes")
     }
     do {
+      if let contents = header.contents, !segments.trash.contains(header.name) {
+        try await segments.parts.write(contents, of: header.name)
+      }
       let isNew = try await receive(Int(header.bodyBytes), as: header.name, from: call)
+      // A thief has attached contents to the name first.
+      if header.contents == nil, segments.parts.isPack(header.name) { throw ShadowParts.nameTaken }
       try await call.send(PutShadowReply(existed: !isNew))
     } catch let error as SegmentStoreError {
       throw error.rpcError(node)
@@ -162,7 +170,10 @@ public final class SlaveService: Sendable {
     try checkCount(names)
     for name in names { try check(name) }
     guard let name = names.first else { throw RPCError(.invalidArgument, "no shadow is named") }
-    var rest = request.range == nil ? names[...] : []
+    guard [0, names.count].contains(request.ranges.count) else {
+      throw RPCError(.invalidArgument, "\(request.ranges.count) ranges for \(names.count) names")
+    }
+    var rest = request.ranges.isEmpty ? names[...] : []
     while case let bodies = await store.readFirst(of: rest), !bodies.isEmpty {
       rest.removeFirst(bodies.count)
       for body in bodies {
@@ -171,11 +182,11 @@ public final class SlaveService: Sendable {
       }
     }
     // A failure makes the caller drop what it has not read, so only the first shadow may fail.
-    guard request.range != nil || rest.count == names.count else { return }
+    guard !request.ranges.isEmpty || rest.count == names.count else { return }
     let missing = RPCError(.noSuchShadow, "\(node) has no such shadow")
     do {
-      var range = request.range?.within(Int(Self.maximumShadowBytes)) ?? 0..<0
-      if request.range == nil {
+      var range = request.ranges.first?.within(Int(Self.maximumShadowBytes)) ?? 0..<0
+      if request.ranges.isEmpty {
         guard let size = segments.parts.sizeBytes(of: name) else { throw missing }
         // A short one has failed its checksum above. This gives the reason.
         if size <= SegmentStore.pieceSizeBytes { _ = try await store.read(key: name) }
@@ -191,6 +202,13 @@ public final class SlaveService: Sendable {
       if case .damaged = error { segments.scrub.withLock { $0.addBad(name) } }
       logger.error("shadow cannot be read", metadata: ["reason": "\(error)"])
       throw error.rpcError(node)
+    }
+    for (name, asked) in zip(names, request.ranges).dropFirst() {
+      guard let range = asked.within(Int(Self.maximumShadowBytes)),
+        let body = try? await segments.parts.read(name, range), body.count == range.count
+      else { return }
+      try await call.send(GetShadowHeader(bodyBytes: UInt64(body.count)))
+      try await call.send(bulk: body)
     }
   }
 
@@ -212,7 +230,15 @@ public final class SlaveService: Sendable {
   private func delete(_ names: Set<[UInt8]>, _ request: DeleteShadowsRequest, by master: String)
     async throws -> DeleteShadowsReply
   {
-    let (trash, ordered) = (segments.trash, try ordered(among: names, by: request))
+    let (trash, isOrdered) = (segments.trash, try permission(of: request))
+    if names.isEmpty, let order = request.order {
+      try checkCount(request.packs)
+      for name in request.packs { try check(name) }
+      try await trash.overwrite(in: Set(request.packs), by: order, where: isOrdered)
+      await checkTrash(after: master)
+      return DeleteShadowsReply(deleted: try await remainingPacks(of: request))
+    }
+    let ordered = names.filter(isOrdered)
     // Shadows may have expired since the last check.
     await checkTrash(after: master)
     let destroyed = try await trash.destroy(ordered)
@@ -225,6 +251,22 @@ public final class SlaveService: Sendable {
       deleted: UInt32(names.count(where: trash.contains)), destroyed: UInt32(destroyed))
   }
 
+  /// The number of the named packs that may still have one of the request's images.
+  private func remainingPacks(of request: DeleteShadowsRequest) async throws -> UInt32 {
+    let prefixes = Set(
+      request.imageIDs.map { ShadowName(imageID: $0, owner: request.owner, slave: node).prefix })
+    var count: UInt32 = 0
+    for name in Set(request.packs) where store.contains(key: name) {
+      let files = try await segments.parts.files(in: name)
+      if files?.contains(where: { prefixes.contains(Array($0.prefix(ShadowName.prefixBytes))) })
+        != false
+      {
+        count += 1
+      }
+    }
+    return count
+  }
+
   private func checkTrash(after master: String) async {
     let deleted = segments.trash.totals.count
     try? await massDeletion.check(
@@ -234,11 +276,9 @@ public final class SlaveService: Sendable {
         + " \(maintenance.configuration.undoDays) days")
   }
 
-  /// The names that the request's order permits to destroy at once.
-  private func ordered(among names: Set<[UInt8]>, by request: DeleteShadowsRequest) throws
-    -> Set<[UInt8]>
-  {
-    guard let order = request.order else { return [] }
+  /// Returns whether the request's order permits to destroy what has a name.
+  private func permission(of request: DeleteShadowsRequest) throws -> @Sendable ([UInt8]) -> Bool {
+    guard let order = request.order else { return { _ in false } }
     try checkCount(request.imageIDs)
     try checkCount(order.imageIDs)
     guard bulletin.withLock({ $0 }).map(order.isSigned(byAuthorityOf:)) == true else {
@@ -248,7 +288,7 @@ public final class SlaveService: Sendable {
       ShadowName(imageID: $0, owner: request.owner, slave: node)
     }
     let byPrefix = Dictionary(images.map { ($0.prefix, $0) }) { first, _ in first }
-    return names.filter {
+    return {
       byPrefix[Array($0.prefix(ShadowName.prefixBytes))]?.matches(
         $0, storedUntil: order.orderedAtMilliseconds) == true
     }
@@ -264,7 +304,7 @@ public final class SlaveService: Sendable {
       })
   }
 
-  private func listShadows(_ request: ListShadowsRequest) throws(RPCError) -> ListShadowsReply {
+  private func listShadows(_ request: ListShadowsRequest) async throws -> ListShadowsReply {
     let limit =
       request.limit == 0 ? Self.maximumListed : min(Int(request.limit), Self.maximumListed)
     var (names, after) = ([[UInt8]](), request.after)
@@ -278,7 +318,17 @@ public final class SlaveService: Sendable {
       }
       after = last
     }
-    return ListShadowsReply(names: Array(names.prefix(limit)), more: names.count > limit)
+    var (reply, orderBytes) = (ListShadowsReply(), 0)
+    for name in names.prefix(limit) where orderBytes < Self.maximumOrderBytes {
+      reply.names.append(name)
+      for order in try await trash.parts.orders(of: name)
+      where orderBytes < 2 * Self.maximumOrderBytes && !reply.orders.contains(order) {
+        reply.orders.append(order)
+        orderBytes += order.encoded().count
+      }
+    }
+    reply.more = reply.names.count < names.count
+    return reply
   }
 
   private func listBadShadows(_ request: ListShadowsRequest) -> ListShadowsReply {

@@ -1,4 +1,5 @@
 import Base
+import Messages
 import RPC
 import SegmentStore
 
@@ -67,6 +68,23 @@ final class Trash: Sendable {
       let present = names.filter { !parts.keys(of: $0).isEmpty }
       try await remove(present, withShadows: true)
       return present.count
+    }
+  }
+
+  /// Overwrites files in the shadows of these packs, and in those of all deleted packs.
+  ///
+  /// - Parameter isErased: gets the name of each file.
+  func overwrite(
+    in packs: Set<[UInt8]>, by order: ErasureOrder,
+    where isErased: @escaping @Sendable ([UInt8]) -> Bool
+  )
+    async throws
+  {
+    try await changes.run(for: nil) {
+      for name in packs.union(state.withLock { $0.entries.keys })
+      where try await !parts.overwrite(in: name, by: order, where: isErased) {
+        try await remove([name], withShadows: true)
+      }
     }
   }
 

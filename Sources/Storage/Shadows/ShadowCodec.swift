@@ -15,7 +15,8 @@ public struct Shadow: Equatable, Sendable {
 
 /// Splits, verifies, joins and repairs any stripes of one sharing (docs/formats/shadow.md).
 ///
-/// All methods take time in proportion to the stripes, which must not be empty.
+/// All methods take time in proportion to the stripes, which must not be empty. Erased stripes are
+/// zeros in all results, whatever the shadows have there.
 public struct ShadowCodec: Sendable {
   public static let tagKeyBytes = AES256GCM.keyBytes
 
@@ -67,11 +68,17 @@ public struct ShadowCodec: Sendable {
     }
     let isValid = withArrays([body]) { start in
       places(of: stripes).allSatisfy { place in
+        if place.isErased { return true }
         let stored = Array(body[place.share.upperBound...].prefix(AES256GCM.tagBytes))
         return constantTimeEqual(tag(of: start[0] + place.share.lowerBound, index, place), stored)
       }
     }
-    return isValid ? Shadow(index: index, stripes: stripes, body: body) : nil
+    guard isValid else { return nil }
+    var body = body
+    for place in layout.erasedParts.isEmpty ? [] : places(of: stripes) where place.isErased {
+      body.replaceSubrange(place.tagged, with: repeatElement(0, count: place.tagged.count))
+    }
+    return Shadow(index: index, stripes: stripes, body: body)
   }
 
   /// Restores the bytes of the secret from the first r different shadows, which must have the same
@@ -81,7 +88,8 @@ public struct ShadowCodec: Sendable {
     let secret = makeBytes(layout.secretRange(of: stripes).count) { secret in
       withArrays(bodies) { bodies in
         places(of: stripes).allSatisfy { place in
-          layout.scheme.join(
+          if place.isErased { return Self.clear(place.secret, in: secret) }
+          return layout.scheme.join(
             bodies.map { $0 + place.share.lowerBound }, indices: indices, of: imageID,
             into: UnsafeMutableRawBufferPointer(rebasing: secret[place.secret]))
         }
@@ -98,6 +106,7 @@ public struct ShadowCodec: Sendable {
     let body = makeBytes(bodies[0].count) { body in
       withArrays(bodies) { bodies in
         places(of: stripes).allSatisfy { place in
+          if place.isErased { return Self.clear(place.tagged, in: body) }
           let share = body.assumingMemoryBound(to: UInt8.self).baseAddress! + place.share.lowerBound
           defer { appendTag(to: share, lost, place) }
           return layout.scheme.repair(
@@ -126,8 +135,20 @@ public struct ShadowCodec: Sendable {
     return (chosen.map(\.body), chosen.map(\.index), stripes)
   }
 
+  private static func clear(_ range: Range<Int>, in bytes: UnsafeMutableRawBufferPointer) -> Bool {
+    bytes[range].initializeMemory(as: UInt8.self, repeating: 0)
+    return true
+  }
+
   /// A stripe, with offsets from the first of the given stripes.
-  private typealias Place = (number: Int, secret: Range<Int>, share: Range<Int>)
+  private struct Place {
+    let number: Int
+    let secret: Range<Int>
+    let share: Range<Int>
+    let isErased: Bool
+
+    var tagged: Range<Int> { share.lowerBound..<share.upperBound + AES256GCM.tagBytes }
+  }
 
   private func places(of stripes: Range<Int>) -> [Place] {
     let (secretStart, bodyStart) = (
@@ -136,10 +157,10 @@ public struct ShadowCodec: Sendable {
     return stripes.map { number in
       let secret = layout.secretRange(of: number..<number + 1)
       let share = layout.bodyRange(of: number..<number + 1).dropLast(AES256GCM.tagBytes)
-      return (
-        number, secret.lowerBound - secretStart..<secret.upperBound - secretStart,
-        share.lowerBound - bodyStart..<share.upperBound - bodyStart
-      )
+      return Place(
+        number: number, secret: secret.lowerBound - secretStart..<secret.upperBound - secretStart,
+        share: share.lowerBound - bodyStart..<share.upperBound - bodyStart,
+        isErased: layout.isErased(number))
     }
   }
 

@@ -2,50 +2,106 @@ import Base
 
 /// Where the stripes of a secret are, and their shares in the body of a shadow
 /// (docs/formats/shadow.md).
+///
+/// A secret has one or more parts. Each part begins with a new stripe.
 public struct StripeLayout: Sendable {
-  /// The length of all stripes but the last.
+  /// The length of all stripes of a part but the last.
   public static let stripeBytes = 256 << 10
   /// 2 TiB. The limit only keeps the arithmetic in range.
   public static let maximumSecretBytes: UInt64 = 1 << 41
 
   public let scheme: any ShadowScheme
-  public let secretByteCount: Int
   /// r
   public let threshold: Int
+  /// The parts whose shares and tags are zeros.
+  public let erasedParts: Set<Int>
+  /// Where each part begins, and then the end.
+  private var starts = [(stripe: 0, secret: 0, body: 0)]
 
   public init(scheme: any ShadowScheme, secretByteCount: UInt64, threshold: Int) throws(ShadowError)
+  {
+    try self.init(scheme: scheme, parts: [secretByteCount], threshold: threshold)
+  }
+
+  /// - Parameter parts: their lengths; at least one.
+  public init(scheme: any ShadowScheme, parts: [UInt64], erased: Set<Int> = [], threshold: Int)
+    throws(ShadowError)
   {
     guard (2...BaiScheme.maximumThreshold).contains(threshold) else {
       throw .impossibleThreshold(threshold)
     }
-    guard secretByteCount <= Self.maximumSecretBytes else {
-      throw .secretTooLarge(byteCount: secretByteCount)
+    (self.scheme, self.threshold, erasedParts) = (scheme, threshold, erased)
+    let step = taggedBytes(Self.stripeBytes)
+    for (part, count) in parts.enumerated() {
+      let start = starts[part]
+      guard count <= Self.maximumSecretBytes - UInt64(start.secret) else {
+        throw .secretTooLarge(byteCount: count)
+      }
+      let whole = max(0, Int(count) - 1) / Self.stripeBytes
+      let last = taggedBytes(Int(count) - whole * Self.stripeBytes)
+      starts.append(
+        (start.stripe + whole + 1, start.secret + Int(count), start.body + whole * step + last))
     }
-    (self.scheme, self.secretByteCount, self.threshold) = (scheme, Int(secretByteCount), threshold)
   }
 
-  /// The numbers of all stripes. An empty secret has one.
-  public var stripes: Range<Int> { stripes(covering: 0..<max(1, secretByteCount)) }
+  private var end: (stripe: Int, secret: Int, body: Int) { starts[starts.count - 1] }
 
+  public var secretByteCount: Int { end.secret }
+  /// The numbers of all stripes. An empty part has one.
+  public var stripes: Range<Int> { 0..<end.stripe }
   /// The length of each shadow.
-  public var bodyByteCount: Int { bodyRange(of: stripes).count }
+  public var bodyByteCount: Int { end.body }
 
+  public func stripes(ofPart part: Int) -> Range<Int> {
+    starts[part].stripe..<starts[part + 1].stripe
+  }
+
+  /// - Parameter bytes: not empty, and within the secret.
   public func stripes(covering bytes: Range<Int>) -> Range<Int> {
-    bytes.lowerBound / Self.stripeBytes..<(bytes.upperBound + Self.stripeBytes - 1)
-      / Self.stripeBytes
+    stripe(at: bytes.lowerBound)..<stripe(at: bytes.upperBound - 1) + 1
+  }
+
+  /// The first of these stripes that have at most so many bytes of the secret; at least one.
+  public func first(_ byteCount: Int, of stripes: Range<Int>) -> Range<Int> {
+    let range = secretRange(of: stripes)
+    if range.count <= byteCount { return stripes }
+    return stripes.prefix(max(1, stripe(at: range.lowerBound + byteCount) - stripes.lowerBound))
   }
 
   public func secretRange(of stripes: Range<Int>) -> Range<Int> {
-    stripes.lowerBound
-      * Self.stripeBytes..<min(
-        secretByteCount, stripes.upperBound * Self.stripeBytes)
+    offsets(of: stripes.lowerBound).secret..<offsets(of: stripes.upperBound).secret
   }
 
   /// The shares of these stripes, with their tags.
   public func bodyRange(of stripes: Range<Int>) -> Range<Int> {
-    let (last, step) = (stripes.upperBound - 1, taggedBytes(Self.stripeBytes))
-    let end = last * step + taggedBytes(secretRange(of: last..<last + 1).count)
-    return stripes.lowerBound * step..<end
+    offsets(of: stripes.lowerBound).body..<offsets(of: stripes.upperBound).body
+  }
+
+  func isErased(_ stripe: Int) -> Bool {
+    !erasedParts.isEmpty && erasedParts.contains(lastStart { $0.stripe <= stripe })
+  }
+
+  private func stripe(at byte: Int) -> Int {
+    let start = starts[lastStart { $0.secret <= byte }]
+    return start.stripe + (byte - start.secret) / Self.stripeBytes
+  }
+
+  private func offsets(of stripe: Int) -> (secret: Int, body: Int) {
+    let start = starts[lastStart { $0.stripe <= stripe }]
+    let count = stripe - start.stripe
+    return (
+      start.secret + count * Self.stripeBytes, start.body + count * taggedBytes(Self.stripeBytes)
+    )
+  }
+
+  /// A binary search.
+  private func lastStart(where isReached: ((stripe: Int, secret: Int, body: Int)) -> Bool) -> Int {
+    var (low, high) = (0, starts.count)
+    while high - low > 1 {
+      let middle = (low + high) / 2
+      if isReached(starts[middle]) { low = middle } else { high = middle }
+    }
+    return low
   }
 
   private func taggedBytes(_ stripeByteCount: Int) -> Int {

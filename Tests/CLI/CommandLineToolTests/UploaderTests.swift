@@ -55,6 +55,10 @@ private final class FakeOwner: UploadTarget {
     state.withLock { $0.stored[digest] = name }
     return StoreImageReply(imageID: Array(digest.prefix(16)), existed: alreadyStored.contains(name))
   }
+
+  func store(series: [UploadItem], labels: [Label], progress: @escaping @Sendable (Int) -> Void)
+    -> [Int: StoreImageReply]
+  { [:] }
 }
 
 @Suite(.computes) struct UploaderTests {
@@ -215,8 +219,8 @@ private final class FakeOwner: UploadTarget {
   @Test func batchesAreLimited() {
     func item(_ bytes: UInt64) -> UploadItem { UploadItem(path: "p", sizeBytes: bytes) }
     typealias Tested = Uploader<FakeOwner>
-    #expect(Tested.batches(Array(repeating: item(1), count: 600)).map(\.count) == [256, 256, 88])
-    let large = Tested.batches([item(200 << 20), item(100 << 20), item(1 << 40), item(1)])
+    #expect(Tested.batches(Array(repeating: item(1), count: 2100)).map(\.count) == [2048, 52])
+    let large = Tested.batches([item(800 << 20), item(400 << 20), item(1 << 40), item(1)])
     #expect(large.map(\.count) == [1, 1, 1, 1])
     #expect(Tested.batches([]).isEmpty)
   }

@@ -49,7 +49,7 @@ import Testing
     officer: AdmitProvider EndLogins
     officer auditor: WebStatus
     web uploader: CheckImages LabelImages
-    gateway web uploader: StoreImage
+    gateway web uploader: StoreImage StoreSeries
     reader admin operator: UserStatus
     gateway: Similar
     mo mu: FollowModels

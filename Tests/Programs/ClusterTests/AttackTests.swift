@@ -243,11 +243,7 @@ import Testing
         try needles.count(where: Haystack(folder: cluster.directory.path("dev")).contains)
       }
 
-      let cached = "\(cluster.state("mo-1"))/inputs/\(id.prefix(1))/\(id)"
-      let inputs = try contents(of: cached)
       try await admin.lines("rm", id)
-      // This fails if the entry is still there. The erasure must delete it again.
-      try PrivateFile.write(inputs, to: cached, replacing: false)
       #expect(try await !admin.ids("query", path).contains(id))
       #expect(try await admin.ids("ls", "--removed") == [id])
       try await admin.lines("rm", "--undo", id)
@@ -262,7 +258,6 @@ import Testing
       )
       #expect(try found() == 0)
       if SafetyCheck.isFull { #expect(ContinuousClock.now - began < .seconds(30)) }
-      #expect(!PrivateFile.exists(cached))
       let text = try cluster.directory.text("receipt")
       print(text)
       #expect(

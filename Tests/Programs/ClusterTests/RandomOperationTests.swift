@@ -1,5 +1,6 @@
 import Base
 import Foundation
+import ImageTestSupport
 import Messages
 import TestScheduling
 import TestSupport
@@ -73,7 +74,12 @@ private final class Operations {
     history.append("\(step)")
     switch step {
     case .store:
-      let new = try await cluster.upload(cluster.phantoms(2, seed: UInt64(history.count)))
+      let folder = try await cluster.phantoms(2, seed: UInt64(history.count))
+      // A pack beside the single files.
+      for (number, slice) in TestFiles.series(2, number: history.count).enumerated() {
+        try Data(slice).write(to: URL(fileURLWithPath: "\(folder)/slice-\(number).dcm"))
+      }
+      let new = try await cluster.upload(folder)
       for (path, id) in new { files[id] = path }
       stored.formUnion(new.values)
     case .remove, .erase:
@@ -221,6 +227,6 @@ private final class Operations {
     let removed = try await cluster.admin.ids("ls", "--removed").filter(stored.contains)
     if !removed.isEmpty { try await cluster.lines(of: ["rm", "--undo"] + removed) }
     for id in stored { #expect(try await cluster.get(id, like: files[id]!).isIdentical, context) }
-    #expect(try await Set(cluster.admin.ids("ls")) == stored, context)
+    #expect(try await Set(cluster.admin.ids("ls", "--files")) == stored, context)
   }
 }

@@ -13,6 +13,8 @@ final class Hospital: Site, AuditTrail, ListenerOwner, @unchecked Sendable {
   struct State {
     var siteError: RPCError?
     var stored: [String: [UInt8]] = [:]
+    /// The number of objects in each call for a series.
+    var series: [Int] = []
     var queries: [String] = []
     var audit: [String] = []
     var archived: [String: DataSet] = [:]
@@ -65,7 +67,8 @@ final class Hospital: Site, AuditTrail, ListenerOwner, @unchecked Sendable {
     let context = try GatewayContext(
       GatewaySettings(ConfigurationFile(path: "pacs.toml", text: text)), folder: "/spool",
       disk: disk, site: self, audit: self, loop: loop, logger: log.logger,
-      backoff: Backoff(first: .milliseconds(1), longest: .milliseconds(32)))
+      backoff: Backoff(first: .milliseconds(1), longest: .milliseconds(32)),
+      seriesPause: .milliseconds(20))
     gateway = try GatewayService(
       context, identity: Identity(cluster: "test", role: .gateway, node: "g")!)
     await gateway.start()
@@ -98,6 +101,14 @@ final class Hospital: Site, AuditTrail, ListenerOwner, @unchecked Sendable {
     let head = try file.head()
     let bytes = try file.file.read(at: UInt64(head.dataSetOffset), count: Int(file.sizeBytes))
     change { $0.stored[head.dataSet.string(.instanceUID)!] = bytes }
+  }
+
+  /// It leaves the last one to be sent alone.
+  func store(series files: [(file: SpoolFile, name: String)], from title: String) throws -> Set<Int>
+  {
+    for (file, name) in files.dropLast() { try store(file, named: name, from: title) }
+    change { $0.series.append(files.count) }
+    return Set(files.indices.dropLast())
   }
 
   func stored(among instanceUIDs: [String]) throws -> Set<String> {

@@ -60,6 +60,31 @@ import Testing
     #expect(disk.paths.isEmpty && spool.usedBytes == 0)
   }
 
+  @Test func aSeriesWaitsUntilItEndsOrFillsAPack() {
+    var (backlog, now, number) = (Backlog(), ContinuousClock.now, UInt64(0))
+    func add(_ instance: String, of series: String?, megabytes: UInt64 = 1) {
+      number += 1
+      let entry = SpoolEntry(
+        number: number, kind: .object, title: "", instance: instance, sizeBytes: megabytes << 20,
+        series: series)
+      backlog.add(entry)
+      backlog.expectMore(like: entry, at: now)
+    }
+    for (instance, series) in [("a", "1"), ("b", "2"), ("c", "1"), ("a", "1"), ("d", nil)] {
+      add(instance, of: series)
+    }
+    #expect(backlog.next().map(\.number) == [5] && backlog.next().isEmpty)
+    for slice in 0..<33 { add("e\(slice)", of: "3", megabytes: 2) }
+    #expect(backlog.next().count == 32 && backlog.next().isEmpty)
+    let isHolding = backlog.endSeries(quietSince: now)
+    let first = backlog.next()
+    // The second copy of "a" must not overtake the first one.
+    #expect(!isHolding && first.map(\.number) == [1, 3])
+    #expect(backlog.next().map(\.number) == [2])
+    for entry in first { backlog.finish(entry) }
+    #expect(backlog.next().map(\.number) == [4])
+  }
+
   @Test func fourRunAtATimeAndCopiesAndNotesKeepTheirOrder() {
     var backlog = Backlog()
     let entries = ["a", "a", "note", "b", "c", "d", "e"].enumerated().map {
@@ -68,7 +93,7 @@ import Testing
     for entry in entries { backlog.add(entry) }
     func started(after finished: Int...) -> [UInt64] {
       for index in finished { backlog.finish(entries[index]) }
-      return (0..<7).compactMap { _ in backlog.next()?.number }
+      return (0..<7).compactMap { _ in backlog.next().first?.number }
     }
     #expect(started() == [0, 3, 4, 5])
     #expect(started(after: 3, 4) == [6])

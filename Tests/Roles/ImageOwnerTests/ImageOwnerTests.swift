@@ -24,7 +24,6 @@ final class OwnerFixture: Sendable {
   /// - Parameter network: nil for a fake master.
   init(
     network: TestNetwork? = nil, keys: KeyRing = TestImages.keys(), rules: [CollectionRule] = [],
-    inputs: InputCache? = nil,
     change: (inout ImageOwnerLimits) -> Void = { _ in }
   ) throws {
     let network = try network ?? TestNetwork()
@@ -39,7 +38,7 @@ final class OwnerFixture: Sendable {
       master: ServiceClient(
         over: [try network.masterChannel(as: .imageOwner, "mo-1")],
         configuration: ServiceClient.mastersConfiguration(ConnectionLimits())),
-      limits: limits, rules: rules, inputs: inputs, audit: network.audit, logger: network.log.logger
+      limits: limits, rules: rules, audit: network.audit, logger: network.log.logger
     )
     self.owner = owner
     (server, client) = try network.serve(.imageOwner, "mo-1", interceptors: owner.interceptors) {

@@ -12,19 +12,15 @@ import Testing
 
 @testable import ImageOwner
 
-/// New models and the cache of inputs, with a real master.
+/// New models, with a real master.
 @Suite(.calls) struct RecodingTests {
-  private let folder: TemporaryDirectory
-  private let cache: InputCache
   private let fixture: OwnerFixture
   private let files = [TestImages.dicom(), TestImages.png()]
   private var ids: [[UInt8]] = []
   private var owner: ImageOwner { fixture.owner }
 
   init() async throws {
-    folder = try TemporaryDirectory("inputs")
-    cache = InputCache(folder: folder.path("inputs"), isOn: true, reserveBytes: 0)
-    fixture = try OwnerFixture(network: await .withRealMaster(), inputs: cache)
+    fixture = try OwnerFixture(network: await .withRealMaster())
     for file in files {
       ids.append(try await fixture.store(file, labels: [.init(key: "patient", value: "7")]).imageID)
     }
@@ -47,19 +43,16 @@ import Testing
     ids.map { fixture.network.audit.callers(of: MasterCloudMethods.fetchImage, image: $0).count }
   }
 
-  @Test func onlyAnImageWithoutUsableInputsIsFetchedEvenIfItIsWithheld() async throws {
+  @Test func eachModelFetchesAnImageOnceEvenIfItIsWithheld() async throws {
     _ = try await fixture.ask(
       ImageOwnerMethods.withholdPatient, .init(patient: "7", withheld: true))
-    cache.expect(ids[0])
-    await cache.write(cache.read(ids[1]), of: ids[0])
     // The second model is a rollback.
     for model in try [TestImages.model(seed: 8), TestImages.model()] {
       #expect(try await recode(to: ModelSet(model), expecting: model) == 2)
-      #expect(fetches == [1, 0])
     }
     let odd = try TestImages.model(seed: 8, side: 48)
     #expect(try await recode(to: ModelSet(odd), expecting: odd) == 2)
-    #expect(fetches == [2, 1])
+    #expect(fetches == [3, 3])
     await fixture.stop()
   }
 
@@ -82,9 +75,9 @@ import Testing
 
     set = ModelSet(new)
     set.retiredSpaces = [old.codeSpace]
-    await cache.remove(ids[0])
+    let before = fetches
     #expect(try await recode(to: set, expecting: new) == 3)
-    #expect(fetches == [0, 0])
+    #expect(fetches == before)
     await fixture.stop()
   }
 
@@ -104,28 +97,6 @@ import Testing
     owner.uploads.end()
     await TestSupport.eventually { owner.models.backlog?.imagesToRecode == 1 }
     await workers.stop()
-    await fixture.stop()
-  }
-
-  @Test func inputsVanishWithRemovalPurgeAndTheSetting() async throws {
-    let all = try await ids + [fixture.store(TestImages.png(1)).imageID]
-    let entries = all.map(cache.read)
-    func kept() throws -> [Int] { try entries.map { try folder.files(containing: $0).count } }
-    #expect(try kept() == [1, 1, 1])
-    // The removal overtakes a fetch.
-    cache.expect(ids[0])
-    _ = try await fixture.ask(ImageOwnerMethods.removeImage, .init(imageID: ids[0]))
-    await cache.write(entries[0], of: ids[0])
-    #expect(try kept() == [0, 1, 1])
-    // As with an erasure, only the masters know of it.
-    _ = try await owner.ask(MasterCloudMethods.deleteImage, .init(imageID: ids[1]), .background())
-    _ = try await owner.purge(through: 0)
-    #expect(try kept() == [0, 0, 1])
-    try await InputCache(folder: folder.path("inputs"), isOn: false).sweep { $0.map { _ in true } }
-    let full = InputCache(folder: folder.path("inputs"), isOn: true, reserveBytes: .max)
-    full.expect(ids[0])
-    await full.write(entries[0], of: ids[0])
-    #expect(try kept() == [0, 0, 0])
     await fixture.stop()
   }
 }

@@ -102,7 +102,7 @@ final class UserFixture: Sendable {
       PlainImage(bytes: bytes, path: name, labels: labels), into: collection)
     if let encoder {
       sealed.record.pictures = try await RecordEmbedder(encoder: encoder, keys: keys).embedded(
-        sealed.record, frames: [0], from: .whole(bytes), by: user.readers
+        sealed.record, frames: [0], from: .file(.whole(bytes)), by: user.readers
       ).pictures
     }
     try await forge(&sealed.record)

@@ -14,7 +14,8 @@ import Testing
   private func get(_ slave: ServedSlave, _ range: Range<Int>? = nil) async throws -> [UInt8] {
     let call = try await slave.channel.open(
       SlaveCloudMethods.getShadow, CallOptions(timeout: .seconds(120)))
-    try await call.sendLast(GetShadowRequest(names: [name], range: range.map(ByteRange.init)))
+    try await call.sendLast(
+      GetShadowRequest(names: [name], ranges: range.map { [ByteRange($0)] } ?? []))
     let count = try await call.receiveMessage()?.bodyBytes ?? 0
     return try await call.receiveBulk(count: count, maximum: 1 << 26)
   }

@@ -77,6 +77,66 @@ import Testing
       try await slave.call(SlaveCloudMethods.restoreShadows, .init(names: spared)).names.count == 3)
   }
 
+  @Test(arguments: [false, true])
+  func aGenuineOrderOverwritesOnlyItsFilesInAPack(isDeleted: Bool) async throws {
+    let (slave, other) = (try ServedSlave(), [UInt8](repeating: 2, count: 16))
+    let (pack, body) = (name(of: [9]), SystemEntropy().bytes(ShadowParts.partBytes + 300))
+    let erased = ShadowParts.partBytes - 100..<ShadowParts.partBytes + 100
+    // The second one is the same file, stored again after the order.
+    let files = [
+      (name(of: id), erased), (name(of: id, storedAt: 7000), 0..<50), (name(of: other), 50..<99),
+    ]
+    let call = try await slave.channel.open(
+      SlaveCloudMethods.putShadow, CallOptions(timeout: .seconds(120)))
+    let contents = ShadowContents(
+      files: files.map { ShadowFile(name: $0, ranges: [ByteRange($1)]) })
+    try await call.send(
+      PutShadowHeader(name: pack, bodyBytes: UInt64(body.count), contents: contents))
+    try await call.send(bulk: body)
+    try await call.finishSending()
+    _ = try await call.receiveOnly()
+    if isDeleted { try await slave.call(SlaveCloudMethods.deleteShadows, .init(names: [pack])) }
+    let plain = ErasureOrder(number: 1, site: "main", imageIDs: [id])
+    func request(_ order: ErasureOrder) -> DeleteShadowsRequest {
+      DeleteShadowsRequest(
+        order: order, owner: "mo-1", imageIDs: [id, other], packs: isDeleted ? [] : [pack])
+    }
+    let refusal = await rpcError {
+      try await slave.call(SlaveCloudMethods.deleteShadows, request(plain))
+    }
+    #expect(refusal?.reason == .notOrdered)
+    try await slave.call(
+      SlaveCloudMethods.deleteShadows, request(slave.authority.signed(plain, at: 6000)))
+    for (part, isKept) in [
+      (erased.prefix(100), false), (erased.suffix(100), false), (0..<erased.lowerBound, true),
+      (erased.upperBound..<body.count, true),
+    ] {
+      #expect(try await slave.keeps(Array(body[part.prefix(99)])) == isKept, "\(part)")
+    }
+  }
+
+  /// With false contents, any genuine order would destroy the shadow at once.
+  @Test func contentsCannotBeAttachedToAnotherShadow() async throws {
+    let (slave, stored, expected) = (try ServedSlave(), name(of: [8]), name(of: [9]))
+    try await slave.put(body, named: stored)
+    for victim in [stored, expected] {
+      let call = try await slave.channel.open(
+        SlaveCloudMethods.putShadow, CallOptions(timeout: .seconds(120)))
+      let contents = ShadowContents(files: [ShadowFile(name: name(of: id))])
+      try await call.send(PutShadowHeader(name: victim, bodyBytes: 9, contents: contents))
+      try? await call.finishSending()
+      await #expect(throws: RPCError.self) { try await call.receiveOnly() }
+    }
+    #expect(
+      await rpcError { try await slave.put([1], named: expected) }?.reason == .shadowNameTaken)
+    let order = slave.authority.signed(
+      ErasureOrder(number: 1, site: "main", imageIDs: [id]), at: 6000)
+    try await slave.call(
+      SlaveCloudMethods.deleteShadows,
+      .init(order: order, owner: "mo-1", imageIDs: [id], packs: [stored]))
+    #expect(try await slave.keeps(body))
+  }
+
   @Test func massDeletionRaisesAnAlarmEvenIfItIsSlow() async throws {
     let slave = try ServedSlave()
     for number in 1...25 {

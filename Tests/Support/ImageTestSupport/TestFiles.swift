@@ -18,6 +18,25 @@ public enum TestFiles {
     return set.file()
   }
 
+  /// An axial CT series with slices 2 mm apart, in each of which a disc has another size.
+  public static func series(_ count: Int, number: Int = 1, _ texts: [DicomTag: String] = [:])
+    -> [[UInt8]]
+  {
+    (0..<count).map { slice in
+      let samples = (0..<64 * 64).map { (at: Int) -> UInt16 in
+        let (x, y): (Int, Int) = (at % 64 - 20 - 7 * number % 24, at / 64 - 32)
+        let isInside = x * x + y * y < 30 + 700 * slice / count
+        return UInt16(at * (number + 6) % 61) + (isInside ? 1100 : 800)
+      }
+      let own: [DicomTag: String] = [
+        .instanceUID: "1.4.\(number).\(slice)", .instanceNumber: "\(slice + 1)",
+        DicomTag(0x0020, 0x0032, .ds): "0\\0\\\(2 * slice)",
+        DicomTag(0x0020, 0x0037, .ds): "1\\0\\0\\0\\1\\0",
+      ]
+      return ct(samples, width: 64, number: number, own.merging(texts) { $1 })
+    }
+  }
+
   /// A CT volume in one file. Its frames are squares.
   public static func ct(frames: [[UInt16]], side: Int, number: Int) -> [UInt8] {
     var set = header(width: side, height: side, bits: 16, number: number)

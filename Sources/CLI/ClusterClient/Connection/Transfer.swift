@@ -31,6 +31,14 @@ extension ClientCall {
   package func sendFile(
     _ path: String, sizeBytes: UInt64, progress: @Sendable (Int) -> Void = { _ in }
   ) async throws {
+    try await sendContent(of: path, sizeBytes: sizeBytes, progress: progress)
+    try await finishSending()
+  }
+
+  /// The same without ending the request.
+  package func sendContent(of path: String, sizeBytes: UInt64, progress: @Sendable (Int) -> Void)
+    async throws
+  {
     let reader = try RegularFile(path)
     var sent: UInt64 = 0
     while true {
@@ -49,7 +57,6 @@ extension ClientCall {
         advice: "run the command again",
         code: "FILE_CHANGED")
     }
-    try await finishSending()
   }
 
   /// Receives the message that comes before raw bytes.

@@ -35,3 +35,46 @@ extension Remote {
     }
   }
 }
+
+/// Downloads many files with few calls.
+package struct Downloads {
+  private let user: Remote
+  private var waiting: ArraySlice<(id: [UInt8], path: String)>
+  private var done: Set<String> = []
+
+  private static let filesAtOnce = 200
+
+  package init(_ files: [(id: [UInt8], path: String)], from user: Remote) {
+    (waiting, self.user) = (files[...], user)
+  }
+
+  /// Writes one of the files, and with it some that follow. Call it for each, in order.
+  package mutating func fetch(_ id: [UInt8], to path: String) async throws {
+    waiting = waiting.drop { $0.path != path }
+    if !done.contains(path), waiting.count > 1 { await fetchAhead() }
+    if done.remove(path) != nil { return }
+    _ = try await user.download(GetImageRequest(imageID: id), to: .file(path, replacing: false))
+  }
+
+  /// Ends at the first failure. That file is then asked for alone, which gives its error.
+  private mutating func fetchAhead() async {
+    let files = waiting.prefix(Self.filesAtOnce)
+    let ids = files.map(\.id)
+    guard
+      let call = try? await user.open(
+        ImageUserMethods.getImage, timeout: user.timeouts.transfer(sizeBytes: 256 << 20))
+    else { return }
+    defer { call.cancel() }
+    do {
+      try await call.sendLast(GetImageRequest(imageID: ids[0], furtherIDs: Array(ids.dropFirst())))
+      for (id, path) in files {
+        guard let header = try await call.receiveMessage(), header.imageID == id else { return }
+        let sink = try OriginalSink(
+          .file(path, replacing: false), tags: header.tags ?? ImageTags(), imageID: id)
+        try await call.receiveFile(count: header.fileBytes) { try sink.append($0) }
+        try sink.finish()
+        done.insert(path)
+      }
+    } catch {}
+  }
+}

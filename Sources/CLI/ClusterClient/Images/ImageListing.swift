@@ -1,7 +1,7 @@
 import Messages
 
 extension Remote {
-  /// Lists an owner's images page by page, in the order of their ids.
+  /// Lists an owner's images page by page.
   package func listImages(
     _ selection: ListOwnImagesRequest = ListOwnImagesRequest(), _ handle: ([OwnImage]) -> Void
   ) async throws {
@@ -13,7 +13,7 @@ extension Remote {
       handle(reply.images)
       // Avoid an endless loop if a reply claims more images but contains none.
       guard reply.more, let last = reply.images.last else { return }
-      request.after = last.imageID
+      request.after = last.position
     }
   }
 }

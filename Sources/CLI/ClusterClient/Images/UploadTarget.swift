@@ -11,6 +11,13 @@ package protocol UploadTarget: Sendable {
   func store(
     _ item: UploadItem, labels: [Label], progress: @escaping @Sendable (Int) -> Void
   ) async throws -> StoreImageReply
+
+  /// Stores files of one series together. Returns the replies by the places of the files. Those
+  /// without one must be stored alone.
+  func store(
+    series items: [UploadItem], labels: [Label], progress: @escaping @Sendable (Int) -> Void
+  )
+    async throws -> [Int: StoreImageReply]
 }
 
 package struct ImageOwnerTarget: UploadTarget {
@@ -45,5 +52,25 @@ package struct ImageOwnerTarget: UploadTarget {
     try await call.send(header)
     try await call.sendFile(item.path, sizeBytes: item.sizeBytes, progress: progress)
     return try await call.receiveOnly()
+  }
+
+  package func store(
+    series items: [UploadItem], labels: [Label], progress: @escaping @Sendable (Int) -> Void
+  ) async throws -> [Int: StoreImageReply] {
+    let call = try await owner.open(
+      ImageOwnerMethods.storeSeries,
+      timeout: owner.timeouts.transfer(sizeBytes: items.reduce(0) { $0 + $1.sizeBytes }))
+    defer { call.cancel() }
+    let files = items.map {
+      SeriesFile(fileName: Files.lastComponent(of: $0.path), fileBytes: $0.sizeBytes)
+    }
+    try await call.send(StoreSeriesHeader(files: files, labels: labels, collection: collection))
+    for item in items {
+      try await call.sendContent(of: item.path, sizeBytes: item.sizeBytes, progress: progress)
+    }
+    try await call.finishSending()
+    var replies: [Int: StoreImageReply] = [:]
+    while let stored = try await call.receiveMessage() { replies[Int(stored.index)] = stored.reply }
+    return replies
   }
 }

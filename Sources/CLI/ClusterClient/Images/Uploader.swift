@@ -44,8 +44,8 @@ package struct Uploader<Target: UploadTarget>: Sendable {
   /// Whether a file looks like an image; other files are not sent.
   let isImage: @Sendable (String) throws -> Bool
 
-  static var batchFiles: Int { 256 }
-  static var batchBytes: UInt64 { 256 << 20 }
+  static var batchFiles: Int { 2048 }
+  static var batchBytes: UInt64 { 1 << 30 }
   static var defaultRetryPauses: [Duration] {
     [.milliseconds(500), .seconds(1), .seconds(2), .seconds(4)]
   }
@@ -172,14 +172,14 @@ package struct Uploader<Target: UploadTarget>: Sendable {
       for index in pending { finish(index, .failed(failure)) }
       return (batch.results, true)
     }
-    var missing: [Int] = []
-    for (index, imageID) in zip(pending, stored) {
-      if let imageID {
-        finish(index, .alreadyStored(imageID: imageID))
-      } else {
-        missing.append(index)
-      }
+    for case (let index, let id?) in zip(pending, stored) {
+      finish(index, .alreadyStored(imageID: id))
     }
+    var missing = zip(pending, stored).filter { $1 == nil }.map(\.0)
+    await sendSeries(among: missing, of: items) {
+      finish($0, .stored($1), sent: items[$0].sizeBytes)
+    }
+    missing.removeAll { batch.results[$0].isStored }
     let stopped = await send(missing, of: items) { index, result, sent in
       finish(index, result, sent: sent)
       guard !result.isStored, let copies = batch.copies.removeValue(forKey: index),
@@ -203,6 +203,52 @@ package struct Uploader<Target: UploadTarget>: Sendable {
 
   private static var storable: String {
     "supported are \(ImageFormat.list) files"
+  }
+
+  /// Stores slices together. If that fails, each is sent alone and gets its own error.
+  private func sendSeries(
+    among indices: [Int], of batch: [UploadItem], _ finish: (Int, StoreImageReply) -> Void
+  ) async {
+    var waiting = (try? await offload { SeriesGroups.find(among: indices, of: batch) })?[...] ?? []
+    await withTaskGroup(of: [(Int, StoreImageReply)]?.self) { group in
+      func sendNext() {
+        guard !Task.isCancelled, let series = waiting.popFirst() else { return }
+        group.addTask { await send(series: series, of: batch) }
+      }
+      // Each takes the owner's memory for a whole pack.
+      for _ in 0..<min(2, concurrency) { sendNext() }
+      for await replies in group {
+        if replies == nil { waiting = [] }
+        for (index, reply) in replies ?? [] { finish(index, reply) }
+        sendNext()
+      }
+    }
+  }
+
+  /// Nil if no daemon has answered.
+  private func send(series: [Int], of batch: [UploadItem]) async -> [(Int, StoreImageReply)]? {
+    let sent = Locked<UInt64>(0)
+    func keepProgress(of bytes: UInt64) {
+      let earlier = sent.withLock { exchange(&$0, with: bytes) }
+      progress { $0.bytesDone = $0.bytesDone - min($0.bytesDone, earlier) + bytes }
+    }
+    do {
+      let replies = try await retrying {
+        keepProgress(of: 0)
+        return try await target.store(series: series.map { batch[$0] }, labels: labels) { count in
+          sent.withLock { $0 += UInt64(count) }
+          progress { $0.bytesDone += UInt64(count) }
+        }
+      }
+      let stored = series.enumerated().compactMap { place, index in
+        replies[place].map { (index, $0) }
+      }
+      keepProgress(of: stored.reduce(0) { $0 + batch[$1.0].sizeBytes })
+      return stored
+    } catch {
+      keepProgress(of: 0)
+      return CommandFailure(error, during: "storing a series").status == .unavailable ? nil : []
+    }
   }
 
   /// - Parameter finish: Gets the result for a file, and may return another file to send instead.

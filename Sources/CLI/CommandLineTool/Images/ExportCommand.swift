@@ -55,15 +55,20 @@ struct ExportCommand: ClusterCommand {
     }
     try OutputPaths.makeImageFolder(folder)
     var (manifest, exported, failures) = (ExportManifest(entries: entries), 0, [CommandFailure]())
-    for (row, file) in files where !manifest.contains(file) {
-      let name = manifest.path(of: file, in: row)
+    var seen: Set<[UInt8]> = []
+    let planned = files.filter { seen.insert($1.imageID).inserted }.map {
+      (row: $0, file: $1, name: manifest.path(of: $1, in: $0))
+    }
+    for parent in Set(planned.map { "\(folder)/\($0.name)".parentFolder }) {
+      try Files.createDirectories(parent, mode: 0o700)
+    }
+    var downloads = Downloads(planned.map { ($0.file.imageID, "\(folder)/\($0.name)") }, from: user)
+    for (row, file, name) in planned {
       var line: JSONObject = [
         "type": "image", "image_id": .string(file.imageID.hex), "path": .string(name),
       ]
       do {
-        try Files.createDirectories("\(folder)/\(name)".parentFolder, mode: 0o700)
-        _ = try await user.download(
-          GetImageRequest(imageID: file.imageID), to: .file("\(folder)/\(name)", replacing: false))
+        try await downloads.fetch(file.imageID, to: "\(folder)/\(name)")
         manifest.add(file, in: row, path: name, problem: "")
         exported += 1
       } catch {

@@ -72,15 +72,16 @@ struct StudyGetCommand: ClusterCommand {
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let owner = try await connection.remote(.imageOwner, output)
-    var endings: [[UInt8]: String] = [:]
+    var files: [(id: [UInt8], path: String)] = []
     let ids = try await selection.ids(owner) { image in
-      endings[image.imageID] = ["png", "jpeg"].first { $0 == image.tags?.format }
+      let ending: String = ["png", "jpeg"].first { $0 == image.tags?.format } ?? "dcm"
+      files.append((image.imageID, "\(out)/\(image.imageID.hex).\(ending)"))
     }
     try Files.createDirectories(out, mode: 0o700)
+    let paths = Dictionary(files.map { ($0.id, $0.path) }) { $1 }
+    var downloads = Downloads(files, from: try owner.cluster.remote(.imageUser))
     return try await ImageBatch.download.run(ids, IDCompletion(owner), output) { id in
-      _ = try await owner.cluster.remote(.imageUser).download(
-        GetImageRequest(imageID: id),
-        to: .file("\(out)/\(id.hex).\(endings[id] ?? "dcm")", replacing: false))
+      try await downloads.fetch(id, to: paths[id] ?? "")
     }
   }
 }

@@ -53,6 +53,8 @@ struct CollectionMoveCommand: ClusterCommand {
     commandName: "move",
     abstract: "Move images of this owner to a collection.",
     discussion: """
+      Slices that were stored together move together. To share them, name all of them.
+
       EXAMPLE
         sfmedir admin collection move research 0f3a5c81d2e1
 
@@ -66,9 +68,11 @@ struct CollectionMoveCommand: ClusterCommand {
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let owner = try await connection.remote(.imageOwner, output)
+    let named = ids.map { Array($0.range.lowerBound.bytes.prefix(6)) }
     return try await ImageBatch.move.run(ids, IDCompletion(owner), output) {
       _ = try await owner.call(
-        ImageOwnerMethods.moveImage, MoveImageRequest(imageID: $0, collection: collection))
+        ImageOwnerMethods.moveImage,
+        MoveImageRequest(imageID: $0, collection: collection, named: named))
     }
   }
 }

@@ -24,6 +24,8 @@ typedef struct Sfmedir__V1__SearchablePicture Sfmedir__V1__SearchablePicture;
 typedef struct Sfmedir__V1__RecodedImage Sfmedir__V1__RecodedImage;
 typedef struct Sfmedir__V1__FrameDisplay Sfmedir__V1__FrameDisplay;
 typedef struct Sfmedir__V1__StudyTokens Sfmedir__V1__StudyTokens;
+typedef struct Sfmedir__V1__FileDescription Sfmedir__V1__FileDescription;
+typedef struct Sfmedir__V1__PackedFile Sfmedir__V1__PackedFile;
 typedef struct Sfmedir__V1__ImageRecord Sfmedir__V1__ImageRecord;
 typedef struct Sfmedir__V1__SlaveEntry Sfmedir__V1__SlaveEntry;
 typedef struct Sfmedir__V1__CompletionRequest Sfmedir__V1__CompletionRequest;
@@ -295,7 +297,64 @@ struct  Sfmedir__V1__StudyTokens
 
 
 /*
- * Everything that an owner tells the masters about an image. Users receive it.
+ * The sealed parts that a record has for a single file. A pack has them in its shadows.
+ */
+struct  Sfmedir__V1__FileDescription
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData sealed_tags;
+  ProtobufCBinaryData sealed_identity;
+  ProtobufCBinaryData sealed_remainder;
+};
+#define SFMEDIR__V1__FILE_DESCRIPTION__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__file_description__descriptor) \
+    , {0,NULL}, {0,NULL}, {0,NULL} }
+
+
+/*
+ * A file in a pack (docs/formats/pack.md).
+ */
+struct  Sfmedir__V1__PackedFile
+{
+  ProtobufCMessage base;
+  /*
+   * Counts from 0, in the order of the instance numbers.
+   */
+  uint32_t number;
+  /*
+   * Empty if the file is gone for good.
+   */
+  ProtobufCBinaryData image_id;
+  /*
+   * Milliseconds since 1970; 0: it is not removed.
+   */
+  uint64_t removed_at_milliseconds;
+  /*
+   * Officers have erased it, so the shadows have zeros in its place.
+   */
+  protobuf_c_boolean erased;
+  /*
+   * Only an upload and an answer about this file have the other fields.
+   */
+  ProtobufCBinaryData instance_token;
+  /*
+   * 16 random bytes, from which its keys are derived.
+   */
+  ProtobufCBinaryData salt;
+  uint64_t sealed_bytes;
+  /*
+   * Absent if the shadows cannot be read.
+   */
+  Sfmedir__V1__FileDescription *sealed;
+};
+#define SFMEDIR__V1__PACKED_FILE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__packed_file__descriptor) \
+    , 0, {0,NULL}, 0, 0, {0,NULL}, {0,NULL}, 0, NULL }
+
+
+/*
+ * Everything that an owner tells the masters about an image: one file, or a pack of several. Users
+ * receive it.
  */
 struct  Sfmedir__V1__ImageRecord
 {
@@ -366,10 +425,30 @@ struct  Sfmedir__V1__ImageRecord
    * What pseudonymisation has removed from the file, sealed like the identity. Lists omit it.
    */
   ProtobufCBinaryData sealed_remainder;
+  /*
+   * 2 to 512 for a pack, else 0. The frame of each of its pictures is the number of a file.
+   */
+  uint32_t file_count;
+  /*
+   * For a pack: the lengths of all descriptions, and then those of all encrypted files.
+   */
+  size_t n_part_bytes;
+  uint32_t *part_bytes;
+  /*
+   * An upload names all files of its pack. A stored record names those with a picture, the middle
+   * one, and those that are removed or gone.
+   */
+  size_t n_files;
+  Sfmedir__V1__PackedFile **files;
+  /*
+   * Not empty: this is the record of that pack, narrowed to one file. It has the id and the length
+   * of that file, which is the only one in `files`.
+   */
+  ProtobufCBinaryData pack_id;
 };
 #define SFMEDIR__V1__IMAGE_RECORD__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__image_record__descriptor) \
-    , {0,NULL}, (char *)protobuf_c_empty_string, 0,NULL, {0,NULL}, 0, {0,NULL}, 0, {0,NULL}, 0, {0,NULL}, (char *)protobuf_c_empty_string, {0,NULL}, 0, 0, {0,NULL}, NULL, {0,NULL}, {0,NULL} }
+    , {0,NULL}, (char *)protobuf_c_empty_string, 0,NULL, {0,NULL}, 0, {0,NULL}, 0, {0,NULL}, 0, {0,NULL}, (char *)protobuf_c_empty_string, {0,NULL}, 0, 0, {0,NULL}, NULL, {0,NULL}, {0,NULL}, 0, 0,NULL, 0,NULL, {0,NULL} }
 
 
 /*
@@ -597,6 +676,44 @@ Sfmedir__V1__StudyTokens *
 void   sfmedir__v1__study_tokens__free_unpacked
                      (Sfmedir__V1__StudyTokens *message,
                       ProtobufCAllocator *allocator);
+/* Sfmedir__V1__FileDescription methods */
+void   sfmedir__v1__file_description__init
+                     (Sfmedir__V1__FileDescription         *message);
+size_t sfmedir__v1__file_description__get_packed_size
+                     (const Sfmedir__V1__FileDescription   *message);
+size_t sfmedir__v1__file_description__pack
+                     (const Sfmedir__V1__FileDescription   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__file_description__pack_to_buffer
+                     (const Sfmedir__V1__FileDescription   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__FileDescription *
+       sfmedir__v1__file_description__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__file_description__free_unpacked
+                     (Sfmedir__V1__FileDescription *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__PackedFile methods */
+void   sfmedir__v1__packed_file__init
+                     (Sfmedir__V1__PackedFile         *message);
+size_t sfmedir__v1__packed_file__get_packed_size
+                     (const Sfmedir__V1__PackedFile   *message);
+size_t sfmedir__v1__packed_file__pack
+                     (const Sfmedir__V1__PackedFile   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__packed_file__pack_to_buffer
+                     (const Sfmedir__V1__PackedFile   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__PackedFile *
+       sfmedir__v1__packed_file__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__packed_file__free_unpacked
+                     (Sfmedir__V1__PackedFile *message,
+                      ProtobufCAllocator *allocator);
 /* Sfmedir__V1__ImageRecord methods */
 void   sfmedir__v1__image_record__init
                      (Sfmedir__V1__ImageRecord         *message);
@@ -702,6 +819,12 @@ typedef void (*Sfmedir__V1__FrameDisplay_Closure)
 typedef void (*Sfmedir__V1__StudyTokens_Closure)
                  (const Sfmedir__V1__StudyTokens *message,
                   void *closure_data);
+typedef void (*Sfmedir__V1__FileDescription_Closure)
+                 (const Sfmedir__V1__FileDescription *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__PackedFile_Closure)
+                 (const Sfmedir__V1__PackedFile *message,
+                  void *closure_data);
 typedef void (*Sfmedir__V1__ImageRecord_Closure)
                  (const Sfmedir__V1__ImageRecord *message,
                   void *closure_data);
@@ -731,6 +854,8 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__searchable_picture__descrip
 extern const ProtobufCMessageDescriptor sfmedir__v1__recoded_image__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__frame_display__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__study_tokens__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__file_description__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__packed_file__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__image_record__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__slave_entry__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__completion_request__descriptor;

@@ -136,17 +136,24 @@ struct  Sfmedir__V1__HasImagesRequest
   ProtobufCBinaryData *image_ids;
   size_t n_instance_tokens;
   ProtobufCBinaryData *instance_tokens;
+  /*
+   * Files of one study for a new pack. One counts as stored if a record or a note has its id or its
+   * instance, also a removed or an erased one.
+   */
+  size_t n_candidates;
+  Sfmedir__V1__PackedFile **candidates;
+  ProtobufCBinaryData study_token;
 };
 #define SFMEDIR__V1__HAS_IMAGES_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__has_images_request__descriptor) \
-    , 0,NULL, 0,NULL }
+    , 0,NULL, 0,NULL, 0,NULL, {0,NULL} }
 
 
 struct  Sfmedir__V1__HasImagesReply
 {
   ProtobufCMessage base;
   /*
-   * One value for each requested id, then for each token, in order.
+   * One value for each requested id, then for each token, then for each candidate.
    */
   size_t n_stored;
   protobuf_c_boolean *stored;
@@ -476,7 +483,8 @@ typedef enum {
 } Sfmedir__V1__ListRecordsRequest__SelectionCase;
 
 /*
- * Selects records of the calling owner, removed ones too.
+ * Selects records of the calling owner, removed ones too. The id or the instance token of a file in
+ * a pack selects the record of that file.
  */
 struct  Sfmedir__V1__ListRecordsRequest
 {
@@ -600,7 +608,8 @@ struct  Sfmedir__V1__ListImagesRequest
 {
   ProtobufCMessage base;
   /*
-   * Return ids after this one, in order, at most `limit` (0: the server's own limit).
+   * Return at most `limit` files (0: the server's own limit) after this position: an id, or the id
+   * of a pack and a file's number in 2 bytes. A pack comes with these of its files.
    */
   ProtobufCBinaryData after;
   uint32_t limit;
@@ -620,10 +629,14 @@ struct  Sfmedir__V1__ListImagesRequest
    * Not empty: only the images of this patient.
    */
   ProtobufCBinaryData patient_token;
+  /*
+   * Not empty: only the files of this pack.
+   */
+  ProtobufCBinaryData pack_id;
 };
 #define SFMEDIR__V1__LIST_IMAGES_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_images_request__descriptor) \
-    , {0,NULL}, 0, 0, 0, {0,NULL}, {0,NULL} }
+    , {0,NULL}, 0, 0, 0, {0,NULL}, {0,NULL}, {0,NULL} }
 
 
 struct  Sfmedir__V1__ListImagesReply

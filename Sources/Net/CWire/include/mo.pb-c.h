@@ -18,10 +18,14 @@ PROTOBUF_C__BEGIN_DECLS
 
 typedef struct Sfmedir__V1__Label Sfmedir__V1__Label;
 typedef struct Sfmedir__V1__DicomTags Sfmedir__V1__DicomTags;
+typedef struct Sfmedir__V1__FileLabels Sfmedir__V1__FileLabels;
 typedef struct Sfmedir__V1__ImageTags Sfmedir__V1__ImageTags;
 typedef struct Sfmedir__V1__ImageIdentity Sfmedir__V1__ImageIdentity;
 typedef struct Sfmedir__V1__StoreImageHeader Sfmedir__V1__StoreImageHeader;
 typedef struct Sfmedir__V1__StoreImageReply Sfmedir__V1__StoreImageReply;
+typedef struct Sfmedir__V1__SeriesFile Sfmedir__V1__SeriesFile;
+typedef struct Sfmedir__V1__StoreSeriesHeader Sfmedir__V1__StoreSeriesHeader;
+typedef struct Sfmedir__V1__StoredSeriesFile Sfmedir__V1__StoredSeriesFile;
 typedef struct Sfmedir__V1__CheckImagesRequest Sfmedir__V1__CheckImagesRequest;
 typedef struct Sfmedir__V1__CheckImagesReply Sfmedir__V1__CheckImagesReply;
 typedef struct Sfmedir__V1__CheckInstancesRequest Sfmedir__V1__CheckInstancesRequest;
@@ -102,7 +106,24 @@ struct  Sfmedir__V1__DicomTags
 
 
 /*
- * The description of an image, sealed for everyone with K_QIE.
+ * The labels of some files of a pack, instead of the pack's.
+ */
+struct  Sfmedir__V1__FileLabels
+{
+  ProtobufCMessage base;
+  size_t n_numbers;
+  uint32_t *numbers;
+  size_t n_labels;
+  Sfmedir__V1__Label **labels;
+};
+#define SFMEDIR__V1__FILE_LABELS__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__file_labels__descriptor) \
+    , 0,NULL, 0,NULL }
+
+
+/*
+ * The description of an image, sealed for everyone with K_QIE. That of a pack has what its files
+ * share, and their total size.
  */
 struct  Sfmedir__V1__ImageTags
 {
@@ -149,10 +170,19 @@ struct  Sfmedir__V1__ImageTags
    * A picture of the head. It leaves the default collection only if a rule allows it.
    */
   protobuf_c_boolean may_show_face;
+  /*
+   * Only for a pack, by the numbers of its files. Only the owner's site gets the positions.
+   */
+  size_t n_instance_numbers;
+  uint32_t *instance_numbers;
+  size_t n_slice_positions;
+  uint32_t *slice_positions;
+  size_t n_file_labels;
+  Sfmedir__V1__FileLabels **file_labels;
 };
 #define SFMEDIR__V1__IMAGE_TAGS__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__image_tags__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, {0,NULL}, 0,NULL, NULL, 0, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, 0, 0, 0 }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, {0,NULL}, 0,NULL, NULL, 0, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL }
 
 
 /*
@@ -178,10 +208,14 @@ struct  Sfmedir__V1__ImageIdentity
    * With the patient id, it selects the shift of dates.
    */
   ProtobufCBinaryData patient_issuer;
+  /*
+   * For a pack: 32 random bytes, from which the keys of its files' identities are derived.
+   */
+  ProtobufCBinaryData pack_key;
 };
 #define SFMEDIR__V1__IMAGE_IDENTITY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__image_identity__descriptor) \
-    , NULL, {0,NULL}, {0,NULL}, 0, {0,NULL} }
+    , NULL, {0,NULL}, {0,NULL}, 0, {0,NULL}, {0,NULL} }
 
 
 struct  Sfmedir__V1__StoreImageHeader
@@ -228,6 +262,54 @@ struct  Sfmedir__V1__StoreImageReply
 #define SFMEDIR__V1__STORE_IMAGE_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__store_image_reply__descriptor) \
     , {0,NULL}, 0, 0, 0, NULL, 0,NULL, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0,NULL }
+
+
+struct  Sfmedir__V1__SeriesFile
+{
+  ProtobufCMessage base;
+  char *file_name;
+  /*
+   * At most 3 MiB.
+   */
+  uint64_t file_bytes;
+};
+#define SFMEDIR__V1__SERIES_FILE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__series_file__descriptor) \
+    , (char *)protobuf_c_empty_string, 0 }
+
+
+struct  Sfmedir__V1__StoreSeriesHeader
+{
+  ProtobufCMessage base;
+  /*
+   * At most 512, with 64 MiB together.
+   */
+  size_t n_files;
+  Sfmedir__V1__SeriesFile **files;
+  size_t n_labels;
+  Sfmedir__V1__Label **labels;
+  /*
+   * Empty: the owner's rules decide.
+   */
+  char *collection;
+};
+#define SFMEDIR__V1__STORE_SERIES_HEADER__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__store_series_header__descriptor) \
+    , 0,NULL, 0,NULL, (char *)protobuf_c_empty_string }
+
+
+struct  Sfmedir__V1__StoredSeriesFile
+{
+  ProtobufCMessage base;
+  /*
+   * Its place in the header, from 0.
+   */
+  uint32_t index;
+  Sfmedir__V1__StoreImageReply *reply;
+};
+#define SFMEDIR__V1__STORED_SERIES_FILE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__stored_series_file__descriptor) \
+    , 0, NULL }
 
 
 struct  Sfmedir__V1__CheckImagesRequest
@@ -378,10 +460,16 @@ struct  Sfmedir__V1__MoveImageRequest
   ProtobufCMessage base;
   ProtobufCBinaryData image_id;
   char *collection;
+  /*
+   * The first 6 bytes of all ids that the person moves. A pack moves as a whole, so it is shared only
+   * if they name all its files.
+   */
+  size_t n_named;
+  ProtobufCBinaryData *named;
 };
 #define SFMEDIR__V1__MOVE_IMAGE_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__move_image_request__descriptor) \
-    , {0,NULL}, (char *)protobuf_c_empty_string }
+    , {0,NULL}, (char *)protobuf_c_empty_string, 0,NULL }
 
 
 struct  Sfmedir__V1__WithholdRequest
@@ -417,6 +505,9 @@ struct  Sfmedir__V1__WithholdReply
 struct  Sfmedir__V1__ListOwnImagesRequest
 {
   ProtobufCMessage base;
+  /*
+   * The position of the last image of the previous page.
+   */
   ProtobufCBinaryData after;
   uint32_t limit;
   /*
@@ -453,10 +544,14 @@ struct  Sfmedir__V1__OwnImage
   char *collection;
   protobuf_c_boolean withheld;
   uint64_t removed_at_milliseconds;
+  /*
+   * Only in answers of ListOwnImages.
+   */
+  ProtobufCBinaryData position;
 };
 #define SFMEDIR__V1__OWN_IMAGE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__own_image__descriptor) \
-    , {0,NULL}, (char *)protobuf_c_empty_string, NULL, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0 }
+    , {0,NULL}, (char *)protobuf_c_empty_string, NULL, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, {0,NULL} }
 
 
 struct  Sfmedir__V1__ListOwnImagesReply
@@ -595,6 +690,25 @@ Sfmedir__V1__DicomTags *
 void   sfmedir__v1__dicom_tags__free_unpacked
                      (Sfmedir__V1__DicomTags *message,
                       ProtobufCAllocator *allocator);
+/* Sfmedir__V1__FileLabels methods */
+void   sfmedir__v1__file_labels__init
+                     (Sfmedir__V1__FileLabels         *message);
+size_t sfmedir__v1__file_labels__get_packed_size
+                     (const Sfmedir__V1__FileLabels   *message);
+size_t sfmedir__v1__file_labels__pack
+                     (const Sfmedir__V1__FileLabels   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__file_labels__pack_to_buffer
+                     (const Sfmedir__V1__FileLabels   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__FileLabels *
+       sfmedir__v1__file_labels__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__file_labels__free_unpacked
+                     (Sfmedir__V1__FileLabels *message,
+                      ProtobufCAllocator *allocator);
 /* Sfmedir__V1__ImageTags methods */
 void   sfmedir__v1__image_tags__init
                      (Sfmedir__V1__ImageTags         *message);
@@ -670,6 +784,63 @@ Sfmedir__V1__StoreImageReply *
                       const uint8_t       *data);
 void   sfmedir__v1__store_image_reply__free_unpacked
                      (Sfmedir__V1__StoreImageReply *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__SeriesFile methods */
+void   sfmedir__v1__series_file__init
+                     (Sfmedir__V1__SeriesFile         *message);
+size_t sfmedir__v1__series_file__get_packed_size
+                     (const Sfmedir__V1__SeriesFile   *message);
+size_t sfmedir__v1__series_file__pack
+                     (const Sfmedir__V1__SeriesFile   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__series_file__pack_to_buffer
+                     (const Sfmedir__V1__SeriesFile   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__SeriesFile *
+       sfmedir__v1__series_file__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__series_file__free_unpacked
+                     (Sfmedir__V1__SeriesFile *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__StoreSeriesHeader methods */
+void   sfmedir__v1__store_series_header__init
+                     (Sfmedir__V1__StoreSeriesHeader         *message);
+size_t sfmedir__v1__store_series_header__get_packed_size
+                     (const Sfmedir__V1__StoreSeriesHeader   *message);
+size_t sfmedir__v1__store_series_header__pack
+                     (const Sfmedir__V1__StoreSeriesHeader   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__store_series_header__pack_to_buffer
+                     (const Sfmedir__V1__StoreSeriesHeader   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__StoreSeriesHeader *
+       sfmedir__v1__store_series_header__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__store_series_header__free_unpacked
+                     (Sfmedir__V1__StoreSeriesHeader *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__StoredSeriesFile methods */
+void   sfmedir__v1__stored_series_file__init
+                     (Sfmedir__V1__StoredSeriesFile         *message);
+size_t sfmedir__v1__stored_series_file__get_packed_size
+                     (const Sfmedir__V1__StoredSeriesFile   *message);
+size_t sfmedir__v1__stored_series_file__pack
+                     (const Sfmedir__V1__StoredSeriesFile   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__stored_series_file__pack_to_buffer
+                     (const Sfmedir__V1__StoredSeriesFile   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__StoredSeriesFile *
+       sfmedir__v1__stored_series_file__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__stored_series_file__free_unpacked
+                     (Sfmedir__V1__StoredSeriesFile *message,
                       ProtobufCAllocator *allocator);
 /* Sfmedir__V1__CheckImagesRequest methods */
 void   sfmedir__v1__check_images_request__init
@@ -983,6 +1154,9 @@ typedef void (*Sfmedir__V1__Label_Closure)
 typedef void (*Sfmedir__V1__DicomTags_Closure)
                  (const Sfmedir__V1__DicomTags *message,
                   void *closure_data);
+typedef void (*Sfmedir__V1__FileLabels_Closure)
+                 (const Sfmedir__V1__FileLabels *message,
+                  void *closure_data);
 typedef void (*Sfmedir__V1__ImageTags_Closure)
                  (const Sfmedir__V1__ImageTags *message,
                   void *closure_data);
@@ -994,6 +1168,15 @@ typedef void (*Sfmedir__V1__StoreImageHeader_Closure)
                   void *closure_data);
 typedef void (*Sfmedir__V1__StoreImageReply_Closure)
                  (const Sfmedir__V1__StoreImageReply *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__SeriesFile_Closure)
+                 (const Sfmedir__V1__SeriesFile *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__StoreSeriesHeader_Closure)
+                 (const Sfmedir__V1__StoreSeriesHeader *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__StoredSeriesFile_Closure)
+                 (const Sfmedir__V1__StoredSeriesFile *message,
                   void *closure_data);
 typedef void (*Sfmedir__V1__CheckImagesRequest_Closure)
                  (const Sfmedir__V1__CheckImagesRequest *message,
@@ -1054,6 +1237,10 @@ struct Sfmedir__V1__ImageOwner_Service
                       const Sfmedir__V1__StoreImageHeader *input,
                       Sfmedir__V1__StoreImageReply_Closure closure,
                       void *closure_data);
+  void (*store_series)(Sfmedir__V1__ImageOwner_Service *service,
+                       const Sfmedir__V1__StoreSeriesHeader *input,
+                       Sfmedir__V1__StoredSeriesFile_Closure closure,
+                       void *closure_data);
   void (*check_images)(Sfmedir__V1__ImageOwner_Service *service,
                        const Sfmedir__V1__CheckImagesRequest *input,
                        Sfmedir__V1__CheckImagesReply_Closure closure,
@@ -1103,6 +1290,7 @@ void sfmedir__v1__image_owner__init (Sfmedir__V1__ImageOwner_Service *service,
 #define SFMEDIR__V1__IMAGE_OWNER__INIT(function_prefix__) \
     { SFMEDIR__V1__IMAGE_OWNER__BASE_INIT,\
       function_prefix__ ## store_image,\
+      function_prefix__ ## store_series,\
       function_prefix__ ## check_images,\
       function_prefix__ ## check_instances,\
       function_prefix__ ## remove_image,\
@@ -1117,6 +1305,10 @@ void sfmedir__v1__image_owner__store_image(ProtobufCService *service,
                                            const Sfmedir__V1__StoreImageHeader *input,
                                            Sfmedir__V1__StoreImageReply_Closure closure,
                                            void *closure_data);
+void sfmedir__v1__image_owner__store_series(ProtobufCService *service,
+                                            const Sfmedir__V1__StoreSeriesHeader *input,
+                                            Sfmedir__V1__StoredSeriesFile_Closure closure,
+                                            void *closure_data);
 void sfmedir__v1__image_owner__check_images(ProtobufCService *service,
                                             const Sfmedir__V1__CheckImagesRequest *input,
                                             Sfmedir__V1__CheckImagesReply_Closure closure,
@@ -1162,10 +1354,14 @@ void sfmedir__v1__image_owner__owner_status(ProtobufCService *service,
 
 extern const ProtobufCMessageDescriptor sfmedir__v1__label__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__dicom_tags__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__file_labels__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__image_tags__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__image_identity__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__store_image_header__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__store_image_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__series_file__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__store_series_header__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__stored_series_file__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__check_images_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__check_images_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__check_instances_request__descriptor;

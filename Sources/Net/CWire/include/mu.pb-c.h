@@ -531,10 +531,15 @@ struct  Sfmedir__V1__GetImageRequest
    * Not 0: any master may answer, if its state is at most this old.
    */
   uint64_t maximum_age_milliseconds;
+  /*
+   * At most 1000. They follow in order, up to the first one that fails. Ask again for that one.
+   */
+  size_t n_further_ids;
+  ProtobufCBinaryData *further_ids;
 };
 #define SFMEDIR__V1__GET_IMAGE_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__get_image_request__descriptor) \
-    , {0,NULL}, 0 }
+    , {0,NULL}, 0, 0,NULL }
 
 
 struct  Sfmedir__V1__GetImageHeader

@@ -113,10 +113,14 @@ struct  Sfmedir__V1__BeginUpload
    * As in CommitUpload.
    */
   uint32_t lost_epoch;
+  /*
+   * As in its record.
+   */
+  uint32_t file_count;
 };
 #define SFMEDIR__V1__BEGIN_UPLOAD__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__begin_upload__descriptor) \
-    , {0,NULL}, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, 0 }
+    , {0,NULL}, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, 0, 0 }
 
 
 struct  Sfmedir__V1__CommitUpload

@@ -40,13 +40,9 @@ typedef enum _Sfmedir__V1__FrameChoice {
   SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_MIDDLE = 2,
   SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_LISTED = 3,
   /*
-   * The bulk is the canvases of the listed frames.
-   */
-  SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_CANVASES = 4,
-  /*
    * The bulk is one input of the encoder. That of the reply is its tokens, as float32 values.
    */
-  SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_ENCODER_INPUT = 5
+  SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_ENCODER_INPUT = 4
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__FRAME_CHOICE)
 } Sfmedir__V1__FrameChoice;
 

@@ -17,6 +17,8 @@ PROTOBUF_C__BEGIN_DECLS
 #include "common.pb-c.h"
 #include "trust.pb-c.h"
 
+typedef struct Sfmedir__V1__ShadowFile Sfmedir__V1__ShadowFile;
+typedef struct Sfmedir__V1__ShadowContents Sfmedir__V1__ShadowContents;
 typedef struct Sfmedir__V1__PutShadowHeader Sfmedir__V1__PutShadowHeader;
 typedef struct Sfmedir__V1__PutShadowReply Sfmedir__V1__PutShadowReply;
 typedef struct Sfmedir__V1__GetShadowRequest Sfmedir__V1__GetShadowRequest;
@@ -36,6 +38,38 @@ typedef struct Sfmedir__V1__SlaveStatusReply Sfmedir__V1__SlaveStatusReply;
 
 /* --- messages --- */
 
+/*
+ * Where the shadow of a pack has the shares of one file.
+ */
+struct  Sfmedir__V1__ShadowFile
+{
+  ProtobufCMessage base;
+  /*
+   * Made like the name of a shadow, from the id of the file.
+   */
+  ProtobufCBinaryData name;
+  size_t n_ranges;
+  Sfmedir__V1__ByteRange **ranges;
+};
+#define SFMEDIR__V1__SHADOW_FILE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__shadow_file__descriptor) \
+    , {0,NULL}, 0,NULL }
+
+
+/*
+ * It lets the slave check an order to erase some files of a pack.
+ */
+struct  Sfmedir__V1__ShadowContents
+{
+  ProtobufCMessage base;
+  size_t n_files;
+  Sfmedir__V1__ShadowFile **files;
+};
+#define SFMEDIR__V1__SHADOW_CONTENTS__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__shadow_contents__descriptor) \
+    , 0,NULL }
+
+
 struct  Sfmedir__V1__PutShadowHeader
 {
   ProtobufCMessage base;
@@ -48,10 +82,14 @@ struct  Sfmedir__V1__PutShadowHeader
    * Of the state that has this name.
    */
   Sfmedir__V1__MasterMark *mark;
+  /*
+   * Only for a pack.
+   */
+  Sfmedir__V1__ShadowContents *contents;
 };
 #define SFMEDIR__V1__PUT_SHADOW_HEADER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__put_shadow_header__descriptor) \
-    , {0,NULL}, 0, NULL }
+    , {0,NULL}, 0, NULL, NULL }
 
 
 struct  Sfmedir__V1__PutShadowReply
@@ -76,13 +114,14 @@ struct  Sfmedir__V1__GetShadowRequest
   size_t n_names;
   ProtobufCBinaryData *names;
   /*
-   * Only this part of the first shadow. The caller must verify it.
+   * None, or one for each name: only this part of the shadow. The caller must verify it.
    */
-  Sfmedir__V1__ByteRange *range;
+  size_t n_ranges;
+  Sfmedir__V1__ByteRange **ranges;
 };
 #define SFMEDIR__V1__GET_SHADOW_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__get_shadow_request__descriptor) \
-    , 0,NULL, NULL }
+    , 0,NULL, 0,NULL }
 
 
 struct  Sfmedir__V1__GetShadowHeader
@@ -122,10 +161,16 @@ struct  Sfmedir__V1__DeleteShadowsRequest
   char *owner;
   size_t n_image_ids;
   ProtobufCBinaryData *image_ids;
+  /*
+   * With an order and without names: overwrite these images in the shadows of these packs, at most
+   * 1000, and in all deleted ones.
+   */
+  size_t n_packs;
+  ProtobufCBinaryData *packs;
 };
 #define SFMEDIR__V1__DELETE_SHADOWS_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__delete_shadows_request__descriptor) \
-    , 0,NULL, NULL, (char *)protobuf_c_empty_string, 0,NULL }
+    , 0,NULL, NULL, (char *)protobuf_c_empty_string, 0,NULL, 0,NULL }
 
 
 struct  Sfmedir__V1__DeleteShadowsReply
@@ -162,10 +207,15 @@ struct  Sfmedir__V1__ListShadowsReply
   size_t n_names;
   ProtobufCBinaryData *names;
   protobuf_c_boolean more;
+  /*
+   * The orders by which files in these shadows were overwritten. Restored masters may lack them.
+   */
+  size_t n_orders;
+  Sfmedir__V1__ErasureOrder **orders;
 };
 #define SFMEDIR__V1__LIST_SHADOWS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_shadows_reply__descriptor) \
-    , 0,NULL, 0 }
+    , 0,NULL, 0, 0,NULL }
 
 
 /*
@@ -273,6 +323,44 @@ struct  Sfmedir__V1__SlaveStatusReply
     , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, NULL, (char *)protobuf_c_empty_string, 0, 0 }
 
 
+/* Sfmedir__V1__ShadowFile methods */
+void   sfmedir__v1__shadow_file__init
+                     (Sfmedir__V1__ShadowFile         *message);
+size_t sfmedir__v1__shadow_file__get_packed_size
+                     (const Sfmedir__V1__ShadowFile   *message);
+size_t sfmedir__v1__shadow_file__pack
+                     (const Sfmedir__V1__ShadowFile   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__shadow_file__pack_to_buffer
+                     (const Sfmedir__V1__ShadowFile   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__ShadowFile *
+       sfmedir__v1__shadow_file__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__shadow_file__free_unpacked
+                     (Sfmedir__V1__ShadowFile *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__ShadowContents methods */
+void   sfmedir__v1__shadow_contents__init
+                     (Sfmedir__V1__ShadowContents         *message);
+size_t sfmedir__v1__shadow_contents__get_packed_size
+                     (const Sfmedir__V1__ShadowContents   *message);
+size_t sfmedir__v1__shadow_contents__pack
+                     (const Sfmedir__V1__ShadowContents   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__shadow_contents__pack_to_buffer
+                     (const Sfmedir__V1__ShadowContents   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__ShadowContents *
+       sfmedir__v1__shadow_contents__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__shadow_contents__free_unpacked
+                     (Sfmedir__V1__ShadowContents *message,
+                      ProtobufCAllocator *allocator);
 /* Sfmedir__V1__PutShadowHeader methods */
 void   sfmedir__v1__put_shadow_header__init
                      (Sfmedir__V1__PutShadowHeader         *message);
@@ -503,6 +591,12 @@ void   sfmedir__v1__slave_status_reply__free_unpacked
                       ProtobufCAllocator *allocator);
 /* --- per-message closures --- */
 
+typedef void (*Sfmedir__V1__ShadowFile_Closure)
+                 (const Sfmedir__V1__ShadowFile *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__ShadowContents_Closure)
+                 (const Sfmedir__V1__ShadowContents *message,
+                  void *closure_data);
 typedef void (*Sfmedir__V1__PutShadowHeader_Closure)
                  (const Sfmedir__V1__PutShadowHeader *message,
                   void *closure_data);
@@ -647,6 +741,8 @@ void sfmedir__v1__slave_cloud__keep_mark(ProtobufCService *service,
 
 /* --- descriptors --- */
 
+extern const ProtobufCMessageDescriptor sfmedir__v1__shadow_file__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__shadow_contents__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__put_shadow_header__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__put_shadow_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__get_shadow_request__descriptor;

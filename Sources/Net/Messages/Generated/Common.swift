@@ -226,6 +226,67 @@ public struct StudyTokens: WireMessage, Equatable {
   }
 }
 
+public struct FileDescription: WireMessage, Equatable {
+  public var sealedTags: [UInt8] = []
+  public var sealedIdentity: [UInt8] = []
+  public var sealedRemainder: [UInt8] = []
+
+  public init() {}
+  public init(
+    sealedTags: [UInt8] = [], sealedIdentity: [UInt8] = [], sealedRemainder: [UInt8] = []
+  ) {
+    self.sealedTags = sealedTags
+    self.sealedIdentity = sealedIdentity
+    self.sealedRemainder = sealedRemainder
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FileDescription>) { sfmedir__v1__file_description__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__FileDescription, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&sealedTags, &c.sealed_tags)
+    try a.copy(&sealedIdentity, &c.sealed_identity)
+    try a.copy(&sealedRemainder, &c.sealed_remainder)
+  }
+}
+
+public struct PackedFile: WireMessage, Equatable {
+  public var number: UInt32 = 0
+  public var imageID: [UInt8] = []
+  public var removedAtMilliseconds: UInt64 = 0
+  public var erased: Bool = false
+  public var instanceToken: [UInt8] = []
+  public var salt: [UInt8] = []
+  public var sealedBytes: UInt64 = 0
+  public var sealed: FileDescription?
+
+  public init() {}
+  public init(
+    number: UInt32 = 0, imageID: [UInt8] = [], removedAtMilliseconds: UInt64 = 0,
+    erased: Bool = false, instanceToken: [UInt8] = [], salt: [UInt8] = [], sealedBytes: UInt64 = 0,
+    sealed: FileDescription? = nil
+  ) {
+    self.number = number
+    self.imageID = imageID
+    self.removedAtMilliseconds = removedAtMilliseconds
+    self.erased = erased
+    self.instanceToken = instanceToken
+    self.salt = salt
+    self.sealedBytes = sealedBytes
+    self.sealed = sealed
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PackedFile>) { sfmedir__v1__packed_file__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__PackedFile, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&number, &c.number)
+    try a.copy(&imageID, &c.image_id)
+    try a.copy(&removedAtMilliseconds, &c.removed_at_milliseconds)
+    try a.copy(&erased, &c.erased)
+    try a.copy(&instanceToken, &c.instance_token)
+    try a.copy(&salt, &c.salt)
+    try a.copy(&sealedBytes, &c.sealed_bytes)
+    try a.copy(&sealed, &c.sealed)
+  }
+}
+
 public struct ImageRecord: WireMessage, Equatable {
   public var imageID: [UInt8] = []
   public var owner: String = ""
@@ -245,6 +306,10 @@ public struct ImageRecord: WireMessage, Equatable {
   public var tokens: StudyTokens?
   public var sealedIdentity: [UInt8] = []
   public var sealedRemainder: [UInt8] = []
+  public var fileCount: UInt32 = 0
+  public var partBytes: [UInt32] = []
+  public var files: [PackedFile] = []
+  public var packID: [UInt8] = []
 
   public init() {}
   public init(
@@ -253,7 +318,8 @@ public struct ImageRecord: WireMessage, Equatable {
     sealedBytes: UInt64 = 0, sealedTag: [UInt8] = [], storedAtMilliseconds: UInt64 = 0,
     imageKeyFingerprint: [UInt8] = [], collection: String = "", patientToken: [UInt8] = [],
     withheld: Bool = false, removedAtMilliseconds: UInt64 = 0, aliasToken: [UInt8] = [],
-    tokens: StudyTokens? = nil, sealedIdentity: [UInt8] = [], sealedRemainder: [UInt8] = []
+    tokens: StudyTokens? = nil, sealedIdentity: [UInt8] = [], sealedRemainder: [UInt8] = [],
+    fileCount: UInt32 = 0, partBytes: [UInt32] = [], files: [PackedFile] = [], packID: [UInt8] = []
   ) {
     self.imageID = imageID
     self.owner = owner
@@ -273,6 +339,10 @@ public struct ImageRecord: WireMessage, Equatable {
     self.tokens = tokens
     self.sealedIdentity = sealedIdentity
     self.sealedRemainder = sealedRemainder
+    self.fileCount = fileCount
+    self.partBytes = partBytes
+    self.files = files
+    self.packID = packID
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ImageRecord>) { sfmedir__v1__image_record__init(c) }
@@ -295,6 +365,10 @@ public struct ImageRecord: WireMessage, Equatable {
     try a.copy(&tokens, &c.tokens)
     try a.copy(&sealedIdentity, &c.sealed_identity)
     try a.copy(&sealedRemainder, &c.sealed_remainder)
+    try a.copy(&fileCount, &c.file_count)
+    try a.copy(&partBytes, &c.part_bytes, &c.n_part_bytes)
+    try a.copy(&files, &c.files, &c.n_files)
+    try a.copy(&packID, &c.pack_id)
   }
 }
 

@@ -46,19 +46,26 @@ public struct PutImageReply: WireMessage, Equatable {
 public struct HasImagesRequest: WireMessage, Equatable {
   public var imageIDs: [[UInt8]] = []
   public var instanceTokens: [[UInt8]] = []
+  public var candidates: [PackedFile] = []
+  public var studyToken: [UInt8] = []
 
   public init() {}
   public init(
-    imageIDs: [[UInt8]] = [], instanceTokens: [[UInt8]] = []
+    imageIDs: [[UInt8]] = [], instanceTokens: [[UInt8]] = [], candidates: [PackedFile] = [],
+    studyToken: [UInt8] = []
   ) {
     self.imageIDs = imageIDs
     self.instanceTokens = instanceTokens
+    self.candidates = candidates
+    self.studyToken = studyToken
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__HasImagesRequest>) { sfmedir__v1__has_images_request__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__HasImagesRequest, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&imageIDs, &c.image_ids, &c.n_image_ids)
     try a.copy(&instanceTokens, &c.instance_tokens, &c.n_instance_tokens)
+    try a.copy(&candidates, &c.candidates, &c.n_candidates)
+    try a.copy(&studyToken, &c.study_token)
   }
 }
 
@@ -615,11 +622,13 @@ public struct ListImagesRequest: WireMessage, Equatable {
   public var removed: Bool = false
   public var studyToken: [UInt8] = []
   public var patientToken: [UInt8] = []
+  public var packID: [UInt8] = []
 
   public init() {}
   public init(
     after: [UInt8] = [], limit: UInt32 = 0, maximumAgeMilliseconds: UInt64 = 0,
-    removed: Bool = false, studyToken: [UInt8] = [], patientToken: [UInt8] = []
+    removed: Bool = false, studyToken: [UInt8] = [], patientToken: [UInt8] = [],
+    packID: [UInt8] = []
   ) {
     self.after = after
     self.limit = limit
@@ -627,6 +636,7 @@ public struct ListImagesRequest: WireMessage, Equatable {
     self.removed = removed
     self.studyToken = studyToken
     self.patientToken = patientToken
+    self.packID = packID
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListImagesRequest>) { sfmedir__v1__list_images_request__init(c) }
@@ -637,6 +647,7 @@ public struct ListImagesRequest: WireMessage, Equatable {
     try a.copy(&removed, &c.removed)
     try a.copy(&studyToken, &c.study_token)
     try a.copy(&patientToken, &c.patient_token)
+    try a.copy(&packID, &c.pack_id)
   }
 }
 

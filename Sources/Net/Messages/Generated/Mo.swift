@@ -92,6 +92,25 @@ public struct DicomTags: WireMessage, Equatable {
   }
 }
 
+public struct FileLabels: WireMessage, Equatable {
+  public var numbers: [UInt32] = []
+  public var labels: [Label] = []
+
+  public init() {}
+  public init(
+    numbers: [UInt32] = [], labels: [Label] = []
+  ) {
+    self.numbers = numbers
+    self.labels = labels
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FileLabels>) { sfmedir__v1__file_labels__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__FileLabels, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&numbers, &c.numbers, &c.n_numbers)
+    try a.copy(&labels, &c.labels, &c.n_labels)
+  }
+}
+
 public struct ImageTags: WireMessage, Equatable {
   public var fileName: String = ""
   public var format: String = ""
@@ -109,6 +128,9 @@ public struct ImageTags: WireMessage, Equatable {
   public var slicePosition: UInt32 = 0
   public var frameSpacingMicrometres: UInt32 = 0
   public var mayShowFace: Bool = false
+  public var instanceNumbers: [UInt32] = []
+  public var slicePositions: [UInt32] = []
+  public var fileLabels: [FileLabels] = []
 
   public init() {}
   public init(
@@ -116,7 +138,8 @@ public struct ImageTags: WireMessage, Equatable {
     frames: UInt32 = 0, fileBytes: UInt64 = 0, fileDigest: [UInt8] = [], labels: [Label] = [],
     dicom: DicomTags? = nil, pseudonymised: Bool = false, staysAtSite: String = "",
     burntInText: Bool = false, noCase: String = "", slicePosition: UInt32 = 0,
-    frameSpacingMicrometres: UInt32 = 0, mayShowFace: Bool = false
+    frameSpacingMicrometres: UInt32 = 0, mayShowFace: Bool = false, instanceNumbers: [UInt32] = [],
+    slicePositions: [UInt32] = [], fileLabels: [FileLabels] = []
   ) {
     self.fileName = fileName
     self.format = format
@@ -134,6 +157,9 @@ public struct ImageTags: WireMessage, Equatable {
     self.slicePosition = slicePosition
     self.frameSpacingMicrometres = frameSpacingMicrometres
     self.mayShowFace = mayShowFace
+    self.instanceNumbers = instanceNumbers
+    self.slicePositions = slicePositions
+    self.fileLabels = fileLabels
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ImageTags>) { sfmedir__v1__image_tags__init(c) }
@@ -154,6 +180,9 @@ public struct ImageTags: WireMessage, Equatable {
     try a.copy(&slicePosition, &c.slice_position)
     try a.copy(&frameSpacingMicrometres, &c.frame_spacing_micrometres)
     try a.copy(&mayShowFace, &c.may_show_face)
+    try a.copy(&instanceNumbers, &c.instance_numbers, &c.n_instance_numbers)
+    try a.copy(&slicePositions, &c.slice_positions, &c.n_slice_positions)
+    try a.copy(&fileLabels, &c.file_labels, &c.n_file_labels)
   }
 }
 
@@ -163,17 +192,19 @@ public struct ImageIdentity: WireMessage, Equatable {
   public var subjectDigest: [UInt8] = []
   public var lossy: Bool = false
   public var patientIssuer: [UInt8] = []
+  public var packKey: [UInt8] = []
 
   public init() {}
   public init(
     tags: ImageTags? = nil, contentDigest: [UInt8] = [], subjectDigest: [UInt8] = [],
-    lossy: Bool = false, patientIssuer: [UInt8] = []
+    lossy: Bool = false, patientIssuer: [UInt8] = [], packKey: [UInt8] = []
   ) {
     self.tags = tags
     self.contentDigest = contentDigest
     self.subjectDigest = subjectDigest
     self.lossy = lossy
     self.patientIssuer = patientIssuer
+    self.packKey = packKey
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ImageIdentity>) { sfmedir__v1__image_identity__init(c) }
@@ -183,6 +214,7 @@ public struct ImageIdentity: WireMessage, Equatable {
     try a.copy(&subjectDigest, &c.subject_digest)
     try a.copy(&lossy, &c.lossy)
     try a.copy(&patientIssuer, &c.patient_issuer)
+    try a.copy(&packKey, &c.pack_key)
   }
 }
 
@@ -262,6 +294,66 @@ public struct StoreImageReply: WireMessage, Equatable {
     try a.copy(&dropped, &c.dropped)
     try a.copy(&staysAtSite, &c.stays_at_site)
     try a.copy(&removedIDs, &c.removed_ids, &c.n_removed_ids)
+  }
+}
+
+public struct SeriesFile: WireMessage, Equatable {
+  public var fileName: String = ""
+  public var fileBytes: UInt64 = 0
+
+  public init() {}
+  public init(
+    fileName: String = "", fileBytes: UInt64 = 0
+  ) {
+    self.fileName = fileName
+    self.fileBytes = fileBytes
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SeriesFile>) { sfmedir__v1__series_file__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__SeriesFile, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&fileName, &c.file_name)
+    try a.copy(&fileBytes, &c.file_bytes)
+  }
+}
+
+public struct StoreSeriesHeader: WireMessage, Equatable {
+  public var files: [SeriesFile] = []
+  public var labels: [Label] = []
+  public var collection: String = ""
+
+  public init() {}
+  public init(
+    files: [SeriesFile] = [], labels: [Label] = [], collection: String = ""
+  ) {
+    self.files = files
+    self.labels = labels
+    self.collection = collection
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__StoreSeriesHeader>) { sfmedir__v1__store_series_header__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__StoreSeriesHeader, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&files, &c.files, &c.n_files)
+    try a.copy(&labels, &c.labels, &c.n_labels)
+    try a.copy(&collection, &c.collection)
+  }
+}
+
+public struct StoredSeriesFile: WireMessage, Equatable {
+  public var index: UInt32 = 0
+  public var reply: StoreImageReply?
+
+  public init() {}
+  public init(
+    index: UInt32 = 0, reply: StoreImageReply? = nil
+  ) {
+    self.index = index
+    self.reply = reply
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__StoredSeriesFile>) { sfmedir__v1__stored_series_file__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__StoredSeriesFile, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&index, &c.index)
+    try a.copy(&reply, &c.reply)
   }
 }
 
@@ -450,19 +542,22 @@ public struct RemoveImageReply: WireMessage, Equatable {
 public struct MoveImageRequest: WireMessage, Equatable {
   public var imageID: [UInt8] = []
   public var collection: String = ""
+  public var named: [[UInt8]] = []
 
   public init() {}
   public init(
-    imageID: [UInt8] = [], collection: String = ""
+    imageID: [UInt8] = [], collection: String = "", named: [[UInt8]] = []
   ) {
     self.imageID = imageID
     self.collection = collection
+    self.named = named
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__MoveImageRequest>) { sfmedir__v1__move_image_request__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__MoveImageRequest, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&imageID, &c.image_id)
     try a.copy(&collection, &c.collection)
+    try a.copy(&named, &c.named, &c.n_named)
   }
 }
 
@@ -543,12 +638,13 @@ public struct OwnImage: WireMessage, Equatable {
   public var collection: String = ""
   public var withheld: Bool = false
   public var removedAtMilliseconds: UInt64 = 0
+  public var position: [UInt8] = []
 
   public init() {}
   public init(
     imageID: [UInt8] = [], owner: String = "", tags: ImageTags? = nil, sealedBytes: UInt64 = 0,
     storedAtMilliseconds: UInt64 = 0, problem: String = "", collection: String = "",
-    withheld: Bool = false, removedAtMilliseconds: UInt64 = 0
+    withheld: Bool = false, removedAtMilliseconds: UInt64 = 0, position: [UInt8] = []
   ) {
     self.imageID = imageID
     self.owner = owner
@@ -559,6 +655,7 @@ public struct OwnImage: WireMessage, Equatable {
     self.collection = collection
     self.withheld = withheld
     self.removedAtMilliseconds = removedAtMilliseconds
+    self.position = position
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__OwnImage>) { sfmedir__v1__own_image__init(c) }
@@ -572,6 +669,7 @@ public struct OwnImage: WireMessage, Equatable {
     try a.copy(&collection, &c.collection)
     try a.copy(&withheld, &c.withheld)
     try a.copy(&removedAtMilliseconds, &c.removed_at_milliseconds)
+    try a.copy(&position, &c.position)
   }
 }
 
@@ -706,6 +804,8 @@ public struct NodeStatusReply: WireMessage, Equatable {
 public enum ImageOwnerMethods {
   public static let storeImage = Method<StoreImageHeader, StoreImageReply>(
     "sfmedir.v1.ImageOwner/StoreImage", clientStreams: true, serverStreams: false, idempotency: .idempotent)
+  public static let storeSeries = Method<StoreSeriesHeader, StoredSeriesFile>(
+    "sfmedir.v1.ImageOwner/StoreSeries", clientStreams: true, serverStreams: true, idempotency: .idempotent)
   public static let checkImages = Method<CheckImagesRequest, CheckImagesReply>(
     "sfmedir.v1.ImageOwner/CheckImages", clientStreams: false, serverStreams: false, idempotency: .noSideEffects)
   public static let checkInstances = Method<CheckInstancesRequest, CheckInstancesReply>(

@@ -556,19 +556,22 @@ public struct QueryResult: WireMessage, Equatable {
 public struct GetImageRequest: WireMessage, Equatable {
   public var imageID: [UInt8] = []
   public var maximumAgeMilliseconds: UInt64 = 0
+  public var furtherIDs: [[UInt8]] = []
 
   public init() {}
   public init(
-    imageID: [UInt8] = [], maximumAgeMilliseconds: UInt64 = 0
+    imageID: [UInt8] = [], maximumAgeMilliseconds: UInt64 = 0, furtherIDs: [[UInt8]] = []
   ) {
     self.imageID = imageID
     self.maximumAgeMilliseconds = maximumAgeMilliseconds
+    self.furtherIDs = furtherIDs
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GetImageRequest>) { sfmedir__v1__get_image_request__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__GetImageRequest, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&imageID, &c.image_id)
     try a.copy(&maximumAgeMilliseconds, &c.maximum_age_milliseconds)
+    try a.copy(&furtherIDs, &c.further_ids, &c.n_further_ids)
   }
 }
 

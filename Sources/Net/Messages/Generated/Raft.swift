@@ -31,11 +31,12 @@ public struct BeginUpload: WireMessage, Equatable {
   public var owner: String = ""
   public var sealedBytes: UInt64 = 0
   public var lostEpoch: UInt32 = 0
+  public var fileCount: UInt32 = 0
 
   public init() {}
   public init(
     imageID: [UInt8] = [], epoch: UInt32 = 0, placements: [ShadowPlacement] = [],
-    owner: String = "", sealedBytes: UInt64 = 0, lostEpoch: UInt32 = 0
+    owner: String = "", sealedBytes: UInt64 = 0, lostEpoch: UInt32 = 0, fileCount: UInt32 = 0
   ) {
     self.imageID = imageID
     self.epoch = epoch
@@ -43,6 +44,7 @@ public struct BeginUpload: WireMessage, Equatable {
     self.owner = owner
     self.sealedBytes = sealedBytes
     self.lostEpoch = lostEpoch
+    self.fileCount = fileCount
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__BeginUpload>) { sfmedir__v1__begin_upload__init(c) }
@@ -53,6 +55,7 @@ public struct BeginUpload: WireMessage, Equatable {
     try a.copy(&owner, &c.owner)
     try a.copy(&sealedBytes, &c.sealed_bytes)
     try a.copy(&lostEpoch, &c.lost_epoch)
+    try a.copy(&fileCount, &c.file_count)
   }
 }
 

@@ -10,8 +10,7 @@ public struct FrameChoice: WireEnum {
   public static let indexed = FrameChoice(rawValue: 1)
   public static let middle = FrameChoice(rawValue: 2)
   public static let listed = FrameChoice(rawValue: 3)
-  public static let canvases = FrameChoice(rawValue: 4)
-  public static let encoderInput = FrameChoice(rawValue: 5)
+  public static let encoderInput = FrameChoice(rawValue: 4)
 }
 
 public struct ReaderRequest: WireMessage, Equatable {

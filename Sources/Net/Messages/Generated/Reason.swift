@@ -127,6 +127,8 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case changesForgotten = "ChangesForgotten"
   /// the owner has no such image to remove or restore
   case notRemovable = "NotRemovable"
+  /// the file is in a pack with other files of its series, and a pack is in one collection
+  case storedWithSeries = "StoredWithSeries"
   /// the image cannot be pseudonymised, or no rule allows its text or face to be shared
   case staysAtSite = "StaysAtSite"
   /// the file is an answer that SFMedIR has sent to the PACS
@@ -495,6 +497,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .behind: .unavailable
     case .changesForgotten: .unavailable
     case .notRemovable: .notFound
+    case .storedWithSeries: .invalidArgument
     case .staysAtSite: .invalidArgument
     case .ownAnswer: .invalidArgument
     case .instanceExists: .failedPrecondition
@@ -683,6 +686,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .quotaExceeded: "removed images count until they are erased; 'sfmedir admin quota set' raises the quota"
     case .noSuchHead: "'sfmedir status' lists what the search has learned from labels"
     case .notRemovable: "'sfmedir ls' and 'sfmedir ls --removed' list this owner's images"
+    case .storedWithSeries: "name all files of the series; 'sfmedir ls --files' and 'ls --removed' list them"
     case .pacsFailed: "see the log of the PACS, and its [[pacs]] in the gateway's pacs.toml"
     case .pacsDiffers: "delete this instance in the PACS, check that it stores objects unchanged, and retry"
     case .notEnoughSlaves: "too few slaves accept shadows; 'sfmedir status' shows why. 'spare_slaves' may be too high"

@@ -2,18 +2,56 @@
 // swift-format-ignore-file
 public import CWire
 
+public struct ShadowFile: WireMessage, Equatable {
+  public var name: [UInt8] = []
+  public var ranges: [ByteRange] = []
+
+  public init() {}
+  public init(
+    name: [UInt8] = [], ranges: [ByteRange] = []
+  ) {
+    self.name = name
+    self.ranges = ranges
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ShadowFile>) { sfmedir__v1__shadow_file__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ShadowFile, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&name, &c.name)
+    try a.copy(&ranges, &c.ranges, &c.n_ranges)
+  }
+}
+
+public struct ShadowContents: WireMessage, Equatable {
+  public var files: [ShadowFile] = []
+
+  public init() {}
+  public init(
+    files: [ShadowFile] = []
+  ) {
+    self.files = files
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ShadowContents>) { sfmedir__v1__shadow_contents__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__ShadowContents, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&files, &c.files, &c.n_files)
+  }
+}
+
 public struct PutShadowHeader: WireMessage, Equatable {
   public var name: [UInt8] = []
   public var bodyBytes: UInt64 = 0
   public var mark: MasterMark?
+  public var contents: ShadowContents?
 
   public init() {}
   public init(
-    name: [UInt8] = [], bodyBytes: UInt64 = 0, mark: MasterMark? = nil
+    name: [UInt8] = [], bodyBytes: UInt64 = 0, mark: MasterMark? = nil,
+    contents: ShadowContents? = nil
   ) {
     self.name = name
     self.bodyBytes = bodyBytes
     self.mark = mark
+    self.contents = contents
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PutShadowHeader>) { sfmedir__v1__put_shadow_header__init(c) }
@@ -21,6 +59,7 @@ public struct PutShadowHeader: WireMessage, Equatable {
     try a.copy(&name, &c.name)
     try a.copy(&bodyBytes, &c.body_bytes)
     try a.copy(&mark, &c.mark)
+    try a.copy(&contents, &c.contents)
   }
 }
 
@@ -42,20 +81,20 @@ public struct PutShadowReply: WireMessage, Equatable {
 
 public struct GetShadowRequest: WireMessage, Equatable {
   public var names: [[UInt8]] = []
-  public var range: ByteRange?
+  public var ranges: [ByteRange] = []
 
   public init() {}
   public init(
-    names: [[UInt8]] = [], range: ByteRange? = nil
+    names: [[UInt8]] = [], ranges: [ByteRange] = []
   ) {
     self.names = names
-    self.range = range
+    self.ranges = ranges
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GetShadowRequest>) { sfmedir__v1__get_shadow_request__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__GetShadowRequest, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&names, &c.names, &c.n_names)
-    try a.copy(&range, &c.range)
+    try a.copy(&ranges, &c.ranges, &c.n_ranges)
   }
 }
 
@@ -96,15 +135,18 @@ public struct DeleteShadowsRequest: WireMessage, Equatable {
   public var order: ErasureOrder?
   public var owner: String = ""
   public var imageIDs: [[UInt8]] = []
+  public var packs: [[UInt8]] = []
 
   public init() {}
   public init(
-    names: [[UInt8]] = [], order: ErasureOrder? = nil, owner: String = "", imageIDs: [[UInt8]] = []
+    names: [[UInt8]] = [], order: ErasureOrder? = nil, owner: String = "", imageIDs: [[UInt8]] = [],
+    packs: [[UInt8]] = []
   ) {
     self.names = names
     self.order = order
     self.owner = owner
     self.imageIDs = imageIDs
+    self.packs = packs
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DeleteShadowsRequest>) { sfmedir__v1__delete_shadows_request__init(c) }
@@ -113,6 +155,7 @@ public struct DeleteShadowsRequest: WireMessage, Equatable {
     try a.copy(&order, &c.order)
     try a.copy(&owner, &c.owner)
     try a.copy(&imageIDs, &c.image_ids, &c.n_image_ids)
+    try a.copy(&packs, &c.packs, &c.n_packs)
   }
 }
 
@@ -157,19 +200,22 @@ public struct ListShadowsRequest: WireMessage, Equatable {
 public struct ListShadowsReply: WireMessage, Equatable {
   public var names: [[UInt8]] = []
   public var more: Bool = false
+  public var orders: [ErasureOrder] = []
 
   public init() {}
   public init(
-    names: [[UInt8]] = [], more: Bool = false
+    names: [[UInt8]] = [], more: Bool = false, orders: [ErasureOrder] = []
   ) {
     self.names = names
     self.more = more
+    self.orders = orders
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListShadowsReply>) { sfmedir__v1__list_shadows_reply__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__ListShadowsReply, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&names, &c.names, &c.n_names)
     try a.copy(&more, &c.more)
+    try a.copy(&orders, &c.orders, &c.n_orders)
   }
 }
 

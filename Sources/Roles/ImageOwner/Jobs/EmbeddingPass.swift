@@ -93,7 +93,8 @@ struct EmbeddingPass: Sendable {
         group.addTask {
           do {
             return try await embedder.embedded(
-              work.record, frames: work.frames, from: owner.file(of: work.record), by: owner.readers
+              work.record, frames: work.frames, from: owner.pictures(of: work.record),
+              by: owner.readers
             )
           } catch {
             logFailure(error, work.record)

@@ -16,20 +16,12 @@ extension ImageOwner {
   /// With one more image of 64 pictures, a call stays below the masters' limit.
   private static let batchBytes = 128 << 10
 
-  /// Removes the inputs of images that are removed or erased.
-  public func purge(through logIndex: UInt64) async throws -> [String] {
-    try await inputs?.sweep { try await areStored($0, as: \.imageIDs, .background()) }
-    return []
-  }
-
   /// Backs off while only images that fail are left.
   func startRecoding(on workers: Workers) {
     let backoff = Backoff(first: .seconds(2), longest: .seconds(3600))
     var (stalls, leftBefore, lastUpload) = (0, UInt64.max, uploads.lastEnd)
-    var mustPurge = inputs?.isOn == false
     let worker = Worker("re-code", every: .seconds(10), wakeOn: models.work, priority: .utility)
     workers.start(worker) { [self] in
-      if exchange(&mustPurge, with: false) { _ = try? await purge(through: 0) }
       if lastUpload != uploads.lastEnd { try await yieldToUploads() }
       lastUpload = uploads.lastEnd
       let (done, left): (Int, UInt64)
@@ -138,33 +130,44 @@ extension ImageOwner {
 
   private func recoded(_ record: ImageRecord, to set: ModelSet) async throws -> RecodedImage {
     let recoder = try RecordRecoder(record, models: set, keys: keys.ring, entropy: entropy)
-    let id = record.imageID
-    let kept = try await offload { [inputs] in inputs?.read(id) ?? [] }
-    if let cached = try await recoder.recoded(fromInputs: kept, by: readers) { return cached }
-    try await Task.sleep(for: .seconds(1) / limits.recodePerSecond)
-    inputs?.expect(id)
-    defer { inputs?.stopExpecting(id) }
-    let result = try await recoder.recoded(from: file(of: record), by: readers)
-    await inputs?.write(result.inputs, of: id)
-    return result.image
+    return try await recoder.recoded(by: readers) {
+      try await Task.sleep(for: .seconds(1) / limits.recodePerSecond)
+      return try await pictures(of: record)
+    }
   }
 
-  /// Fetches the original of one of this owner's images.
-  func file(of record: ImageRecord) async throws -> PlainFile {
+  /// Fetches one of this owner's images. The files of a pack are fetched when they are read.
+  func pictures(of record: ImageRecord) async throws -> PictureSource {
+    guard record.isPack else { return .file(try await file(record.imageID, of: record)) }
+    return .pack { [self] number in
+      let id = record.files.first { $0.number == number }?.imageID ?? []
+      return try await file(id, number: number, of: record)
+    }
+  }
+
+  private func file(_ id: [UInt8], number: UInt32? = nil, of record: ImageRecord) async throws
+    -> PlainFile
+  {
     let context = CallContext.background()
-    let (remainder, sealed) = try await Retry.briefly.run(within: context) { [master] in
+    let (fetched, sealed) = try await Retry.briefly.run(within: context) { [master] in
       let call = try await master.open(MasterCloudMethods.fetchImage, CallOptions(within: context))
-      try await call.sendLast(FetchImageRequest(imageIDs: [record.imageID]))
-      let remainder = try await call.receiveMessage()?.records.first?.sealedRemainder ?? []
-      guard record.sealedBytes <= FetchBatch.imageBytes else { return (remainder, [UInt8]?.none) }
-      return (remainder, try await call.receiveBulk(count: record.sealedBytes, maximum: .max))
+      try await call.sendLast(FetchImageRequest(imageIDs: [id]))
+      let fetched = try await call.receiveMessage()?.records.first ?? ImageRecord()
+      guard fetched.sealedBytes <= FetchBatch.imageBytes else { return (fetched, [UInt8]?.none) }
+      return (fetched, try await call.receiveBulk(count: fetched.sealedBytes, maximum: .max))
     }
     var whole = record
-    whole.sealedRemainder = remainder
+    whole.sealedRemainder = fetched.sealedRemainder
+    if let number {
+      guard let file = fetched.packedFile, file.number == number else {
+        throw PipelineError.foreignRecord("asked for file \(number) of \(record.imageID.hex)")
+      }
+      whole = record.record(of: file)
+    }
     let opener = ImageOpener(keys: keys.ring)
     return try await opener.file(
       of: opener.open(whole), sealed: sealed,
-      from: MasterReads(leader: master).source(of: record.imageID) { .background() },
+      from: MasterReads(leader: master).source(of: id) { .background() },
       wholeFileBytes: limits.wholeFileBytes)
   }
 }

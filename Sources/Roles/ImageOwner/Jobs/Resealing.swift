@@ -14,17 +14,25 @@ extension ImageOwner {
 
   func moveImage(_ request: MoveImageRequest, _ context: CallContext) async throws -> Empty {
     context.audit(images: [request.imageID], detail: "to \(request.collection)")
-    try await update(record(request.imageID, context), context) { record in
-      if record.collection == request.collection { return nil }
-      guard !record.withheld else {
-        throw RPCError(.patientWithheld, "the patient's images are withheld")
-      }
-      if let reason = rules.objection(to: try await opened(record).tags, in: request.collection) {
-        throw RPCError(.staysAtSite, "the image stays at this site: \(reason)")
-      }
-      return try await resealed(record, into: request.collection)
+    let stored = try await record(request.imageID, context)
+    if stored.packedFile != nil {
+      try await PackEdit(stored, at: self, context).move(request)
+    } else {
+      try await update(stored, context) { try await moved($0, to: request.collection) }
     }
     return Empty()
+  }
+
+  /// Nil if it is there already.
+  func moved(_ record: ImageRecord, to collection: String) async throws -> ImageRecord? {
+    if record.collection == collection { return nil }
+    guard !record.withheld else {
+      throw RPCError(.patientWithheld, "the patient's images are withheld")
+    }
+    if let reason = rules.objection(to: try await opened(record).tags, in: collection) {
+      throw RPCError(.staysAtSite, "the image stays at this site: \(reason)")
+    }
+    return try await resealed(record, into: collection)
   }
 
   /// Safe to repeat. The masters learn it first, so that no upload slips past the listing.
@@ -55,10 +63,10 @@ extension ImageOwner {
     let request = ListRecordsRequest(selection: .supersededID(id))
     guard
       let earlier = try await ask(MasterCloudMethods.listRecords, request, context).records.first,
-      earlier.imageID == id
+      earlier.imageID == id || earlier.isPack
     else { return false }
     var isRepaired = false
-    try await update(record(id, context), context) { stored in
+    try await update(record(earlier.imageID, context), context) { stored in
       guard (try? RecordResealer(keys: keys.ring).isIntact(stored, comparedWith: earlier)) == false
       else { return nil }
       isRepaired = true
@@ -113,14 +121,15 @@ extension ImageOwner {
   /// A withheld record always goes to the default collection.
   func resealed(
     _ record: ImageRecord, into collection: String, keyOf stored: ImageRecord? = nil,
-    labels: [Label]? = nil
+    labels: [Label]? = nil, fileLabels: [FileLabels]? = nil
   )
     async throws -> ImageRecord
   {
     let target = record.withheld ? CollectionName.defaultName : collection
     let resealer = RecordResealer(keys: try await ring(with: target), entropy: entropy)
     return try await offload {
-      try resealer.resealed(record, into: target, keyOf: stored, labels: labels)
+      try resealer.resealed(
+        record, into: target, keyOf: stored, labels: labels, fileLabels: fileLabels)
     }
   }
 
@@ -163,7 +172,8 @@ extension ImageOwner {
     throw Self.keepsChanging
   }
 
-  /// Updates the selected records and returns their number. A failure does not stop the others.
+  /// Updates the selected records and returns the number of their files. A failure does not stop
+  /// the others.
   func updateAll(
     _ selection: ListRecordsRequest.Selection, within makeContext: @autoclosure () -> CallContext,
     _ change: @escaping @Sendable (ImageRecord) async throws -> ImageRecord?
@@ -187,7 +197,7 @@ extension ImageOwner {
           }
         }
       }
-      count += page.records.count
+      count += page.records.reduce(0) { $0 + $1.keptFiles }
       guard page.more, let last = page.records.last,
         request.after.lexicographicallyPrecedes(last.imageID)
       else { break }

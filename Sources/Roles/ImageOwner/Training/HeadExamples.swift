@@ -38,7 +38,10 @@ struct HeadExamples: Sendable {
         let page = try await owner.ask(MasterCloudMethods.listRecords, request, .background())
         for record in page.records
         where record.removedAtMilliseconds == 0 && seen.insert(record.imageID).inserted {
-          let value = try? await owner.opened(record).tags.labels[head.label]
+          var record = record
+          record.pictures = record.visiblePictures
+          let value = try? await owner.opened(record).tags.labels(sharedBy: record.pictures)[
+            head.label]
           guard let label = value.flatMap({ numbers[$0.lowercased()] }) else {
             report.unlabelled += 1
             continue

@@ -98,7 +98,7 @@ extension ImageUser {
   /// A label of any file describes its whole series.
   private func tagsWithSeriesLabels(_ opened: Opened) async -> ImageTags {
     var tags = opened.record.tags
-    guard let id = ImageID(opened.sealed.imageID),
+    guard let id = ImageID(opened.sealed.storedID),
       let series = try? await index.snapshot.index.slice(id)?.series
     else { return tags }
     tags.labels += series.labels.filter { tags.labels[$0.key] == nil }

@@ -29,11 +29,11 @@ public struct Shelf: Sendable {
   /// - Parameters:
   ///   - index: complete.
   ///   - followsErasure: also deletes all queries, because any may be an erased picture.
-  func purge(keeping index: ImageIndex, followsErasure: Bool) async throws {
+  func purge(keeping index: CatalogueView, followsErasure: Bool) async throws {
     if followsErasure { try await queries.removeAll() }
     let saved = Set(await lists.all.flatMap { $0.entries.map(\.imageID) })
-    let known = try await index.files(saved.compactMap(ImageID.init)).map(\.imageID)
-    try await lists.forget(saved.subtracting(known))
+    let known = try await index.files(saved.compactMap(ImageID.init))
+    try await lists.forget(saved.subtracting(known.stored.map(\.imageID) + known.unreadable))
     try await lists.reseal()
   }
 }
@@ -63,7 +63,7 @@ struct ShelfCalls {
     let found =
       id.isEmpty ? await lists.lists(of: call.context.identity) : [try await lists.list(id)]
     if !id.isEmpty { call.context.audit(detail: "list \(id.hex)") }
-    let index = try await user.currentCatalogue(call.context)
+    let index = try await catalogue(call.context)
     for list in found { try await call.send(shown(list, in: index)) }
   }
 
@@ -72,7 +72,7 @@ struct ShelfCalls {
     guard request.put.count <= CaseLists.maximumEntries else {
       throw RPCError(.listFull, "a list may have \(CaseLists.maximumEntries) cases")
     }
-    let index = try await user.currentCatalogue(context)
+    let index = try await catalogue(context)
     guard try await shown(CaseList(entries: request.put), in: index).entries == request.put else {
       throw RPCError(.noSuchImage, "this case is no longer available")
     }
@@ -81,8 +81,12 @@ struct ShelfCalls {
     return try await shown(user.shelf.lists.apply(request, by: context.identity), in: index)
   }
 
-  private func shown(_ list: CaseList, in index: ImageIndex) async throws -> CaseList {
-    let files = try await index.files(list.entries.compactMap { ImageID($0.imageID) })
+  private func catalogue(_ context: CallContext) async throws -> CatalogueView {
+    CatalogueView(index: try await user.currentCatalogue(context), user: user, context: context)
+  }
+
+  private func shown(_ list: CaseList, in index: CatalogueView) async throws -> CaseList {
+    let files = try await index.files(list.entries.compactMap { ImageID($0.imageID) }).stored
     let ids = Set(files.filter { !$0.withheld }.map(\.imageID))
     var list = list
     list.entries.removeAll { !ids.contains($0.imageID) }

@@ -21,8 +21,10 @@ struct ImageExplanation: Sendable {
   private func explainImage(
     _ request: ExplainImageRequest, _ context: CallContext
   ) async throws -> ExplainImageReply {
-    let id = try RecordRules.imageID(request.imageID)
+    let asked = try RecordRules.imageID(request.imageID)
     try await log.readBarrier()
+    let id = try await RecordRules.imageID(
+      state.read { try $0.packTable.storedID(of: asked.bytes) })
     guard let image = try await state.image(id.bytes) else {
       throw RPCError(.noSuchImage, "image \(id) is not stored")
     }

@@ -27,7 +27,13 @@ struct ReadCalls: Sendable {
     router.streaming(MasterCloudMethods.streamChanges) { try await streamChanges($0) }
     router.streaming(MasterCloudMethods.fetchRegions) { try await fetchRegions($0) }
     router.unary(MasterCloudMethods.reportResults) { try reportResults($0, $1) }
-    router.unary(MasterCloudMethods.listImages) { try await listImages($0, $1) }
+    router.unary(MasterCloudMethods.listImages) { request, context in
+      try await log.readBarrier(maximumAgeMilliseconds: request.maximumAgeMilliseconds)
+      return try await queries.run(for: context.caller) {
+        try await FileListing(state: state, fetches: fetches, request: request, context: context)
+          .page(with: access(of: context.identity))
+      }
+    }
     router.unary(MasterCloudMethods.completeID) { try await completeID($0, $1) }
   }
 
@@ -50,7 +56,7 @@ struct ReadCalls: Sendable {
     try await log.readBarrier(maximumAgeMilliseconds: request.maximumAgeMilliseconds)
     let (context, caller) = (call.context, call.context.identity)
     context.audit(images: [first.bytes], detail: request.withoutImage ? "tags only" : "original")
-    let found = try await state.read { try batch(for: request, of: caller, in: $0.imageTable) }
+    let found = try await state.read { try batch(for: request, of: caller, in: $0.packTable) }
     // A user without a grant does not learn that the image exists.
     if found.isEmpty {
       throw RPCError(.noSuchImage, "image \(first) is not stored, or not granted to this site")
@@ -58,26 +64,29 @@ struct ReadCalls: Sendable {
     if let range = request.range, !request.withoutImage {
       return try await send(range, of: found[0], request, to: call)
     }
-    var (records, images, memory) = (found.map(\.visible), [[UInt8]](), AdmissionPass?.none)
+    let withImages = !request.withoutImage && found[0].record.sealedBytes <= FetchBatch.imageBytes
+    var memory: AdmissionPass?
     defer { memory?.leave() }
-    if !request.withoutImage, records[0].sealedBytes <= FetchBatch.imageBytes {
+    if withImages {
       // A user may read slowly, so the memory counts against that user's share.
       memory = try await fetchesInMemory.enter(
-        sizeBytes: records.reduce(0) { $0 + Int(clamping: $1.sealedBytes) }, for: caller)
-      images = try await fetches.fetch(
-        found.map(\.image), mayBeOld: request.maximumAgeMilliseconds > 0, within: context)
-      records.removeLast(records.count - images.count)
+        sizeBytes: found.reduce(0) { $0 + Int(clamping: $1.record.sealedBytes) }, for: caller)
     }
-    context.audit(images: records.dropFirst().map(\.imageID))
-    try await call.send(FetchImageHeader(records: records))
-    for sealed in images { try await call.send(bulk: sealed) }
+    let files = try await fetches.fetch(
+      found, withImages: withImages, mayBeOld: request.maximumAgeMilliseconds > 0, within: context)
+    context.audit(images: files.dropFirst().map(\.record.imageID))
+    try await call.send(FetchImageHeader(records: files.map { $0.record.visible(to: caller) }))
+    for case let sealed? in files.map(\.sealed) { try await call.send(bulk: sealed) }
   }
 
   private func send(
-    _ asked: ByteRange, of found: (image: StoredImage, visible: ImageRecord),
+    _ asked: ByteRange, of found: StoredFile,
     _ request: FetchImageRequest, to call: ServerCall<FetchImageRequest, FetchImageHeader>
   ) async throws {
-    let sealedBytes = Int(clamping: found.visible.sealedBytes)
+    let sealedBytes = Int(clamping: found.record.sealedBytes)
+    guard found.record.packedFile == nil else {
+      throw RPCError(.invalidArgument, "a file of a pack can be fetched only as a whole")
+    }
     guard let range = asked.within(sealedBytes) else {
       throw RPCError(.invalidArgument, "the range is not within the \(sealedBytes) bytes")
     }
@@ -85,7 +94,8 @@ struct ReadCalls: Sendable {
     let memory = try await fetchesInMemory.enter(
       sizeBytes: FetchPipeline.memoryBytes(for: asked.length), for: call.context.identity)
     defer { memory.leave() }
-    var header: FetchImageHeader? = FetchImageHeader(records: [found.visible])
+    var header: FetchImageHeader? = FetchImageHeader(
+      records: [found.record.visible(to: call.context.identity)])
     try await fetches.fetch(
       found.image, range: range, mayBeOld: request.maximumAgeMilliseconds > 0, within: call.context
     ) { bytes in
@@ -95,48 +105,31 @@ struct ReadCalls: Sendable {
   }
 
   /// The first requested images that the caller may fetch and that fit one answer.
-  private func batch(for request: FetchImageRequest, of caller: Identity, in table: ImageTable)
-    throws -> [(image: StoredImage, visible: ImageRecord)]
+  private func batch(for request: FetchImageRequest, of caller: Identity, in table: PackTable)
+    throws -> [StoredFile]
   {
-    var found: [(image: StoredImage, visible: ImageRecord)] = []
+    var found: [StoredFile] = []
     var (recordBytes, imageBytes) = (0, UInt64(0))
     for id in request.imageIDs.prefix(FetchBatch.maximumImages) {
-      guard let image = try table.image(id), !image.record.isRemoved, mayFetch(image.record, caller)
+      // An owner re-codes all key slices of a pack, also removed ones.
+      guard var file = try table.file(id, near: found.last?.image), mayFetch(file.record, caller),
+        !(caller.role == .imageOwner ? file.image.record : file.record).isRemoved
       else { break }
-      var record = image.record.visible(to: caller)
-      if !request.withoutImage {
-        if !record.sealedIdentity.isEmpty { record.sealedRemainder = try table.remainder(of: id) }
-        imageBytes += min(record.sealedBytes, FetchBatch.imageBytes + 1)
+      if let number = file.record.packedFile?.number {
+        recordBytes += Int(
+          file.image.record.partBytes[file.image.parts(ofFile: number).description])
+      } else if !request.withoutImage, caller.site == file.record.collectionName.site {
+        file.record.sealedRemainder = try table.imageTable.remainder(of: id)
       }
-      recordBytes += record.encoded().count
+      if !request.withoutImage {
+        imageBytes += min(file.record.sealedBytes, FetchBatch.imageBytes + 1)
+      }
+      recordBytes += file.record.encoded().count
       let fits = recordBytes <= FetchBatch.recordBytes && imageBytes <= FetchBatch.imageBytes
       guard fits || found.isEmpty else { break }
-      found.append((image, record))
+      found.append(file)
     }
     return found
-  }
-
-  private func listImages(
-    _ request: ListImagesRequest, _ context: CallContext
-  ) async throws -> ListImagesReply {
-    try await log.readBarrier(maximumAgeMilliseconds: request.maximumAgeMilliseconds)
-    let limit = CallLimits.pageLimit(request.limit)
-    let access = access(of: context.identity)
-    guard request.studyToken.isEmpty || request.patientToken.isEmpty else {
-      throw RPCError(.invalidArgument, "a list is of a study or of a patient, not of both")
-    }
-    let token = [request.studyToken, request.patientToken].first { !$0.isEmpty }
-    let selection =
-      context.identity.role == .imageOwner
-      ? RecordSelection(owner: context.identity.node, token: token) {
-        $0.isRemoved == request.removed
-      }
-      : RecordSelection(token: token) { !$0.isRemoved && access.opens($0.collectionName) }
-    let (records, more) = try await queries.run(for: context.caller) {
-      try await state.records(after: request.after, limit: limit, selection)
-    }
-    context.audit(images: records.map(\.imageID))
-    return ListImagesReply(records: records.map { $0.visible(to: context.identity) }, more: more)
   }
 
   private func completeID(_ request: CompletionRequest, _ context: CallContext) async throws
@@ -150,7 +143,9 @@ struct ReadCalls: Sendable {
     let ids = try await queries.run(for: caller) {
       try await state.read { machine in
         try machine.imageTable.imageIDs(startingWith: prefix).filter { id in
-          guard let record = try machine.imageTable.image(id)?.record else { return false }
+          let record =
+            try machine.packTable.file(id)?.record ?? machine.imageTable.image(id)?.record
+          guard let record else { return false }
           if caller.role.isPerson { return true }
           return mayFetch(record, caller) && (caller.role == .imageOwner || !record.isRemoved)
         }
@@ -269,10 +264,21 @@ struct ReadCalls: Sendable {
 }
 
 extension ImageRecord {
-  /// The record without the identity, unless the caller is a daemon of the owner's site.
+  /// The record without the identity, unless the caller is a daemon of the owner's site. Users do
+  /// not get the removed files of a pack.
   func visible(to caller: Identity) -> ImageRecord {
     var record = self
-    if caller.site != collectionName.site { record.sealedIdentity = [] }
+    let isForeign = caller.site != collectionName.site
+    if isForeign { record.sealedIdentity = [] }
+    guard caller.role != .imageOwner else { return record }
+    (record.pictures, record.partBytes) = (visiblePictures, [])
+    for (at, file) in files.enumerated() {
+      if !file.isVisible {
+        record.files[at] = PackedFile(number: file.number, removedAtMilliseconds: 1)
+      }
+      guard isForeign, let sealed = file.sealed else { continue }
+      record.files[at].sealed = FileDescription(sealedTags: sealed.sealedTags)
+    }
     return record
   }
 }

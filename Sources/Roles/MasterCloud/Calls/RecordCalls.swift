@@ -11,6 +11,7 @@ struct RecordCalls: Sendable {
   let state: ClusterState
   let log: any ReplicatedLog
   let keys: KeySource
+  let fetches: FetchPipeline
   let queries: AdmissionGate
   /// One `SetCodes` is as much work as many uploads, so only a few are in the log at a time.
   let recodings = AdmissionGate(name: "new codes", places: 2, bytes: 1, queueLimit: 256)
@@ -82,13 +83,22 @@ struct RecordCalls: Sendable {
     try await log.readBarrier()
     let owner = context.identity.node
     return try await queries.run(for: context.caller) {
+      if let file = try await state.read({
+        try Self.packedFile(request, of: owner, in: $0.packTable)
+      }) {
+        return ListImagesReply(
+          records: try await fetches.fetch([file], withImages: false, within: context).map(\.record)
+        )
+      }
       var selection = RecordSelection(owner: owner, isWhole: !request.abridged) { _ in true }
       switch request.selection {
       case .imageID(let id):
         let record = try await state.read { try $0.imageTable.row(id)?.record }
         return ListImagesReply(records: [record].compactMap { $0?.owner == owner ? $0 : nil })
       case .supersededID(let id):
-        let record = try await state.read { try $0.supersededTable.superseded(id) }
+        let record = try await state.read {
+          try $0.supersededTable.superseded($0.packTable.storedID(of: id))
+        }
         return ListImagesReply(records: [record].compactMap { $0?.owner == owner ? $0 : nil })
       case .token(let token): selection.token = token
       case .coding(let coding): selection.token = coding.token(of: owner)
@@ -104,6 +114,21 @@ struct RecordCalls: Sendable {
         after: request.after, limit: CallLimits.pageLimit(request.limit), selection)
       return ListImagesReply(records: records, more: more)
     }
+  }
+
+  /// The owner's file in a pack that the request selects.
+  private static func packedFile(
+    _ request: ListRecordsRequest, of owner: String, in table: PackTable
+  )
+    throws -> StoredFile?
+  {
+    let id: [UInt8]? =
+      switch request.selection {
+      case .imageID(let id): try table.member(id)?.file.imageID
+      case .token(let token): try table.instance(token, owner: owner)
+      default: nil
+      }
+    return try id.flatMap { try table.file($0) }.flatMap { $0.record.owner == owner ? $0 : nil }
   }
 
   private func setCodes(_ request: SetCodesRequest, _ context: CallContext) async throws

@@ -32,9 +32,10 @@ struct UploadCalls: Sendable {
       throw RPCError(.invalidArgument, "the header has no record")
     }
     let id = try RecordRules.check(record)
+    try RecordRules.checkFiles(record)
     if !header.replaces.isEmpty { _ = try RecordRules.imageID(header.replaces) }
     record.owner = call.context.identity.node
-    call.context.audit(images: [id.bytes])
+    call.context.audit(images: [id.bytes] + record.files.map(\.imageID))
     // Fail fast: a follower refuses before the client sends the image.
     try await log.readBarrier()
     try await RecordRules.check(RecordRules.needs(of: record), against: keys)
@@ -62,24 +63,24 @@ struct UploadCalls: Sendable {
     let (found, refusal) = try await queries.run(for: context.caller) {
       try await state.read {
         (
-          try $0.imageTable.image(record.imageID),
+          try $0.packTable.file(record.imageID),
           try $0.tokenTable.instanceRefusal(of: record, replacing: replaced)
             ?? $0.records.refusal(of: record, under: record.keys)
         )
       }
     }
-    let image = found?.record.owner == record.owner ? found : nil
-    if let image, !image.record.isRemoved {
-      guard try await seemsLost(image), try await !isIntact(image, context) else { return nil }
+    let file = found?.record.owner == record.owner ? found : nil
+    if let file, !file.record.isRemoved {
+      guard try await seemsLost(file.image), try await !isIntact(file, context) else { return nil }
       let removal = DeleteImage(imageID: record.imageID, owner: record.owner)
       try await log.propose(.deleteImage(removal)).check()
-      return image.epoch
+      return file.image.epoch
     }
     try refusal?.check()
-    guard let image else { return 0 }
+    guard let file else { return 0 }
     // An upload must not replace what can be restored, or a thief could destroy an archive with it.
-    if try await isIntact(image, context) { try LogOutcome.imageRemoved.check() }
-    return image.epoch
+    if try await isIntact(file, context) { try LogOutcome.imageRemoved.check() }
+    return file.image.epoch
   }
 
   /// Whether a key or too many shadows are known to be missing. It calls no slave.
@@ -92,18 +93,22 @@ struct UploadCalls: Sendable {
     return (try? await survey.check(sharing).0.isLostForGood) ?? true
   }
 
-  private func isIntact(_ image: StoredImage, _ context: CallContext) async throws -> Bool {
-    let record = image.record
+  private func isIntact(_ file: StoredFile, _ context: CallContext) async throws -> Bool {
+    let record = file.image.record
     // A key that this master has not heard of yet must not count as lost.
     let ring = try await keys.ring(meeting: Set(record.keys.map { .version($0.name, $0.version) }))
     guard !record.keys.contains(where: ring.lacks),
       (try? RecordRules.checkFingerprint(record, against: ring)) != nil
     else { return false }
     let memory = try await fetchesInMemory.enter(
-      sizeBytes: FetchPipeline.memoryBytes(for: record.sealedBytes), for: context.identity)
+      sizeBytes: FetchPipeline.memoryBytes(for: file.record.sealedBytes), for: context.identity)
     defer { memory.leave() }
     do {
-      try await fetches.fetch(image, within: context) { _ in }
+      if record.isPack {
+        _ = try await fetches.fetch([file], withImages: true, within: context)
+      } else {
+        try await fetches.fetch(file.image, within: context) { _ in }
+      }
       return true
     } catch {
       guard let sharing = try await state.sharings(of: [record.imageID]).first else { return false }
@@ -118,7 +123,7 @@ struct UploadCalls: Sendable {
   private func hasImages(
     _ request: HasImagesRequest, _ context: CallContext
   ) async throws -> HasImagesReply {
-    let count = request.imageIDs.count + request.instanceTokens.count
+    let count = request.imageIDs.count + request.instanceTokens.count + request.candidates.count
     guard count <= CallLimits.maximumQueriedIDs else {
       throw RPCError(
         .invalidArgument,
@@ -132,7 +137,8 @@ struct UploadCalls: Sendable {
       let missing = try await state.read { [keys] in try $0.keyTable.missing(in: keys.ring) }
       if !missing.isEmpty || progress.status.lostImages > 0 {
         for (place, id) in request.imageIDs.enumerated() where stored[place] {
-          if let image = try await state.image(id) { stored[place] = try await !seemsLost(image) }
+          guard let file = try await state.read({ try $0.packTable.file(id) }) else { continue }
+          stored[place] = try await !seemsLost(file.image)
         }
       }
       for token in request.instanceTokens {
@@ -140,6 +146,13 @@ struct UploadCalls: Sendable {
           try await state.read {
             try $0.tokenTable.image(that: .describes, token, owner: owner) != nil
           })
+      }
+      for start in stride(from: 0, to: request.candidates.count, by: 100) {
+        stored += try await state.read { machine in
+          try request.candidates[start...].prefix(100).map {
+            try machine.packTable.isTaken($0, owner: owner, study: request.studyToken)
+          }
+        }
       }
       return stored
     }

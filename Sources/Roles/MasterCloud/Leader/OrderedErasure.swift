@@ -108,6 +108,7 @@ struct OrderedErasure: Sendable {
       order.owner.isEmpty ? Identity.site(of: $0) == order.site : $0 == order.owner
     }
     for owner in owners {
+      if order.owner.isEmpty { kept += try await overwriteFiles(of: order, owner, on: slave) }
       var after: [UInt8] = []
       while case let ids = try await imageIDs(of: order, after: after), let last = ids.last {
         after = last
@@ -124,6 +125,29 @@ struct OrderedErasure: Sendable {
         try await log.propose(.shadowsCollected(ShadowsCollected(slave: slave, names: names)))
           .check()
       }
+    }
+    return kept
+  }
+
+  /// The slave also searches its deleted packs, and gets the garbage that it has not deleted yet.
+  ///
+  /// - Returns: the number of shadows that may still have one of the files.
+  private func overwriteFiles(of order: ErasureOrder, _ owner: String, on slave: String)
+    async throws -> UInt64
+  {
+    func overwrite(in names: [[UInt8]]) async throws -> UInt64 {
+      try await delete(
+        DeleteShadowsRequest(order: order, owner: owner, imageIDs: order.imageIDs, packs: names),
+        on: slave)
+    }
+    _ = try await overwrite(in: state.garbage(on: slave, limit: 1000))
+    let packs = try await state.read { try $0.erasureTable.packs(of: order) }
+    var kept: UInt64 = 0
+    for start in stride(from: 0, to: packs.count, by: Self.imagesAtOnce) {
+      let names = packs[start...].prefix(Self.imagesAtOnce).map {
+        ShadowName(imageID: $0, owner: owner, slave: slave)
+      }
+      kept += try await overwrite(in: audit.slaves.find(names, on: slave))
     }
     return kept
   }

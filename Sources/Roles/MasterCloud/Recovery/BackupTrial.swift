@@ -44,12 +44,21 @@ package struct BackupTrial: Sendable {
   }
 
   /// The number of images, removed ones too, and up to `count` of them. Ids are keyed hashes, so
-  /// those after a random one are a random sample.
+  /// those after a random one are a random sample. Small archives fill it with several files of a
+  /// pack.
   package func sample(_ count: Int) async throws -> (total: UInt64, ids: [[UInt8]]) {
     let counts = try await state.counts()
     let later = try await state.imageIDs(after: SystemEntropy().bytes(16), limit: count)
     let first = try await state.imageIDs(after: [], limit: count - later.count)
-    return (counts.images + counts.removedImages, Array(Set(later + first)))
+    let files = try await state.read { machine in
+      try Set(later + first).flatMap { id in
+        let kept = try machine.packTable.members(of: id).filter { !$0.isGone }.map(\.file.imageID)
+        return Array((kept.isEmpty ? [id] : kept.shuffled()).enumerated().map { ($0, $1) })
+      }
+    }
+    return (
+      counts.images + counts.removedImages, files.sorted { $0.0 < $1.0 }.prefix(count).map(\.1)
+    )
   }
 
   package func images(_ ids: [[UInt8]], notErasedBy orders: [ErasureOrder]) async throws
@@ -57,9 +66,10 @@ package struct BackupTrial: Sendable {
   {
     try await state.read { machine in
       try ids.filter { id in
-        guard let record = try machine.imageTable.row(id)?.record else { return true }
+        guard let record = try machine.packTable.file(id)?.record else { return true }
         return !orders.contains {
-          $0.covers(id, of: record.owner) && record.storedAtMilliseconds <= $0.orderedAtMilliseconds
+          ($0.covers(id, of: record.owner) || $0.covers(record.storedID, of: record.owner))
+            && record.storedAtMilliseconds <= $0.orderedAtMilliseconds
         }
       }
     }
@@ -69,13 +79,15 @@ package struct BackupTrial: Sendable {
   package func fetch(_ id: [UInt8]) async throws
     -> (record: ImageRecord, source: @Sendable (Range<Int>) -> BulkReader)
   {
-    guard var image = try await state.image(id),
-      let record = try await state.read({ try $0.imageTable.row(id)?.record })
-    else { throw RPCError(.noSuchImage, "the backup has no record of \(id.hex)") }
+    guard let file = try await state.read({ try $0.packTable.file(id) }) else {
+      throw RPCError(.noSuchImage, "the backup has no record of \(id.hex)")
+    }
+    var (image, record) = (file.image, file.record)
+    record.sealedRemainder = try await state.read { try $0.imageTable.remainder(of: id) }
     let sharing = try await OpenedSharing(image, keys: keys)
     // Shadows may have moved since the backup.
     for slave in slaves.slaves.keys where slaves.isReachable(slave) {
-      let prefix = ShadowName(imageID: id, owner: record.owner, slave: slave)
+      let prefix = ShadowName(imageID: record.storedID, owner: record.owner, slave: slave)
       for name in (try? await slaves.find([prefix], on: slave)) ?? []
       where !image.placements.contains(where: { $0.name == name }) {
         let old = try? await reader.identify(
@@ -85,17 +97,27 @@ package struct BackupTrial: Sendable {
       }
     }
     let (found, fetches) = (image, FetchPipeline(reader: reader, state: state, keys: keys))
+    @Sendable func context() -> CallContext {
+      let deadline = SystemClock().monotonicNanoseconds() + Duration.seconds(120).wholeNanoseconds
+      return CallContext(method: "", caller: nil, deadlineNanoseconds: deadline)
+    }
+    var start = 0
+    if let number = record.packedFile?.number {
+      try await fetches.describe(&record.files, of: found, mayBeOld: true, within: context())
+      start = found.record.partBytes[..<found.parts(ofFile: number).content].reduce(0) {
+        $0 + Int($1)
+      }
+    }
+    let offset = start
     @Sendable func source(_ range: Range<Int>) -> BulkReader {
-      let rest = Locked(range)
+      let rest = Locked(offset + range.lowerBound..<offset + range.upperBound)
       return BulkReader(count: range.count) {
         let window = rest.withLock { $0.prefix(StripeLayout.windowBytes) }
         rest.withLock { $0 = $0.dropFirst(window.count) }
-        let deadline = SystemClock().monotonicNanoseconds() + Duration.seconds(120).wholeNanoseconds
         var bytes: [UInt8] = []
-        try await fetches.fetch(
-          found, range: window, mayBeOld: true,
-          within: CallContext(method: "", caller: nil, deadlineNanoseconds: deadline)
-        ) { bytes += $0 }
+        try await fetches.fetch(found, range: window, mayBeOld: true, within: context()) {
+          bytes += $0
+        }
         return bytes
       }
     }

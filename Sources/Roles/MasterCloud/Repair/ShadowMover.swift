@@ -136,7 +136,9 @@ struct ShadowMover: Sendable {
       guard let body = bodies[move.placement.index] else { return }
       try await begin(move)
       do throws(RPCError) {
-        try await finish(move, body, CallOptions(within: context, atMost: .seconds(60) + extra))
+        let contents = try await contents(of: image, sharing, on: move.pending.slave)
+        try await finish(
+          move, body, contents, CallOptions(within: context, atMost: .seconds(60) + extra))
         written.withLock { $0 += UInt64(body.content.byteCount) }
       } catch {
         await abort(move)
@@ -189,7 +191,7 @@ struct ShadowMover: Sendable {
       )
       let content = ShadowBody(byteCount: sharing.layout.bodyByteCount) {
         if let piece = ready.withLock({ $0.take() }) { return piece }
-        let stripes = rest.withLock { StripeLayout.window(in: $0) }
+        let stripes = rest.withLock { sharing.layout.window(in: $0) }
         rest.withLock { $0 = $0.dropFirst(stripes.count) }
         let (next, failure) = await obtain(stripes, of: [move], image, sharing, within: context)
         if let failure { throw failure }
@@ -234,9 +236,25 @@ struct ShadowMover: Sendable {
     }
   }
 
-  private func finish(_ move: Move, _ body: Body, _ options: CallOptions) async throws(RPCError) {
+  /// Call it after the move has begun, so that a later erasure ends the move.
+  private func contents(of image: StoredImage, _ sharing: OpenedSharing, on slave: String)
+    async throws(RPCError) -> ShadowContents?
+  {
+    let pack = image.record
+    guard pack.isPack else { return nil }
+    let files = try? await state.read { try $0.packTable.members(of: pack.imageID).map(\.file) }
+    guard let files, files.count == pack.fileCount,
+      files.count(where: \.erased) == pack.files.count(where: \.erased)
+    else { throw RPCError(.aborted, "a file of pack \(sharing.id) was erased meanwhile") }
+    return sharing.layout.contents(
+      files, of: pack.owner, on: slave, storedAt: pack.storedAtMilliseconds)
+  }
+
+  private func finish(
+    _ move: Move, _ body: Body, _ contents: ShadowContents?, _ options: CallOptions
+  ) async throws(RPCError) {
     try await ShadowWriter(slaves: slaves).write(
-      body.content, named: move.pending.name, to: move.pending.slave, options)
+      body.content, named: move.pending.name, contents: contents, to: move.pending.slave, options)
     let commit = CommitMove(
       imageID: move.pending.imageID, epoch: move.pending.epoch, index: move.pending.index,
       name: move.pending.name)

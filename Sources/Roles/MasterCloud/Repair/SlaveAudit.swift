@@ -1,4 +1,5 @@
 import Base
+import Enrollment
 import Logging
 import MasterState
 import Messages
@@ -16,6 +17,7 @@ struct SlaveAudit: Sendable {
   let bad: BadShadows
   let trail: (any AuditTrail)?
   let logger: Logger
+  var bulletin = Locked<Bulletin?>(nil)
   /// A follower's state may be behind, so it only reports what is missing.
   var isReadOnly = false
 
@@ -54,6 +56,9 @@ struct SlaveAudit: Sendable {
       let end = expected.count == Self.page ? expected.last?.name : nil
       var missing = Set(expected.map(\.name))
       while let names = try await listing.next(through: end) {
+        for order in exchange(&listing.orders, with: []) where !isReadOnly {
+          try await adopt(order)
+        }
         var unexpected: [[UInt8]] = []
         for name in names where missing.remove(name) == nil { unexpected.append(name) }
         // Query the state in small slices, because everything else waits during a query.
@@ -88,6 +93,17 @@ struct SlaveAudit: Sendable {
             + " \(result.restored) were deleted, and are restored", isAlarm: true))
     }
     return result
+  }
+
+  /// Erases the files that a slave has overwritten after the copy from which the masters were
+  /// restored. Their shadows are still there, so nothing else would show that they are gone.
+  private func adopt(_ order: ErasureOrder) async throws {
+    guard order.imageIDs.count <= 1000,
+      bulletin.withLock({ $0 }).map(order.isSigned(byAuthorityOf:)) == true,
+      case let ids = try await state.read({ try $0.erasureTable.packedFiles(awaiting: order) }),
+      !ids.isEmpty
+    else { return }
+    try await log.propose(.eraseImages(EraseImages(imageIDs: ids, order: order))).check()
   }
 
   /// Takes back the missing shadows that are only deleted, and records the others for repair.
@@ -155,6 +171,8 @@ private struct Listing {
   /// Names of the last page that were not returned yet.
   private var names: ArraySlice<[UInt8]> = []
   private var isAtEnd = false
+  /// Those of the last page.
+  var orders: [ErasureOrder] = []
   private let clock = SystemClock()
 
   init(
@@ -193,7 +211,7 @@ private struct Listing {
       }
       after = name
     }
-    names = reply.names[...]
+    (names, orders) = (reply.names[...], reply.orders)
     // A slave that promises more names but sends none would keep this loop running.
     isAtEnd = !reply.more || reply.names.isEmpty
   }

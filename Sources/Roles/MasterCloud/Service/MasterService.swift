@@ -80,7 +80,6 @@ public final class MasterService: Sendable {
     self.lock = lock
     let state = try await Self.openState(node, cluster, directory, configuration, audit)
     self.state = state
-
     // The guard needs the voter's log, and the voter reports to the guard.
     let reported = Locked<RestoreGuard?>(nil)
     let voter = try await ConsensusNode(
@@ -127,7 +126,8 @@ public final class MasterService: Sendable {
       logger: logger)
     survey = RepairSurvey(state: state, slaves: slaves, bad: bad, keys: keys, logger: logger)
     let slaveAudit = SlaveAudit(
-      state: state, log: log, slaves: slaves, bad: bad, trail: audit, logger: logger)
+      state: state, log: log, slaves: slaves, bad: bad, trail: audit, logger: logger,
+      bulletin: bulletin)
     repair = Self.makeRepair(
       configuration, reader, survey, slaveAudit, active: activeMoves, foreground: foreground, clock)
     upkeep = RecordUpkeep(configuration: configuration, state: state, log: log, keys: keys)
@@ -293,8 +293,11 @@ public final class MasterService: Sendable {
       state: state, log: log, keys: keys, fetches: fetches, fetchesInMemory: fetchesInMemory,
       queries: queries, foreground: foreground
     ).register(on: &router)
-    RecordCalls(configuration: configuration, state: state, log: log, keys: keys, queries: queries)
-      .register(on: &router)
+    RecordCalls(
+      configuration: configuration, state: state, log: log, keys: keys, fetches: fetches,
+      queries: queries
+    )
+    .register(on: &router)
     OperatorCalls(
       node: node, configuration: configuration, state: state, log: log, slaves: slaves,
       restores: restores, keys: keys, survey: survey, repair: repair, logger: logger, poller: poller

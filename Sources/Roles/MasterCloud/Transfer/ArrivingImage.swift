@@ -48,14 +48,15 @@ final class ArrivingImage: Sendable {
   /// Whether another attempt can read it from the start.
   var canRepeat: Bool { tail.withLock { $0 == nil } }
 
-  /// Ranges come in order, one at a time. None crosses the end of the first window.
+  /// Ranges come in order, one at a time.
   func bytes(_ range: Range<Int>) async throws -> ArraySlice<UInt8> {
     guard let rest, range.upperBound > head.count else { return head[range] }
     let before = tail.withLock { exchange(&$0, with: []) } ?? Self.end(of: head)
-    let bytes = try await rest.next(range.count)
-    tail.withLock { $0 = Self.end(of: bytes) }
+    let known = head[min(head.count, range.lowerBound)...]
+    let bytes = try await rest.next(range.count - known.count)
+    tail.withLock { $0 = Self.end(of: before + Self.end(of: bytes)) }
     if rest.remaining == 0 { try checkSeal(before + Self.end(of: bytes)) }
-    return bytes[...]
+    return known.isEmpty ? bytes[...] : known + bytes
   }
 
   private static func end(of bytes: [UInt8]) -> [UInt8] {

@@ -2,6 +2,7 @@ import Base
 import Enrollment
 import Keys
 import MasterState
+import Messages
 import RPC
 import Shadows
 
@@ -17,15 +18,65 @@ struct FetchPipeline: Sendable {
     min(Int(clamping: count), 2 * StripeLayout.windowBytes)
   }
 
-  /// Returns the first encrypted images exactly as they were stored, at least one. Together they
-  /// must fit a window. An error is about the first image.
+  /// Some stripes of an image, at most a window.
+  private struct Piece: Sendable {
+    var image: StoredImage
+    var stripes: @Sendable (StripeLayout) -> Range<Int> = { $0.stripes }
+  }
+
+  /// Returns the first files, at least one. An error is about the first one. The record of a file
+  /// in a pack gets its description.
   ///
-  /// - Parameter mayBeOld: The records may be outdated, so a missing shadow is not counted against
-  ///   its slave.
+  /// - Parameters:
+  ///   - withImages: also returns the encrypted files. Together they must fit a window.
+  ///   - mayBeOld: The records may be outdated, so a missing shadow is not counted against its
+  ///   slave.
   func fetch(
-    _ images: [StoredImage], mayBeOld: Bool = false, within context: CallContext
-  ) async throws -> [[UInt8]] {
-    try await fetch(images, stripes: nil, mayBeOld, within: context)
+    _ files: [StoredFile], withImages: Bool, mayBeOld: Bool = false, within context: CallContext
+  ) async throws -> [(record: ImageRecord, sealed: [UInt8]?)] {
+    let wanted = files.map { file -> [Piece] in
+      guard let number = file.record.packedFile?.number else {
+        return withImages ? [Piece(image: file.image)] : []
+      }
+      let (description, content) = file.image.parts(ofFile: number)
+      return (withImages ? [description, content] : [description]).map { part in
+        Piece(image: file.image) { $0.stripes(ofPart: part) }
+      }
+    }
+    var arrived: ArraySlice<[UInt8]> = []
+    while arrived.count < wanted[0].count {
+      arrived += try await fetch(
+        Array(wanted.joined().dropFirst(arrived.count)), mayBeOld, within: context)
+    }
+    var found: [(ImageRecord, [UInt8]?)] = []
+    for (var record, pieces) in zip(files.map(\.record), wanted) {
+      guard pieces.count <= arrived.count else { break }
+      if record.packedFile != nil {
+        record.files[0].sealed = try? FileDescription(decoding: arrived.removeFirst())
+      }
+      found.append((record, withImages ? arrived.removeFirst() : nil))
+    }
+    return found
+  }
+
+  /// Adds the descriptions to files of a pack, which are in the order of their numbers.
+  func describe(
+    _ files: inout [PackedFile], of pack: StoredImage, mayBeOld: Bool, within context: CallContext
+  ) async throws {
+    guard let first = files.first?.number, let last = files.last?.number else { return }
+    let starts = pack.record.partBytes.reduce(into: [0]) { $0.append($0[$0.count - 1] + Int($1)) }
+    let range = starts[Int(first)]..<starts[Int(last) + 1]
+    var (bytes, offset, next) = ([UInt8]()[...], range.lowerBound, 0)
+    try await fetch(pack, range: range, mayBeOld: mayBeOld, within: context) { window in
+      bytes += window
+      while next < files.count, case let number = Int(files[next].number),
+        starts[number + 1] <= offset + bytes.count
+      {
+        let part = bytes.prefix(starts[number + 1] - offset).dropFirst(starts[number] - offset)
+        files[next].sealed = try? FileDescription(decoding: Array(part))
+        (bytes, offset, next) = (bytes[part.endIndex...], starts[number + 1], next + 1)
+      }
+    }
   }
 
   /// Passes a part of an encrypted image to `take`, and fetches the next window meanwhile.
@@ -38,8 +89,8 @@ struct FetchPipeline: Sendable {
     let layout = try await OpenedSharing(image, keys: keys).layout
     let range = range ?? 0..<layout.secretByteCount
     var previous: [UInt8]?
-    for stripes in StripeLayout.windows(of: layout.stripes(covering: range)) {
-      async let window = fetch([image], stripes: stripes, mayBeOld, within: context)
+    for stripes in layout.windows(of: layout.stripes(covering: range)) {
+      async let window = fetch([Piece(image: image) { _ in stripes }], mayBeOld, within: context)
       if let bytes = previous.take() { try await take(bytes) }
       let (bytes, place) = (try await window[0], layout.secretRange(of: stripes))
       let wanted = place.clamped(to: range)
@@ -50,34 +101,40 @@ struct FetchPipeline: Sendable {
     if let previous { try await take(previous) }
   }
 
-  private func fetch(
-    _ images: [StoredImage], stripes: Range<Int>?, _ mayBeOld: Bool, within context: CallContext
-  ) async throws -> [[UInt8]] {
+  private func fetch(_ pieces: [Piece], _ mayBeOld: Bool, within context: CallContext) async throws
+    -> [[UInt8]]
+  {
     do {
-      return try await attempt(images, stripes, mayBeOld, within: context)
+      return try await attempt(pieces, mayBeOld, within: context)
     } catch let error as RPCError where error.reason == .notEnoughShadows {
       // Retry if the record changed, because shadows may have moved.
-      guard let now = try await state.image(images[0].record.imageID), now != images[0],
-        now.record.sealedTag == images[0].record.sealedTag,
-        now.record.sealedBytes == images[0].record.sealedBytes
+      let before = pieces[0].image
+      guard let now = try await state.image(before.record.imageID), now != before,
+        now.record.sealedTag == before.record.sealedTag,
+        now.record.sealedBytes == before.record.sealedBytes,
+        now.record.partBytes == before.record.partBytes
       else { throw error }
-      return try await attempt([now], stripes, mayBeOld, within: context)
+      return try await attempt(
+        [Piece(image: now, stripes: pieces[0].stripes)], mayBeOld, within: context)
     }
   }
 
-  private func attempt(
-    _ images: [StoredImage], _ stripes: Range<Int>?, _ mayBeOld: Bool, within context: CallContext
-  ) async throws -> [[UInt8]] {
+  private func attempt(_ pieces: [Piece], _ mayBeOld: Bool, within context: CallContext)
+    async throws -> [[UInt8]]
+  {
+    let images = pieces.map(\.image)
     var opened = [try await OpenedSharing(images[0], keys: keys)]
     for image in images.dropFirst() {
-      guard let sharing = try? await OpenedSharing(image, keys: keys) else { break }
+      var sharing = opened.last { $0.id.bytes == image.record.imageID }
+      if sharing == nil { sharing = try? await OpenedSharing(image, keys: keys) }
+      guard let sharing else { break }
       opened.append(sharing)
     }
     let (sharings, seed) = (opened, Int.random(in: 0 ... .max))
-    let collections = zip(images, sharings).map {
+    let collections = zip(pieces, sharings).map {
       ShadowCollection(
-        $0, $1, stripes: stripes ?? $1.layout.stripes,
-        order: reader.order($0.placements, seed: seed))
+        $0.image, $1, stripes: $0.stripes($1.layout),
+        order: reader.order($0.image.placements, seed: seed))
     }
     let shadows = try await reader.collect(collections, recordsFaults: !mayBeOld, within: context)
     return try await offload(sizeBytes: shadows.joined().reduce(0) { $0 + $1.body.count }) {
@@ -101,6 +158,7 @@ struct FetchPipeline: Sendable {
     let tag = image.record.sealedTag.suffix(sealed.count)
     guard
       shadows[0].stripes.upperBound < sharing.layout.stripes.upperBound
+        || !sharing.layout.erasedParts.isEmpty
         || sealed[(sealed.count - tag.count)...] == tag
     else { throw RPCError(.dataLoss, "the rebuilt image has a wrong seal", reason: .sealMismatch) }
     return sealed

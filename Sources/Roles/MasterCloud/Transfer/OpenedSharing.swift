@@ -30,8 +30,7 @@ struct OpenedSharing: Sendable {
     let opened = try await Self.open(
       image.encryptedThreshold, of: id, epoch: image.epoch, keys: keys)
     do {
-      let layout = try StripeLayout(
-        scheme: scheme, secretByteCount: image.record.sealedBytes, threshold: opened.threshold)
+      let layout = try StripeLayout(of: image.record, scheme: scheme, threshold: opened.threshold)
       codec = ShadowCodec(layout, imageID: id, epoch: image.epoch, tagKey: opened.tagKey)
     } catch { throw RPCError(.thresholdUnreadable, "image \(id): \(error)") }
   }
@@ -59,17 +58,51 @@ extension StripeLayout {
   /// The part of an image that a master holds at a time.
   static let windowBytes = Int(FetchBatch.imageBytes)
 
-  var firstWindow: Range<Int> { Self.window(in: stripes) }
-  var lastWindow: Range<Int> { stripes.suffix(firstWindow.count) }
-
-  /// The first stripes of these that fit a window.
-  static func window(in stripes: Range<Int>) -> Range<Int> {
-    stripes.prefix(windowBytes / stripeBytes)
+  init(of record: ImageRecord, scheme: any ShadowScheme, threshold: Int) throws(ShadowError) {
+    try self.init(
+      scheme: scheme,
+      parts: record.isPack ? record.partBytes.map(UInt64.init) : [record.sealedBytes],
+      erased: record.erasedParts, threshold: threshold)
   }
 
+  var firstWindow: Range<Int> { window(in: stripes) }
+  var lastWindow: Range<Int> { stripes.suffix(Self.windowBytes / Self.stripeBytes) }
+
+  /// The first stripes of these that fit a window.
+  func window(in stripes: Range<Int>) -> Range<Int> { first(Self.windowBytes, of: stripes) }
+
   /// Divides stripes into windows.
-  static func windows(of stripes: Range<Int>) -> some Sequence<Range<Int>> {
-    stride(from: stripes.lowerBound, to: stripes.upperBound, by: windowBytes / stripeBytes).lazy
-      .map { window(in: $0..<stripes.upperBound) }
+  func windows(of stripes: Range<Int>) -> some Sequence<Range<Int>> {
+    sequence(state: stripes) { rest in
+      if rest.isEmpty { return nil }
+      let next = window(in: rest)
+      rest = rest.dropFirst(next.count)
+      return next
+    }
+  }
+
+  /// What a slave learns about the files in its shadow of a pack. Nil for another image.
+  ///
+  /// - Parameter time: when the pack was stored, in milliseconds since 1970.
+  func contents(_ files: [PackedFile], of owner: String, on slave: String, storedAt time: UInt64)
+    -> ShadowContents?
+  {
+    if files.isEmpty { return nil }
+    let random = SystemEntropy()
+    return ShadowContents(
+      files: files.filter { !$0.erased }.map { file in
+        ShadowFile(
+          name: ShadowName(imageID: file.imageID, owner: owner, slave: slave)
+            .make(storedAt: time, entropy: random),
+          ranges: [0, files.count].map {
+            ByteRange(bodyRange(of: stripes(ofPart: $0 + Int(file.number))))
+          })
+      })
+  }
+}
+
+extension ImageRecord {
+  var erasedParts: Set<Int> {
+    Set(files.filter(\.erased).flatMap { [Int($0.number), Int(fileCount + $0.number)] })
   }
 }

@@ -7,11 +7,11 @@ import Shadows
 /// The fastest slave sets the pace until another one has a full backlog. The feed then waits for
 /// that slave, and drops it if it stalls.
 actor ShadowFeed {
-  /// The stripes that are split for each change of threads.
-  private static let stepStripes = 4
+  /// What is split for each change of threads.
+  private static let stepBytes = 1 << 20
   private static let backlogSteps = 6
   /// The part of the image whose shadows may wait for a slave.
-  static let backlogBytes = backlogSteps * stepStripes * StripeLayout.stripeBytes
+  static let backlogBytes = backlogSteps * stepBytes
 
   /// How long a slave with a full backlog may take no piece.
   struct Patience {
@@ -78,7 +78,7 @@ actor ShadowFeed {
     defer { splitting = nil }
     await waitForRoom()
     guard waiting.contains(where: { $0 != nil }) else { return }
-    let (stripes, count) = (unsplit.prefix(Self.stepStripes), waiting.count)
+    let (stripes, count) = (codec.layout.first(Self.stepBytes, of: unsplit), waiting.count)
     do {
       let bytes = try await read(codec.layout.secretRange(of: stripes))
       let shadows = try await offload(sizeBytes: bytes.count) { [codec] in

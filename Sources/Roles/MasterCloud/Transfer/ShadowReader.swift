@@ -24,7 +24,7 @@ struct ShadowReader: Sendable {
   struct Read: Sendable {
     let placement: ShadowPlacement
     let sharing: OpenedSharing
-    /// At most a window. Only whole shadows are read together with others.
+    /// At most a window.
     let stripes: Range<Int>
 
     var isWhole: Bool { stripes == sharing.layout.stripes }
@@ -126,7 +126,7 @@ struct ShadowReader: Sendable {
     async -> Arrival
   {
     var arrival = Arrival.corrupt
-    for stripes in StripeLayout.windows(of: sharing.layout.stripes) {
+    for stripes in sharing.layout.windows(of: sharing.layout.stripes) {
       arrival = await read(
         Read(placement: placement, sharing: sharing, stripes: stripes), within: context)
       guard case .shadow = arrival else { return arrival }
@@ -159,7 +159,7 @@ struct ShadowReader: Sendable {
     }
     for (read, arrival) in zip(reads, arrivals) {
       switch arrival {
-      case .corrupt: if recordsFaults { await recordCorrupt(read.placement, read.sharing.id) }
+      case .corrupt: if recordsFaults { await recordCorrupt(read.placement, read.sharing) }
       case .shadow: if read.isWhole { bad.remove(read.placement.name, on: slave) }
       case .failed: break
       }
@@ -171,12 +171,12 @@ struct ShadowReader: Sendable {
   private func bodies(_ wanted: [Read], on slave: String, _ options: CallOptions)
     async throws(RPCError) -> [[UInt8]]
   {
-    let wanted = wanted[0].isWhole ? wanted.prefix(while: \.isWhole) : wanted[..<1]
+    let wanted = wanted.prefix { $0.isWhole == wanted[0].isWhole }
     let call = try await slaves.channel(to: slave).open(SlaveCloudMethods.getShadow, options)
     try await call.sendLast(
       GetShadowRequest(
         names: wanted.map(\.placement.name),
-        range: wanted[0].isWhole ? nil : ByteRange(wanted[0].range)))
+        ranges: wanted[0].isWhole ? [] : wanted.map { ByteRange($0.range) }))
     var bodies: [[UInt8]] = []
     for read in wanted {
       let count = read.range.count
@@ -218,9 +218,12 @@ struct ShadowReader: Sendable {
     return shadow.map(Arrival.shadow) ?? .corrupt
   }
 
-  /// Records a corrupt shadow, unless it was moved or deleted meanwhile, which looks the same here.
-  private func recordCorrupt(_ placement: ShadowPlacement, _ id: ImageID) async {
+  /// Records a corrupt shadow, unless it was moved, deleted or overwritten meanwhile, which looks
+  /// the same here.
+  private func recordCorrupt(_ placement: ShadowPlacement, _ sharing: OpenedSharing) async {
+    let id = sharing.id
     guard (try? await state.shadow(named: placement.name, on: placement.slave)) != nil,
+      (try? await state.image(id.bytes))?.record.erasedParts == sharing.layout.erasedParts,
       bad.insert(placement.name, on: placement.slave)
     else { return }
     logger.error(

@@ -9,13 +9,15 @@ struct ShadowWriter: Sendable {
 
   /// Returns once the shadow is durable on the slave.
   func write(
-    _ body: ShadowBody, named name: [UInt8], to slave: String, _ options: CallOptions
+    _ body: ShadowBody, named name: [UInt8], contents: ShadowContents? = nil, to slave: String,
+    _ options: CallOptions
   ) async throws(RPCError) {
     var isOwnFault = false
     do throws(RPCError) {
       let call = try await slaves.channel(to: slave).open(SlaveCloudMethods.putShadow, options)
       try await call.send(
-        PutShadowHeader(name: name, bodyBytes: UInt64(body.byteCount), mark: mark))
+        PutShadowHeader(
+          name: name, bodyBytes: UInt64(body.byteCount), mark: mark, contents: contents))
       var sent = 0
       while sent < body.byteCount {
         let piece: [UInt8]

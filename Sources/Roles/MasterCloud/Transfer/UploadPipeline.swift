@@ -87,16 +87,16 @@ struct UploadPipeline: Sendable {
     // what was written.
     let begin = BeginUpload(
       imageID: id.bytes, epoch: epoch, placements: placements, owner: record.owner,
-      sealedBytes: record.sealedBytes, lostEpoch: draft.lostEpoch)
+      sealedBytes: record.sealedBytes, lostEpoch: draft.lostEpoch, fileCount: record.fileCount)
     let begun = try await log.propose(.beginUpload(begin))
     try begun.check()
     if begun.existed { return PutImageReply(existed: true) }
     do {
       let tagKey = SecretBytes(randomCount: ShadowCodec.tagKeyBytes, entropy: entropy)
-      let layout = try StripeLayout(
-        scheme: scheme, secretByteCount: record.sealedBytes, threshold: sharing.threshold)
+      let layout = try StripeLayout(of: record, scheme: scheme, threshold: sharing.threshold)
       let missing = try await write(
-        sealed, ShadowCodec(layout, imageID: id, epoch: epoch, tagKey: tagKey), placements, sharing,
+        sealed, of: record, ShadowCodec(layout, imageID: id, epoch: epoch, tagKey: tagKey),
+        placements, sharing,
         avoiding: failed, within: context)
       let reply = try await commit(
         draft, upload, placements, sharing, tagKey, bytes: layout.bodyByteCount * placements.count)
@@ -131,7 +131,8 @@ struct UploadPipeline: Sendable {
   ///
   /// - Returns: Placements whose shadows are missing, for repair.
   private func write(
-    _ sealed: ArrivingImage, _ codec: ShadowCodec, _ placements: [ShadowPlacement],
+    _ sealed: ArrivingImage, of record: ImageRecord, _ codec: ShadowCodec,
+    _ placements: [ShadowPlacement],
     _ sharing: Sharing, avoiding failed: Set<String>, within context: CallContext
   ) async throws -> [ShadowPlacement] {
     let all = Set(placements.indices)
@@ -153,14 +154,7 @@ struct UploadPipeline: Sendable {
       if !sealed.isInMemory { group.addTask(operation: nextDrop) }
       for (offset, placement) in placements.enumerated() {
         group.addTask {
-          do throws(RPCError) {
-            try await writer.write(
-              feed.body(offset), named: placement.name, to: placement.slave, options)
-            return .stored(offset: offset)
-          } catch {
-            await feed.close(offset)
-            return .failed(offset: offset, error)
-          }
+          await Self.send(offset, of: feed, record, codec, placement, writer, options)
         }
       }
       waiting: for await event in group {
@@ -168,14 +162,8 @@ struct UploadPipeline: Sendable {
         case .stored(let offset):
           stored.insert(offset)
           guard stored.count == (placements.count + 1) / 2 else { break }
-          let elapsed = SystemClock().monotonicNanoseconds() - began
-          let patience = min(
-            max(Self.patience.lowerBound, .nanoseconds(Self.patienceFactor * Int64(elapsed))),
-            Self.patience.upperBound)
-          group.addTask {
-            try? await Task.sleep(for: patience)
-            return .patienceEnded
-          }
+          let patience = Self.patience(since: began)
+          group.addTask { await Self.event(.patienceEnded, after: patience) }
         case .failed(let offset, let error): failures[offset] = failures[offset] ?? error
         case .dropped(let offset):
           guard let offset else { break waiting }
@@ -184,10 +172,7 @@ struct UploadPipeline: Sendable {
           group.addTask(operation: nextDrop)
         case .patienceEnded:
           isPatienceOver = true
-          group.addTask {
-            try? await Task.sleep(for: Self.writeTimeout)
-            return .timedOut
-          }
+          group.addTask { await Self.event(.timedOut, after: Self.writeTimeout) }
         case .timedOut: break waiting
         }
         // Do not receive the rest of a large image in vain.
@@ -207,12 +192,27 @@ struct UploadPipeline: Sendable {
       await feed.closeAll()
     }
     if let failure = await feed.failure { throw failure }
+    return try missing(
+      placements, sharing, stored: stored, failures: failures, blamesOthers: !isHopeless, context)
+  }
+
+  /// The placements without a shadow. Throws if they are too many.
+  ///
+  /// - Parameter blamesOthers: slaves that have neither stored their shadow nor failed count as
+  ///   slow.
+  private func missing(
+    _ placements: [ShadowPlacement], _ sharing: Sharing, stored: Set<Int>,
+    failures: [Int: RPCError],
+    blamesOthers: Bool, _ context: CallContext
+  ) throws -> [ShadowPlacement] {
     // The caller's deadline or cancellation says nothing about the slaves.
     guard stored.count == placements.count || (context.remaining > .zero && !Task.isCancelled)
     else {
       throw RPCError(.deadlineExceeded, "the deadline passed while shadows were written")
     }
-    for offset in all.subtracting(stored) where failures[offset] == nil && !isHopeless {
+    var failures = failures
+    for offset in placements.indices
+    where blamesOthers && !stored.contains(offset) && failures[offset] == nil {
       failures[offset] = .slowSlave
       slaves.reportWrite(to: placements[offset].slave, failure: RPCError.slowSlave.message)
     }
@@ -220,6 +220,35 @@ struct UploadPipeline: Sendable {
       throw ShadowWriteFailure(failures: failures.map { (placements[$0].slave, $1) })
     }
     return failures.keys.sorted().map { placements[$0] }
+  }
+
+  /// How long to wait for the slower half of the slaves.
+  private static func patience(since began: UInt64) -> Duration {
+    let elapsed = Int64(SystemClock().monotonicNanoseconds() - began)
+    return min(
+      max(patience.lowerBound, .nanoseconds(patienceFactor * elapsed)), patience.upperBound)
+  }
+
+  private static func event(_ event: WriteEvent, after time: Duration) async -> WriteEvent {
+    try? await Task.sleep(for: time)
+    return event
+  }
+
+  private static func send(
+    _ offset: Int, of feed: ShadowFeed, _ record: ImageRecord, _ codec: ShadowCodec,
+    _ placement: ShadowPlacement, _ writer: ShadowWriter, _ options: CallOptions
+  ) async -> WriteEvent {
+    let contents = codec.layout.contents(
+      record.files, of: record.owner, on: placement.slave,
+      storedAt: SystemClock().wallMilliseconds())
+    do throws(RPCError) {
+      try await writer.write(
+        feed.body(offset), named: placement.name, contents: contents, to: placement.slave, options)
+      return .stored(offset: offset)
+    } catch {
+      await feed.close(offset)
+      return .failed(offset: offset, error)
+    }
   }
 
   /// Whether another attempt finds enough slaves without those that have not stored their shadow.

@@ -48,6 +48,7 @@ package struct ImageTable: StateTable {
   ) throws(DatabaseError) -> (found: [[UInt8]], lookedUp: Int) {
     var (found, bytes, lookedUp): ([[UInt8]], Int, Int) = ([], 0, 0)
     for id in ids where bytes < ChangeLog.pageBytes {
+      let hidden = try packTable.hiddenNumbers(of: id)
       try database.query(
         """
         SELECT regions FROM regions JOIN pictures USING (image_id)
@@ -55,7 +56,12 @@ package struct ImageTable: StateTable {
         """, [.blob(id)]
       ) {
         (row) throws(DatabaseError) in
-        found.append(row.blob(0))
+        var regions = row.blob(0)
+        if !hidden.isEmpty {
+          let all = (try? ImageRegions(decoding: regions))?.regions ?? []
+          regions = ImageRegions(regions: all.filter { !hidden.contains($0.frame) }).encoded()
+        }
+        found.append(regions)
         bytes += row.byteCount(0)
       }
       lookedUp += 1
@@ -93,6 +99,9 @@ package struct ImageTable: StateTable {
   }
 
   package func contains(_ id: [UInt8], owner: String) throws(DatabaseError) -> Bool {
+    if let member = try packTable.member(id) {
+      return try self.owner(of: member.packID) == owner && member.file.isVisible
+    }
     guard try self.owner(of: id) == owner else { return false }
     return try !isRemoved(id)
   }
@@ -195,7 +204,7 @@ package struct ImageTable: StateTable {
     try database.all(
       "SELECT image_id FROM images WHERE image_id BETWEEN ? AND ? LIMIT 100",
       [.blob(prefix.range.lowerBound.bytes), .blob(prefix.range.upperBound.bytes)]
-    ) { $0.blob(0) }
+    ) { $0.blob(0) } + packTable.imageIDs(startingWith: prefix)
   }
 
   package func imageIDs(after id: [UInt8], limit: Int) throws(DatabaseError) -> [[UInt8]] {
@@ -280,7 +289,11 @@ package struct ImageTable: StateTable {
       """
       INSERT INTO collections VALUES (?, ?, ?)
       ON CONFLICT DO UPDATE SET images = images + excluded.images
-      """, [.text(row.record.owner), .text(row.record.collection), .integer(step)])
+      """,
+      [
+        .text(row.record.owner), .text(row.record.collection),
+        .integer(step * Int64(row.record.visibleFiles)),
+      ])
   }
 
   package func isRemoved(_ id: [UInt8]) throws(DatabaseError) -> Bool {
@@ -291,6 +304,6 @@ package struct ImageTable: StateTable {
     try database.all(
       "SELECT image_id FROM pictures WHERE removed_at > 0 AND removed_at <= ? LIMIT ?",
       [.integer(Int64(clamping: time)), .integer(Int64(limit))]
-    ) { $0.blob(0) }
+    ) { $0.blob(0) } + packTable.removedFiles(until: time, limit: limit)
   }
 }

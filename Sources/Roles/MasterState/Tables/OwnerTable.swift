@@ -21,7 +21,7 @@ package struct OwnerTable: StateTable {
   func quotaRefusal(_ begin: BeginUpload) throws(DatabaseError) -> LogOutcome? {
     guard let usage = try owners(named: begin.owner).first else { return nil }
     let images = usage.images + usage.pendingImages
-    if usage.maximumImages > 0, images >= usage.maximumImages {
+    if usage.maximumImages > 0, images + UInt64(max(1, begin.fileCount)) > usage.maximumImages {
       return LogOutcome(
         .quotaExceeded,
         "owner '\(begin.owner)' has \(images) images, the quota is \(usage.maximumImages)")
@@ -52,7 +52,7 @@ package struct OwnerTable: StateTable {
       """
       SELECT owner, images, bytes, maximum,
         (SELECT coalesce(sum(sealed_bytes), 0) FROM uploads u WHERE u.owner = o.owner),
-        maximum_images, (SELECT count(*) FROM uploads u WHERE u.owner = o.owner)
+        maximum_images, (SELECT coalesce(sum(files), 0) FROM uploads u WHERE u.owner = o.owner)
       FROM owners o \(owner == nil ? "" : "WHERE owner = ?") ORDER BY owner
       """, owner.map { [.text($0)] } ?? []
     ) { (row) throws(DatabaseError) in

@@ -56,10 +56,30 @@ package struct RecordCommands: StateTable {
       && new.pictures.map(\.frame) == old.pictures.map(\.frame)
   }
 
-  /// Hides an image, or restores it if `time` is 0.
+  /// Hides an image, or restores it if `time` is 0. The id of a pack stands for all its files.
   func setRemoval(of id: [UInt8], owner: String, to time: UInt64) throws(DatabaseError) -> Applied {
-    guard var row = try imageTable.row(id) else { return Applied(outcome: LogOutcome()) }
+    let member = try packTable.member(id)
+    guard var row = try imageTable.row(member?.packID ?? id) else {
+      return Applied(outcome: LogOutcome())
+    }
     guard row.record.owner == owner else { return Applied(outcome: .notOwner) }
+    if row.record.isPack {
+      let named = if let member { [member] } else { try packTable.members(of: id) }
+      var changed: [PackTable.Member] = []
+      for one in named
+      where !one.isGone && one.file.isVisible == (time > 0) {
+        // Another copy of the instance stays.
+        if time == 0,
+          try tokenTable.image(that: .describes, one.file.instanceToken, owner: owner) != nil
+        {
+          continue
+        }
+        changed.append(one)
+      }
+      return Applied(
+        outcome: LogOutcome(existed: !changed.isEmpty),
+        changes: try packTable.setRemoval(of: changed, to: time))
+    }
     guard row.record.isRemoved != (time > 0) else { return Applied(outcome: LogOutcome()) }
     try imageTable.delete(row)
     row.record.removedAtMilliseconds = time
@@ -73,7 +93,9 @@ package struct RecordCommands: StateTable {
     let record = row.record
     try supersededTable.forgetSuperseded([record.imageID])
     try placementTable.discardPlacements(of: record.imageID, epoch: row.epoch)
-    try ownerTable.count(images: -1, bytes: -Int64(record.sealedBytes), of: record.owner)
+    try ownerTable.count(
+      images: -Int64(record.keptFiles), bytes: -Int64(record.sealedBytes), of: record.owner)
+    if record.isPack { try packTable.deleteFiles(of: record.imageID) }
     try imageTable.delete(row)
   }
 
@@ -96,6 +118,8 @@ package struct RecordCommands: StateTable {
     new.tokens = old.tokens
     new.storedAtMilliseconds = old.storedAtMilliseconds
     new.removedAtMilliseconds = old.removedAtMilliseconds
+    (new.fileCount, new.partBytes, new.files, new.packID) = (old.fileCount, old.partBytes, [], [])
+    try packTable.summarise(&new)
     try imageTable.delete(row)
     try supersededTable.keepSuperseded(old, at: time)
     row.record = new
@@ -135,29 +159,32 @@ package struct RecordCommands: StateTable {
     return LogOutcome(.patientWithheld, "the patient's images are withheld")
   }
 
-  /// Makes room for a record that is about to become visible. Returns the removed id, or none.
-  func removeOtherCopy(of record: ImageRecord, at time: UInt64) throws(DatabaseError) -> [UInt8] {
+  /// Makes room for a record that is about to become visible.
+  func removeOtherCopy(of record: ImageRecord, at time: UInt64) throws(DatabaseError) -> Applied {
     guard let token = record.tokens?.instance,
       let id = try tokenTable.image(that: .describes, token, owner: record.owner)
-    else { return [] }
-    _ = try setRemoval(of: id, owner: record.owner, to: max(1, time))
-    return id
+    else { return Applied() }
+    let removal = try setRemoval(of: id, owner: record.owner, to: max(1, time))
+    return try packTable.member(id) == nil
+      ? Applied(replaced: id) : Applied(changes: removal.changes)
   }
 
   func apply(_ restore: RestoreImage, at time: UInt64) throws(DatabaseError) -> Applied {
-    var replaced: [UInt8] = []
-    if let record = try imageTable.row(restore.imageID)?.record, record.owner == restore.owner,
-      record.isRemoved
+    var other = Applied()
+    let member = try packTable.member(restore.imageID)
+    if let stored = try imageTable.row(member?.packID ?? restore.imageID)?.record,
+      case let record = member.map({ stored.record(of: $0.file) }) ?? stored,
+      record.owner == restore.owner, record.isRemoved, !record.isPack
     {
       if restore.forUpload,
         let refusal = try tokenTable.instanceRefusal(of: record, replacing: restore.replaces)
       {
         return Applied(outcome: refusal)
       }
-      replaced = try removeOtherCopy(of: record, at: time)
+      other = try removeOtherCopy(of: record, at: time)
     }
     var applied = try setRemoval(of: restore.imageID, owner: restore.owner, to: 0)
-    applied.replaced = replaced
+    (applied.changes, applied.replaced) = (other.changes + applied.changes, other.replaced)
     return applied
   }
 

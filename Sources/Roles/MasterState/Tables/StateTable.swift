@@ -14,6 +14,7 @@ extension StateTable {
   package var keyTable: KeyTable { KeyTable(database: database) }
   var moveTable: MoveTable { MoveTable(database: database) }
   package var ownerTable: OwnerTable { OwnerTable(database: database) }
+  package var packTable: PackTable { PackTable(database: database) }
   var placementTable: PlacementTable { PlacementTable(database: database) }
   package var records: RecordCommands { RecordCommands(database: database) }
   package var slaveTable: SlaveTable { SlaveTable(database: database) }

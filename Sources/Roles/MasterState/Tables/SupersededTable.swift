@@ -24,6 +24,14 @@ package struct SupersededTable: StateTable {
       ])
   }
 
+  func forgetPictures(_ numbers: [UInt32], of packID: [UInt8]) throws(DatabaseError) {
+    guard var record = try superseded(packID) else { return }
+    record.pictures.removeAll { numbers.contains($0.frame) }
+    try database.query(
+      "UPDATE superseded SET record = ? WHERE image_id = ?",
+      [.blob(record.encoded()), .blob(packID)])
+  }
+
   package func forgetSuperseded(_ ids: [[UInt8]]) throws(DatabaseError) {
     for id in ids { try database.query("DELETE FROM superseded WHERE image_id = ?", [.blob(id)]) }
   }

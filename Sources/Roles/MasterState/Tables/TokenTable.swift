@@ -44,18 +44,19 @@ package struct TokenTable: StateTable {
     }
   }
 
-  func keepTombstone(of record: ImageRecord) throws(DatabaseError) {
-    guard let token = record.tokens?.instance, !token.isEmpty else { return }
+  func keepTombstone(_ token: [UInt8], of id: [UInt8]) throws(DatabaseError) {
+    if token.isEmpty { return }
     try database.query(
       "INSERT OR IGNORE INTO tokens VALUES (?, ?, ?)",
-      [.blob(token), .integer(TokenPurpose.erased.rawValue), .blob(record.imageID)])
+      [.blob(token), .integer(TokenPurpose.erased.rawValue), .blob(id)])
   }
 
   /// The id of the owner's first image that has the token and is not removed.
   package func image(
     that purpose: TokenPurpose, _ token: [UInt8], owner: String, inStudy study: [UInt8]? = nil
   ) throws(DatabaseError) -> [UInt8]? {
-    try database.first(
+    if purpose == .describes, let id = try packTable.instance(token, owner: owner) { return id }
+    return try database.first(
       """
       SELECT t.image_id FROM tokens t CROSS JOIN pictures p ON p.image_id = t.image_id
       CROSS JOIN images i ON i.image_id = t.image_id
@@ -78,6 +79,7 @@ package struct TokenTable: StateTable {
     throws(DatabaseError)
     -> LogOutcome?
   {
+    if record.isPack { return try packTable.refusal(of: record) }
     guard let token = record.tokens?.instance else { return nil }
     if try image(that: .rejects, token, owner: record.owner, inStudy: record.tokens?.study) != nil {
       return LogOutcome(.instanceRejected, "a rejection note names this instance")

@@ -23,12 +23,13 @@ struct UploadTable: StateTable {
   private func conflict(_ id: [UInt8], owner: String, lostEpoch: UInt32) throws(DatabaseError)
     -> LogOutcome?
   {
-    guard let present = try imageTable.owner(of: id) else { return nil }
+    let stored = try packTable.storedID(of: id)
+    guard let present = try imageTable.owner(of: stored) else { return nil }
     guard present == owner else {
       return LogOutcome(.idTaken, "another owner's image has this id")
     }
-    guard try imageTable.isRemoved(id) else { return LogOutcome(existed: true) }
-    return try imageTable.epochOfImage(id) == lostEpoch ? nil : .imageRemoved
+    if try imageTable.contains(id, owner: owner) { return LogOutcome(existed: true) }
+    return try imageTable.epochOfImage(stored) == lostEpoch ? nil : .imageRemoved
   }
 
   func apply(
@@ -51,10 +52,11 @@ struct UploadTable: StateTable {
       """,
       [.blob(begin.imageID), .integer(Int64(begin.epoch))])
     try database.query(
-      "INSERT INTO uploads VALUES (?, ?, ?, ?, ?)",
+      "INSERT INTO uploads VALUES (?, ?, ?, ?, ?, ?)",
       [
         .blob(begin.imageID), .integer(Int64(begin.epoch)), .integer(Int64(time)),
         .text(begin.owner), .integer(Int64(clamping: begin.sealedBytes)),
+        .integer(Int64(max(1, begin.fileCount))),
       ])
     for placement in begin.placements {
       try placementTable.insert(placement, of: begin.imageID, epoch: begin.epoch)
@@ -77,7 +79,7 @@ struct UploadTable: StateTable {
         outcome: LogOutcome(.uploadSwept, "the upload was aborted"))
     }
     (record.storedAtMilliseconds, record.removedAtMilliseconds) = (time, 0)
-    let row = ImageRow(
+    var row = ImageRow(
       record: record, epoch: commit.epoch, threshold: commit.encryptedThreshold,
       scheme: commit.scheme)
     var ending = try conflict(id, owner: record.owner, lostEpoch: commit.lostEpoch)
@@ -90,22 +92,29 @@ struct UploadTable: StateTable {
       try placementTable.discardPlacements(of: id, epoch: commit.epoch)
       return Applied(outcome: ending)
     }
-    var erased: AuditEvent?
-    if let lost = try imageTable.row(id) {
-      try records.discard(lost)
+    var (erased, changes): (AuditEvent?, [ImageEvent]) = (nil, [])
+    let (lost, lostMember) = (try imageTable.row(id), try packTable.member(id))
+    if let lost { try records.discard(lost) }
+    if let lostMember { changes = try packTable.forget([lostMember], isOrdered: false) }
+    if lost != nil || lostMember != nil {
       erased = AuditEvent(
         action: "erased", images: [id], detail: "an upload replaced a lost image", isAlarm: true)
     }
-    let replaced = try records.removeOtherCopy(of: record, at: time)
+    let other = try records.removeOtherCopy(of: record, at: time)
+    changes = changes.filter { $0.imageID != other.changes.first?.imageID } + other.changes
+    try packTable.insertFiles(of: &row.record)
     try imageTable.insert(row)
-    try ownerTable.count(images: 1, bytes: Int64(clamping: record.sealedBytes), of: record.owner)
+    try ownerTable.count(
+      images: Int64(row.record.keptFiles), bytes: Int64(clamping: record.sealedBytes),
+      of: record.owner)
     // The commit has the last word about the places.
     try placementTable.removePlacements(of: id, epoch: commit.epoch)
     for placement in commit.placements {
       try placementTable.insert(placement, of: id, epoch: commit.epoch)
     }
     return Applied(
-      outcome: LogOutcome(), changes: [.stored(record)], replaced: replaced, erased: erased)
+      outcome: LogOutcome(), changes: changes + [.stored(row.record)], replaced: other.replaced,
+      erased: erased)
   }
 
   /// Discards an upload that will not be finished.

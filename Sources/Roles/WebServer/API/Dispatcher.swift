@@ -55,6 +55,7 @@ struct Route: Sendable {
     },
     Route("GET /api/files/{id}") { try await PictureRoutes(visit: $0).original() },
     Route("POST /api/files") { try await FileRoutes(visit: $0).store() },
+    Route("POST /api/series") { try await FileRoutes(visit: $0).storeSeries() },
     Route("POST /api/digests") { try await FileRoutes(visit: $0).check() },
     Route("PATCH /api/labels") { try await FileRoutes(visit: $0).label() },
     Route("POST /api/export") { try await ExportRoutes(visit: $0).export() },

@@ -8,6 +8,7 @@ import RPC
 struct FileRoutes {
   let visit: Visit
 
+  private static let maximumListBytes = 192 << 10
   private static let targets = ["case", "image", "digest", "uid", "accession"]
 
   /// Answers when the masters have committed the file.
@@ -22,18 +23,55 @@ struct FileRoutes {
     ) {
       try await $0.receiveOnly()
     }
+    return HTTPResponse(
+      status: reply.dropped.isEmpty && !reply.existed ? 201 : 200, json: Self.result(of: reply))
+  }
+
+  /// The body is a line of JSON that lists the files, followed by their bytes.
+  func storeSeries() async throws -> HTTPResponse {
+    let parameters = try visit.parameters(["label", "collection"])
+    let sizeBytes = try visit.fileBytes(isQuery: false)
+    var start: [UInt8] = []
+    while !start.contains(0x0A), start.count <= Self.maximumListBytes,
+      let piece = try await visit.request.body.next()
+    { start += piece }
+    guard let end = start.prefix(Self.maximumListBytes).firstIndex(of: 0x0A),
+      let list = try? JSONValue(parsing: Array(start[..<end]))
+    else { throw Problem(400, "The body must begin with a line of JSON that lists the files.") }
+    let files = try JSONFields(list, keys: ["files"])
+      .objects("files", count: 1...PackLimits.files, keys: ["name", "bytes"]).map {
+        SeriesFile(
+          fileName: try $0.text("name", bytes: 1...255),
+          fileBytes: try $0.number("bytes", in: 1...UInt64(PackLimits.fileBytes)))
+      }
+    guard files.reduce(UInt64(end + 1), { $0 + $1.fileBytes }) == sizeBytes else {
+      throw Problem(400, "The sizes of the files do not add up to the length of the body.")
+    }
+    let header = StoreSeriesHeader(
+      files: files, labels: parameters.labels, collection: try parameters.text("collection") ?? "")
+    var first = end + 1 < start.count ? Array(start[(end + 1)...]) : nil
+    let results = try await visit.site.send(ImageOwnerMethods.storeSeries, header) {
+      if let piece = first.take() { piece } else { try await visit.request.body.next() }
+    } _: { call in
+      var results = files.map { _ in JSONValue.null }
+      while let stored = try await call.receiveMessage(), stored.index < results.count {
+        results[Int(stored.index)] = .object(Self.result(of: stored.reply ?? StoreImageReply()))
+      }
+      return results
+    }
+    return HTTPResponse(json: ["files": .array(results)])
+  }
+
+  private static func result(of reply: StoreImageReply) -> JSONObject {
     let outcome = !reply.dropped.isEmpty ? "dropped" : reply.existed ? "already_stored" : "stored"
     let noCase = reply.tags?.noCase ?? ""
     let remarks = [
       reply.dropped, reply.staysAtSite,
       noCase.isEmpty ? "" : "\(noCase), so library and searches leave it out",
     ].filter { !$0.isEmpty }
-    return HTTPResponse(
-      status: outcome == "stored" ? 201 : 200,
-      json: [
-        "id": .string(reply.imageID.hex), "outcome": .string(outcome),
-        "remarks": JSONValue(remarks),
-      ])
+    return [
+      "id": .string(reply.imageID.hex), "outcome": .string(outcome), "remarks": JSONValue(remarks),
+    ]
   }
 
   func check() async throws -> HTTPResponse {

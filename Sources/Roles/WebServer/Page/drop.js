@@ -15,6 +15,8 @@ import {
 } from "/dom.js";
 
 const UPLOADS_AT_ONCE = 4;
+// The limits of a pack.
+const PACK = { files: 512, bytes: 64 << 20, fileBytes: 3 << 20 };
 const MAXIMUM_FILES = 100_000;
 // So many files of a series are tried as the query.
 const QUERY_ATTEMPTS = 5;
@@ -29,6 +31,20 @@ const OUTCOMES = {
 };
 
 const isHidden = (path) => path.split("/").some((part) => part.startsWith("."));
+
+const nameOf = (file) => file.path.split("/").pop();
+const byName = new Intl.Collator("en", { numeric: true }).compare;
+
+// The content of a DICOM file that fits into a pack, or null.
+async function slice(file) {
+  try {
+    const body = await file.open();
+    const isDicom = body.size <= PACK.fileBytes && (await body.slice(128, 132).text()) === "DICM";
+    return isDicom ? body : null;
+  } catch {
+    return null;
+  }
+}
 
 export function followDrops() {
   const hasFiles = (event) => session.person && event.dataTransfer.types.includes("Files");
@@ -178,7 +194,6 @@ class Upload {
 
   async run(files) {
     const warn = (event) => event.preventDefault();
-    const queue = files.toReversed();
     for (const file of files) this.finish(file, null);
     Object.assign(this, { stop: new AbortController(), isRunning: true });
     addEventListener("beforeunload", warn);
@@ -188,6 +203,8 @@ class Upload {
     ).firstChild.focus();
     this.show();
     const redraw = setInterval(() => this.show(), REDRAW_MILLISECONDS);
+    await this.sendSlices(files);
+    const queue = files.filter((file) => !file.outcome).reverse();
     await Promise.all(
       Array.from({ length: UPLOADS_AT_ONCE }, async () => {
         while (queue.length && !this.stop.signal.aborted) await this.send(queue.pop());
@@ -205,10 +222,46 @@ class Upload {
     ).lastChild.focus();
   }
 
+  get labels() {
+    return this.diagnosis ? { label: `diagnosis=${this.diagnosis}` } : {};
+  }
+
+  // Sends neighbouring DICOM files together. The owner sorts them by series.
+  async sendSlices(files) {
+    let [batch, room] = [[], PACK.bytes];
+    for (const file of files.toSorted((one, other) => byName(one.path, other.path))) {
+      if (this.stop.signal.aborted) return;
+      const body = await slice(file);
+      if (!body) continue;
+      if (batch.length === PACK.files || body.size > room) {
+        if (!(await this.sendTogether(batch))) return;
+        [batch, room] = [[], PACK.bytes];
+      }
+      batch.push({ file, body });
+      room -= body.size;
+    }
+    if (batch.length > 1) await this.sendTogether(batch);
+  }
+
+  // Returns false after an error. Each file is then sent alone, and gets its own.
+  async sendTogether(batch) {
+    const { signal } = this.stop;
+    const list = batch.map(({ file, body }) => ({ name: nameOf(file), bytes: body.size }));
+    const all = new Blob([JSON.stringify({ files: list }), "\n", ...batch.map(({ body }) => body)]);
+    const path = `series?${new URLSearchParams(this.labels)}`;
+    try {
+      const { files } = await patiently(() => request("POST", path, { file: all, signal }), signal);
+      for (const [at, stored] of files.entries())
+        if (stored) this.finish(batch[at].file, stored.outcome, stored.remarks.join("; "));
+      return true;
+    } catch {
+      return false;
+    }
+  }
+
   async send(file) {
     const { signal } = this.stop;
-    const query = new URLSearchParams({ name: file.path.split("/").pop() });
-    if (this.diagnosis) query.set("label", `diagnosis=${this.diagnosis}`);
+    const query = new URLSearchParams({ name: nameOf(file), ...this.labels });
     try {
       const body = await file.open();
       // A file that cannot be read would look like a broken network.

@@ -217,8 +217,8 @@ paths:
       description: It needs the role uploader and the field Content-Length. The answer comes when the file is durable.
       parameters:
         - {name: name, in: query, required: true, schema: {type: string, minLength: 1}}
-        - {name: label, in: query, schema: *texts, description: key=value}
-        - {name: collection, in: query, schema: {type: string, minLength: 1},
+        - &new_label {name: label, in: query, schema: *texts, description: key=value}
+        - &new_collection {name: collection, in: query, schema: {type: string, minLength: 1},
            description: "Default: the owner's rules decide."}
       requestBody: {required: true, content: *file}
       responses:
@@ -227,7 +227,7 @@ paths:
           description: 201 if the file is new.
           content:
             application/json:
-              schema:
+              schema: &outcome
                 type: object
                 required: [id, outcome, remarks]
                 properties:
@@ -235,6 +235,25 @@ paths:
                   outcome: {enum: [stored, already_stored, dropped]}
                   remarks: &strings {type: array, items: {type: string}}
         "200": *stored
+  /api/series:
+    post:
+      operationId: storeSeries
+      summary: Store slices together, which takes far less time and space
+      description: >-
+        The body is one line of JSON, such as {"files": [{"name": "1.dcm", "bytes": 526000}]}, followed by the bytes of these files.
+        It may have 512 DICOM files of up to 3 MiB, and 64 MiB in all. The answer comes when the files are durable.
+      parameters: [*new_label, *new_collection]
+      requestBody: {required: true, content: *file}
+      responses:
+        <<: *problems
+        "200":
+          description: The outcome of each file. Send those with null to /api/files.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [files]
+                properties: {files: {type: array, items: {oneOf: [*outcome, {type: "null"}]}}}
   /api/files/{id}:
     get:
       operationId: getFile

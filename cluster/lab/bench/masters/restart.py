@@ -90,7 +90,7 @@ class Copier:
         self.at = {name: place for place, name in enumerate(names)}
         key = (self.image[self.at["image_id"]],)
         self.placements = database.execute(
-            "SELECT shadow, slave, tag FROM placements WHERE image_id = ?", key
+            "SELECT shadow, slave FROM placements WHERE image_id = ?", key
         ).fetchall()
         (self.described,) = database.execute(
             "SELECT record FROM pictures WHERE image_id = ?", key
@@ -121,9 +121,9 @@ class Copier:
         epoch = self.image[self.at["epoch"]]
         marks = ", ".join("?" * len(self.image))
         placements = [
-            (image_id, epoch, shadow, slave, self.random.randbytes(32), tag)
+            (image_id, epoch, shadow, slave, self.random.randbytes(16))
             for image_id in ids
-            for shadow, slave, tag in self.placements
+            for shadow, slave in self.placements
         ]
         pictures = [(image_id, self.new_pictures()) for image_id in ids]
         insert = self.database.executemany
@@ -131,7 +131,7 @@ class Copier:
             insert(f"INSERT INTO images VALUES ({marks})", map(self.new_image, ids))
             insert("INSERT INTO pictures VALUES (?, 0, ?)", pictures)
             insert("INSERT INTO epochs VALUES (?, ?, 0)", [(image_id, epoch) for image_id in ids])
-            insert("INSERT INTO placements VALUES (?, ?, ?, ?, ?, ?)", placements)
+            insert("INSERT INTO placements VALUES (?, ?, ?, ?, ?)", placements)
 
 
 def fill(path, count, seed):

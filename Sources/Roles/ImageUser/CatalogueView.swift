@@ -1,0 +1,76 @@
+import Base
+import Catalogue
+import ImagePipeline
+import Messages
+import RPC
+
+/// The catalogue, completed by the masters. It has a row for each pack, and the descriptions of a
+/// pack's files are in its shadows.
+struct CatalogueView: Sendable {
+  let index: ImageIndex
+  let user: ImageUser
+  let context: CallContext
+  var maximumAgeMilliseconds: UInt64 = 0
+
+  private static let pageRows = 200
+
+  /// Nil if the file is not stored, or not granted to this site.
+  func slice(_ id: ImageID) async throws -> CatalogueSlice? {
+    let known = try await index.slice(id)
+    guard known?.isPartial != false, await index.hasPacks else { return known }
+    do {
+      let record = try await user.fetch(id, maximumAgeMilliseconds, withFile: false, context).sealed
+      guard let number = record.packedFile?.number, let pack = ImageID(record.packID) else {
+        return nil
+      }
+      var file = await ImageOpener(for: record, keys: user.keys).entry(for: record)
+      file.tags?.labels.removeAll { $0.key == Label.report }
+      return try await index.slice(number, ofPack: pack, file: file)
+    } catch let error as RPCError where error.code == .notFound {
+      return nil
+    } catch  where known != nil { return known }
+  }
+
+  /// Those of the files that are stored, and the ids of those whose pack cannot be read. The tags
+  /// of a file in a pack may be incomplete.
+  func files(_ ids: [ImageID]) async throws -> (stored: [OwnImage], unreadable: [[UInt8]]) {
+    var (files, unreadable) = (try await index.files(ids), [[UInt8]]())
+    let known = Set(files.map(\.imageID))
+    for id in ids where !known.contains(id.bytes) {
+      do {
+        if let file = try await slice(id)?.file { files.append(file) }
+      } catch  where !ResultRelay.endsQuery(RPCError(answering: error)) {
+        unreadable.append(id.bytes)
+      }
+    }
+    return (files, unreadable)
+  }
+
+  /// In the order of their instance numbers, without their reports.
+  func files(ofSeries number: UInt32) async throws -> [OwnImage] {
+    var (files, offset): ([OwnImage], Int) = ([], 0)
+    while case let rows = try await index.files(
+      ofSeries: number, from: offset, limit: Self.pageRows),
+      !rows.isEmpty
+    {
+      offset += rows.count
+      for row in rows {
+        guard let id = ImageID(row.imageID), await index.isPack(id) else {
+          files.append(row)
+          continue
+        }
+        for var file in try await user.listing.files(
+          ofPack: id.bytes, maximumAgeMilliseconds: maximumAgeMilliseconds, context)
+        {
+          file.tags?.labels.removeAll { $0.key == Label.report }
+          file.position = []
+          files.append(file)
+        }
+      }
+    }
+    // The sort is stable.
+    return files.sorted {
+      $0.tags?.dicom?.instanceNumber ?? 0 < $1.tags?.dicom?.instanceNumber ?? 0
+    }
+  }
+}
