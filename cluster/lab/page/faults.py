@@ -49,7 +49,7 @@ def broken_clients(hospital):
     file = write_ct(hospital.folder / "cut.dcm", 92, 0).read_bytes()
     connect(upload(len(file)) + file[:-1]).close()
     assert hospital.db.cases(patient="CT-92").empty
-    with connect(upload(1 << 40) + file) as client:
+    with connect(upload(1 << 41) + file) as client:
         assert client.recv(12) == b"HTTP/1.1 413"
     slow = [connect(b"GET /api/cases HTTP/1.1\r\nHost:") for _ in range(800)]
     slow += [connect(upload(len(file)) + file[:99]) for _ in range(8)]

@@ -197,7 +197,7 @@ package struct PackTable: StateTable {
     try change(members) { $0.removedAtMilliseconds = time }
   }
 
-  /// Deletes the salts of files of one pack, without which nobody can decrypt them.
+  /// Deletes the salts of files of one pack. A file cannot be decrypted without its salt.
   ///
   /// - Parameter isOrdered: the slaves will overwrite them.
   func forget(_ members: [Member], isOrdered: Bool) throws(DatabaseError) -> [ImageEvent] {

@@ -49,6 +49,7 @@ final class Visit: Sendable {
     }
   }
 
+  private static let largestFileBytes: UInt64 = 1 << 40
   private static let largestQueryBytes = 448 << 20
   private static let maximumValues = 110_000
 
@@ -64,6 +65,9 @@ final class Visit: Sendable {
       throw Problem(411, "A file needs the field Content-Length.")
     }
     // A daemon's refusal reaches the client only after the whole body.
+    guard sizeBytes <= Self.largestFileBytes else {
+      throw Problem(413, "A file has at most 1 TiB.")
+    }
     guard !isQuery || sizeBytes <= Self.largestQueryBytes else {
       throw Problem(
         413, "A query has at most \(Self.largestQueryBytes >> 20) MiB. Store the file first.")
