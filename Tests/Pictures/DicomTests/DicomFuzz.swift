@@ -6,6 +6,7 @@ enum DicomFuzz {
   static func accepts(_ file: [UInt8]) -> Bool {
     _ = DicomObject.recognizes(file)
     _ = try? DicomObject(prefix: file).summary
+    locateFrames(in: file)
     _ = try? Pseudonymiser.restore(original, remainder: file)
     if (try? HL7Result.read(file[...]))?.isEmpty == false { return true }
     // Without a DICOM object around it, a PDF file can change its length.
@@ -20,6 +21,24 @@ enum DicomFuzz {
     precondition(restored == file, "the remainder does not restore the original")
     precondition((try? DicomObject(result.file)) != nil, "the pseudonymised file is damaged")
     return true
+  }
+
+  /// Traps if the locator reads outside the file.
+  private static func locateFrames(in file: [UInt8]) {
+    Task(executorPreference: CallingThread.shared) {
+      let read: FrameLocator.Read = { Array(file[$0]) }
+      guard var locator = try await FrameLocator(fileBytes: file.count, read: read) else { return }
+      for frame in [locator.frameCount - 1, 0] {
+        _ = try await locator.excerpt(ofFrame: frame, read: read)
+      }
+    }
+  }
+
+  /// Runs a task that never waits to its end, before the task's creation returns.
+  private final class CallingThread: TaskExecutor {
+    static let shared = CallingThread()
+
+    func enqueue(_ job: consuming ExecutorJob) { job.runSynchronously(on: asUnownedTaskExecutor()) }
   }
 
   private static let lenient = Pseudonymiser(

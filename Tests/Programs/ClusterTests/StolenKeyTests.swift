@@ -2,6 +2,7 @@ import Base
 import Consensus
 import Enrollment
 import Foundation
+import ImageTestSupport
 import Messages
 import RPC
 import Raft
@@ -23,7 +24,10 @@ enum SafetyCheck {
   func aStolenKeyRaisesAnAlarmAndTheRunbookRestoresEveryImage(of victim: Victim) async throws {
     try await TestCluster.run(slaves: SafetyCheck.isFull ? 5 : 3) { cluster in
       // The thief knows a genuine order, for an image that is stored again.
-      let folder = try await cluster.phantoms(SafetyCheck.isFull ? 100 : 21)
+      let folder = try await cluster.phantoms(SafetyCheck.isFull ? 80 : 21)
+      for (number, slice) in TestFiles.series(SafetyCheck.isFull ? 20 : 2).enumerated() {
+        try Data(slice).write(to: URL(fileURLWithPath: "\(folder)/slice-\(number).dcm"))
+      }
       let first = try await cluster.admin.ids("upload", cluster.files(in: folder)[0])
       try await cluster.lines(of: ["rm", "--erase", "--wait"] + first)
       let ids = try await cluster.upload(folder)
@@ -226,6 +230,7 @@ private struct Attack: Sendable {
     try state.execute(
       """
       DELETE FROM images; DELETE FROM pictures; DELETE FROM placements;
+      DELETE FROM packs; DELETE FROM files;
       UPDATE meta SET value = \(index) WHERE key = 'applied_index';
       UPDATE meta SET value = \(view.term) WHERE key = 'applied_term';
       PRAGMA wal_checkpoint(TRUNCATE);
