@@ -14,6 +14,10 @@ int sfm_has_planes(const uint8_t *bytes, size_t count) {
   return next_but_one > neighbours + samples / 32;
 }
 
+static uint16_t sample(const uint8_t *bytes, size_t n) {
+  return (uint16_t)(bytes[2 * n] | bytes[2 * n + 1] << 8);
+}
+
 size_t sfm_compress(const uint8_t *bytes, size_t count, int planes, uint8_t *target,
                     size_t capacity) {
   uint8_t *restrict sorted = planes ? malloc(count) : NULL;
@@ -21,8 +25,10 @@ size_t sfm_compress(const uint8_t *bytes, size_t count, int planes, uint8_t *tar
     if (!sorted) return 0;
     size_t even = (count + 1) / 2;
     for (size_t n = 0; n < count / 2; n++) {
-      sorted[n] = bytes[2 * n];
-      sorted[even + n] = bytes[2 * n + 1];
+      uint16_t difference = (uint16_t)(sample(bytes, n) - (n ? sample(bytes, n - 1) : 0));
+      uint16_t zigzag = (uint16_t)(difference << 1 ^ -(difference >> 15));
+      sorted[n] = (uint8_t)zigzag;
+      sorted[even + n] = (uint8_t)(zigzag >> 8);
     }
     if (count % 2) sorted[even - 1] = bytes[count - 1];
   }
@@ -42,9 +48,12 @@ int sfm_expand(const uint8_t *packed, size_t packed_count, int planes, uint8_t *
   int is_exact = sorted && ZSTD_decompress(sorted, count, packed, packed_count) == count;
   if (is_exact) {
     size_t even = (count + 1) / 2;
+    uint16_t value = 0;
     for (size_t n = 0; n < count / 2; n++) {
-      target[2 * n] = sorted[n];
-      target[2 * n + 1] = sorted[even + n];
+      uint16_t zigzag = (uint16_t)(sorted[n] | sorted[even + n] << 8);
+      value += (uint16_t)(zigzag >> 1 ^ -(zigzag & 1));
+      target[2 * n] = (uint8_t)value;
+      target[2 * n + 1] = (uint8_t)(value >> 8);
     }
     if (count % 2) target[count - 1] = sorted[even - 1];
   }

@@ -29,13 +29,19 @@ import Testing
   @Test func theMethodSuitsTheBytes() {
     let text = Array(String(repeating: "no pneumothorax. ", count: 9000).utf8)
     for (bytes, method, most) in [
-      (entropy.bytes(200_000), Packing.none, 200_005), (samples(200_000), .zstdPlanes, 105_000),
+      (entropy.bytes(200_000), Packing.none, 200_005), (samples(200_000), .zstdPlanes, 125_000),
       (text, .zstd, 200),
     ] {
       let packed = Packing.pack(bytes[...])
       #expect(packed[0] == method.rawValue && packed.count <= most)
       #expect(method == .none || packed.count == Packing.padded(packed.count))
     }
+  }
+
+  @Test func publishedPlanes() {
+    // The header of a packed stripe, and that of a frame with one raw block.
+    let packed = [UInt8](hex: "0200000012" + "28b52ffd2009490000" + "020401fc0700000001") ?? []
+    #expect(Packing.unpack(packed, count: 9)?.hex == "010003000200000107")
   }
 
   @Test func publishedKeyAndPadding() throws {

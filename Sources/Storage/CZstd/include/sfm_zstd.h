@@ -8,8 +8,8 @@
 /// Whether the bytes look like 16-bit samples, whose byte planes compress better.
 int sfm_has_planes(const uint8_t *_Nonnull bytes, size_t count);
 
-/// Writes one zstd frame. With `planes`, it has all even bytes and then all odd ones. Returns its
-/// length, or 0 if it does not fit.
+/// Writes one zstd frame. With `planes`, it has the byte planes of the differences between
+/// samples. Returns its length, or 0 if it does not fit.
 size_t sfm_compress(const uint8_t *_Nonnull bytes, size_t count, int planes,
                     uint8_t *_Nonnull target, size_t capacity);
 
