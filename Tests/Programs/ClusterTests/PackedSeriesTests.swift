@@ -103,7 +103,9 @@ import Testing
       #expect(trial.status == 0 && trial.text.contains("29 of 29"), "\(trial.text)")
       try await loseMastersAndKeyStore(of: cluster)
       #expect(try await cluster.admin.ids("ls", "--files").count == 29)
-      try await cluster.require(["sfmedir admin why \(files[12].id) --verify", "sfmedir status"])
+      let why = try await cluster.require(["sfmedir admin why \(files[12].id) --verify"])
+      #expect(why.contains("image \(files[12].id) of mo-1, in a pack of 29 slices"))
+      try await cluster.require(["sfmedir status"])
     }
   }
 }

@@ -15,9 +15,9 @@ struct WhyCommand: ClusterCommand {
         sfmedir admin why 0f3a5c81d2e1 --verify
 
       JSON: a line {"type":"shadow"} for each shadow with \(ExplainedShadow.keys); then one \
-      {"type":"image"} with image_id, owner, scheme, epoch, sealed_bytes, stored_at_milliseconds, \
-      shadows, good, losses_survived, missing, most_on_a_host, most_in_a_rack, most_in_a_zone, \
-      plan, last_problem, verified.
+      {"type":"image"} with image_id, owner, files_in_pack, scheme, epoch, sealed_bytes, \
+      stored_at_milliseconds, shadows, good, losses_survived, missing, most_on_a_host, \
+      most_in_a_rack, most_in_a_zone, plan, last_problem, verified.
 
       Exit codes: 0 all shadows are good; 1 some are not; 66 no such image.
       """)
@@ -36,14 +36,23 @@ struct WhyCommand: ClusterCommand {
       MasterCloudMethods.explainImage, request, during: "explaining \(id.bytes.hex)",
       seconds: verify ? 120 : CallTimeouts.smallSeconds)
     for shadow in reply.shadows { output.emit("shadow", shadow) }
-    output.emit(Self.line(of: reply))
+    output.emit(Self.line(of: reply, for: id))
+    output.print(Self.title(of: reply.record ?? ImageRecord(), for: id))
     print(reply, output)
     return reply.shadows.allSatisfy { $0.state == .good } ? .success : .someFailed
   }
 
+  /// It does not show the id of a slice's pack, because that id would remove all its slices.
+  static func title(of record: ImageRecord, for id: ImageID) -> String {
+    let files = Units.count(record.keptFiles, "slice")
+    guard record.isPack else { return "image \(id) of \(record.owner)" }
+    return record.imageID == id.bytes
+      ? "pack \(id) of \(record.owner) with \(files); 'sfmedir rm' with this id removes them all"
+      : "image \(id) of \(record.owner), in a pack of \(files) that share their shadows"
+  }
+
   private func print(_ reply: ExplainImageReply, _ output: Output) {
     let record = reply.record ?? ImageRecord()
-    output.print("image \(record.imageID.hex) of \(record.owner)")
     output.print(
       "stored \(Units.time(milliseconds: record.storedAtMilliseconds)),"
         + " \(Units.bytes(record.sealedBytes)) encrypted, scheme '\(reply.scheme)'")
@@ -88,11 +97,12 @@ struct WhyCommand: ClusterCommand {
     }
   }
 
-  static func line(of reply: ExplainImageReply) -> JSONObject {
+  static func line(of reply: ExplainImageReply, for id: ImageID) -> JSONObject {
     let record = reply.record ?? ImageRecord()
     var line = JSONObject("image", of: reply)
     (line["record"], line["shadows"]) = (nil, JSONValue(reply.shadows.count))
-    (line["image_id"], line["owner"]) = (.string(record.imageID.hex), .string(record.owner))
+    (line["image_id"], line["owner"]) = (.string(id.bytes.hex), .string(record.owner))
+    line["files_in_pack"] = JSONValue(record.isPack ? record.keptFiles : 0)
     line["sealed_bytes"] = JSONValue(record.sealedBytes)
     line["stored_at_milliseconds"] = JSONValue(record.storedAtMilliseconds)
     return line
@@ -104,6 +114,8 @@ struct EndangeredCommand: ClusterCommand {
     commandName: "endangered",
     abstract: "List all images that miss shadows.",
     discussion: """
+      A pack with many slices of a series is one row. 'sfmedir admin why ID' shows their number.
+
       EXAMPLE
         sfmedir admin endangered --lost
 
