@@ -23,6 +23,14 @@ shadows: build ## compare both shadow schemes with zfec, ISA-L and numpy; ARGUME
 	@cluster/install-dependencies.sh python3-zfec python3-numpy
 	@cluster/lab/bench/shadows/run.py $(ARGUMENTS)
 
+series: export PYTHONPATH = $(CURDIR)/cluster/lab:$(CURDIR)/cluster/lab/eval:$(CURDIR)/cluster/chaos
+series: ## compare series with MinIO, and queries with one server; needs root; SERIES=folder
+	@cluster/install-dependencies.sh dcmtk iproute2
+	@cluster/python-environment.sh $(PEERS)/.build-python $(PEERS)/requirements.txt
+	@$(PROGRAMS)
+	@$(PEERS)/.build-python/bin/python -m bench.series $(STEPS) --series '$(SERIES)' \
+	  $(if $(DATA),--data '$(DATA)') $(ARGUMENTS)
+
 segments: build ## compare segment files with the raw disk; DIR=folder on that disk
 	@bin=$$(swift build -c release --show-bin-path) && $$bin/sfmedir-lab bench segments --dir "$(or $(DIR),$(CURDIR))" --json
 

@@ -34,8 +34,8 @@ class DevCluster:
     def __exit__(self, *_):
         self.dev("down", "--wipe", check=False)
 
-    def up(self):
-        return self.dev("up", *self._options)
+    def up(self, **options):
+        return self.dev("up", *self._options, **options)
 
     def dev(self, *words, **options):
         """Runs `sfmedir dev WORDS`."""
@@ -48,7 +48,8 @@ class DevCluster:
     def pid(self, node):
         return json.loads((self.folder / f"run/{node}.json").read_text())["pid"]
 
-    def sfmedir(self, *words, check=True, refusal=None, environment=None, program="sfmedir"):
+    def sfmedir(self, *words, check=True, refusal=None, environment=None, program="sfmedir",
+                seconds=COMMAND_SECONDS):
         """With `check`, the command must succeed, or fail with the text `refusal`."""
         name = f"{program} {words[0]} {words[1]}"
         defaults = {
@@ -56,7 +57,7 @@ class DevCluster:
         try:
             done = subprocess.run(
                 [self.programs / program, *map(str, words), "--json"], stdin=subprocess.DEVNULL,
-                capture_output=True, text=True, timeout=COMMAND_SECONDS, check=False,
+                capture_output=True, text=True, timeout=seconds, check=False,
                 env=os.environ | defaults | (environment or {}))
         except (OSError, subprocess.TimeoutExpired) as problem:
             raise Failure(f"{name}: {problem}") from problem

@@ -19,7 +19,7 @@ package struct BenchCommand: AsyncParsableCommand {
       BenchEndToEndCommand.self, BenchRepairCommand.self, BenchCipherCommand.self,
       BenchShadowsCommand.self,
       BenchSegmentsCommand.self, BenchMetadataCommand.self, BenchFailoverCommand.self,
-      BenchModelCommand.self, BenchCatalogueCommand.self,
+      BenchModelCommand.self, BenchCatalogueCommand.self, BenchFillCommand.self,
       BenchAuditCommand.self,
       BenchTheoremsCommand.self,
     ])

@@ -11,7 +11,8 @@ import Similarity
 /// of a patient, a report of 100 words in each study, and a diagnosis in every third.
 struct SyntheticArchive {
   static let codeSpace = "radiology-1"
-  private static let owner = "mo-1"
+  static let owner = "mo-1"
+  private static let keyName = KeyName.image(CollectionName(owner: owner))
   private static let kinds = [
     ("CT", "CHEST"), ("CT", "ABDOMEN"), ("CT", "HEAD"), ("MR", "BRAIN"), ("MR", "KNEE"),
     ("DX", "CHEST"), ("DX", "HAND"), ("US", "LIVER"),
@@ -22,34 +23,79 @@ struct SyntheticArchive {
     .split(separator: " ").map(String.init) + (16..<20_000).map { "term\($0)" }
 
   let keys: KeyRing
-  private let key = SecretBytes(randomCount: 32, entropy: SystemEntropy())
+  private let version: UInt32
+  private let key: SecretBytes
+  private let entropy = SystemEntropy()
   private var random = SplitMix64(seed: 1)
 
-  init() { keys = KeyRing(keys: [KeyID(.image(CollectionName(owner: Self.owner)), 1): key]) }
+  init() {
+    (version, key) = (1, SecretBytes(randomCount: 32, entropy: SystemEntropy()))
+    keys = KeyRing(keys: [KeyID(Self.keyName, version): key])
+  }
+
+  /// Nil if these are not the keys of the first owner.
+  init?(keys: KeyRing) {
+    guard let current = keys.current(Self.keyName) else { return nil }
+    (self.keys, version, key) = (keys, current.version, current.key)
+  }
 
   mutating func change(series: Int, file: Int) -> ImageChange {
-    let bytes = (0..<16 + Descriptor.byteCount + 16).map { _ in
-      UInt8.random(in: 0..<128, using: &random)
-    }
-    guard let id = ImageID(Array(bytes[..<16])) else { preconditionFailure("an id has 16 bytes") }
-    let (own, entropy) = (tags(series: series, file: file), SystemEntropy())
-    var shared = own
+    var record = ImageRecord(
+      owner: Self.owner,
+      pictures: [
+        SearchablePicture(codes: [
+          MaskedCode(codeSpace: Self.codeSpace, indexKeyVersion: 1, bits: 16)
+        ])
+      ], collection: CollectionName.defaultName)
+    seal(ImageIdentity(tags: tags(series: series, file: file)), into: &record)
+    return ImageChange(imageID: record.imageID, record: record)
+  }
+
+  /// A series with as many files and key slices as the model. It keeps the ids of the model's
+  /// files.
+  mutating func pack(series: Int, like model: ImageRecord) -> ImageRecord {
+    var (record, tags) = (model, tags(series: series, file: 0))
+    (tags.fileName, tags.fileDigest) = ("", [])
+    tags.dicom?.instanceUid = ""
+    tags.fileBytes *= UInt64(model.fileCount)
+    tags.instanceNumbers = Array(1...model.fileCount)
+    tags.slicePositions = tags.instanceNumbers.map { 1 << 31 + 1000 * $0 }
+    seal(ImageIdentity(tags: tags, packKey: bytes(32)), into: &record)
+    func token(_ name: String) -> [UInt8] { Array(sha256(Array(name.utf8)).prefix(16)) }
+    let dicom = tags.dicom ?? DicomTags()
+    record.patientToken = token(dicom.patientID)
+    record.tokens = StudyTokens(
+      study: token(dicom.studyUid), series: token(dicom.seriesUid),
+      accession: token(dicom.accession))
+    return record
+  }
+
+  private mutating func bytes(_ count: Int) -> [UInt8] {
+    (0..<count).map { _ in UInt8(truncatingIfNeeded: random.next()) }
+  }
+
+  /// Gives the record a new id and key, and its pictures random codes and descriptors.
+  private mutating func seal(_ identity: ImageIdentity, into record: inout ImageRecord) {
+    guard let id = ImageID(bytes(16)) else { preconditionFailure("an id has 16 bytes") }
+    var shared = identity.tags ?? ImageTags()
     shared.labels.removeAll { $0.key != Label.diagnosis }
-    let dataKey = SecretBytes(randomCount: QMS1.keyBytes, entropy: entropy)
-    let picture = SearchablePicture(
-      codes: [MaskedCode(codeSpace: Self.codeSpace, indexKeyVersion: 1, bits: 16)],
-      sealedDescriptor: SealedDescriptor.seal(
-        Array(bytes[16...]), .whole, of: .init(imageID: id, frame: 0, codeSpace: Self.codeSpace),
-        owner: Self.owner, under: key, keyVersion: 1, entropy: entropy))
-    let record = ImageRecord(
-      imageID: id.bytes, owner: Self.owner, pictures: [picture],
-      wrappedDataKey: DataKeyWrap.wrap(
-        dataKey, under: key, keyVersion: 1, imageID: id, entropy: entropy), imageKeyVersion: 1,
-      sealedTags: SealedTags.seal(shared.encoded(), dataKey: dataKey, entropy: entropy),
-      imageKeyFingerprint: KeyRing.fingerprint(of: key), collection: CollectionName.defaultName,
-      sealedIdentity: SealedIdentity.description.seal(
-        ImageIdentity(tags: own).encoded(), of: id, under: key, keyVersion: 1, entropy: entropy))
-    return ImageChange(imageID: id.bytes, record: record)
+    shared.slicePositions = []
+    let (dataKey, patient) = (SecretBytes(randomCount: QMS1.keyBytes, entropy: entropy), bytes(16))
+    for (at, picture) in record.pictures.enumerated() {
+      let code = picture.codes[0]
+      record.pictures[at].codes[0].code = random.next() >> (64 - UInt64(code.bits))
+      record.pictures[at].sealedDescriptor = SealedDescriptor.seal(
+        bytes(Descriptor.byteCount).map { $0 / 2 } + patient, .whole,
+        of: .init(imageID: id, frame: picture.frame, codeSpace: code.codeSpace), owner: Self.owner,
+        under: key, keyVersion: version, entropy: entropy)
+    }
+    (record.imageID, record.imageKeyVersion) = (id.bytes, version)
+    record.imageKeyFingerprint = KeyRing.fingerprint(of: key)
+    record.wrappedDataKey = DataKeyWrap.wrap(
+      dataKey, under: key, keyVersion: version, imageID: id, entropy: entropy)
+    record.sealedTags = SealedTags.seal(shared.encoded(), dataKey: dataKey, entropy: entropy)
+    record.sealedIdentity = SealedIdentity.description.seal(
+      identity.encoded(), of: id, under: key, keyVersion: version, entropy: entropy)
   }
 
   private func tags(series: Int, file: Int) -> ImageTags {

@@ -305,11 +305,8 @@ def load(hospital, data):
     hospital.drain()
     peak = hospital.peak_mebibytes()
     show("peak memory with 1 GiB (64 MiB at most)", f"{peak:.1f} MiB, {took:.1f} s", peak <= 64)
-    expect("kept as refused, being too large for the owner", hospital.status()["refused"], 1)
-    expect("retried", hospital.cli("pacs", "retry", "--all")[-1]["queued"], 1)
-    hospital.drain()
-    hospital.cli("pacs", "discard", "--all")
-    expect("bytes in the spool after discarding it", hospital.status()["spool_bytes"], 0)
+    expect("refused objects", hospital.status()["refused"], 0)
+    expect("bytes in the spool", hospital.status()["spool_bytes"], 0)
 
 
 def pseudonyms(hospital, data):

@@ -25,7 +25,11 @@ def _read(path):
 
 
 def _decode(path):
-    return cv2.imdecode(numpy.frombuffer(_read(path), numpy.uint8), cv2.IMREAD_GRAYSCALE)
+    return _pixels(_read(path))
+
+
+def _pixels(file):
+    return cv2.imdecode(numpy.frombuffer(file, numpy.uint8), cv2.IMREAD_GRAYSCALE)
 
 
 class SingleServer:
@@ -38,7 +42,10 @@ class SingleServer:
 
     def search(self, path, count, with_files):
         """Returns the numbers, distances and files of the nearest pictures."""
-        distances, numbers = self.index.search(self.describe(_decode(path)), count)
+        return self.search_file(_read(path), count, with_files)
+
+    def search_file(self, file, count, with_files):
+        distances, numbers = self.index.search(self.describe(_pixels(file)), count)
         numbers = numbers[0].tolist()
         files = [_read(self.paths[number]) for number in numbers] if with_files else []
         return numbers, distances[0].tolist(), files

@@ -1,0 +1,92 @@
+"""Measures what a series costs. README.md describes the steps."""
+
+import argparse
+import dataclasses
+import json
+import os
+import pathlib
+import shutil
+import sys
+import tempfile
+
+import isolation
+from bench import machine
+from bench.series import hospital, kills, large, precision, queries, storage
+from devcluster import ROOT, DevCluster, Failure
+
+STEPS = {
+    step.__name__: step
+    for step in (
+        storage.minio, queries.queries, storage.sizes, storage.repair, large.large,
+        precision.precision, hospital.hospital, kills.kills)
+}
+
+
+@dataclasses.dataclass
+class Run:
+    """What a step gets. `scratch` is empty at its start."""
+
+    options: argparse.Namespace
+    scratch: pathlib.Path
+    figures: dict
+
+    def cluster(self, *options, before=False):
+        programs = self.options.before if before else self.options.programs
+        folder = self.scratch / ("before" if before else "now")
+        return DevCluster(programs, folder, "--no-web", "--wait", 300, *options)
+
+    def report(self, key, text, value, goal=None, detail=""):
+        """All goals are upper limits."""
+        self.figures[key] = float(f"{value:.3g}")
+        verdict = "" if goal is None else f"goal {goal:g}" + (", missed" if value > goal else "")
+        print(f"{text:<58} {self.figures[key]:>7g}  {verdict:<17} {detail}".rstrip(), flush=True)
+
+
+def arguments():
+    parser = argparse.ArgumentParser(prog="make bench WHAT=series", description=__doc__)
+    parser.add_argument("steps", nargs="*", metavar="STEP", help=", ".join(STEPS))
+    parser.add_argument("--series", required=True, help="a folder with uncompressed slices")
+    parser.add_argument("--data", help="the folder with tmri and flair")
+    parser.add_argument("--before", help="the programs of an earlier commit")
+    parser.add_argument("--encoder", help="the encoder's file, to measure with it too")
+    parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--gib", type=float, default=4, help="the size of the large file")
+    parser.add_argument("--hospital", type=int, default=400_000, help="the number of its series")
+    parser.add_argument("--dir", default=".", help="a folder on the disk to use")
+    options = parser.parse_args()
+    options.programs = os.environ.get("SFMEDIR_BIN") or ROOT / ".build/release"
+    options.steps = options.steps or list(STEPS)
+    if unknown := set(options.steps) - set(STEPS):
+        parser.error(f"there is no step {min(unknown)}")
+    if not os.path.isdir(options.series):
+        parser.error("SERIES must be a folder with the slices of one series")
+    if {"queries", "precision"} & set(options.steps) and not options.data:
+        parser.error("the steps queries and precision need DATA, the folder with tmri and flair")
+    if "precision" in options.steps and not options.encoder:
+        parser.error("the step precision needs --encoder; see 'sfmedir admin model fetch'")
+    if "minio" in options.steps and not shutil.which("minio"):
+        parser.error(
+            "the step minio needs the program minio on the PATH. With micromamba"
+            " (mamba.readthedocs.io): micromamba create -p DIR -c conda-forge minio-server")
+    return options
+
+
+def main(options):
+    figures, facts = {}, machine.facts(os.sched_getaffinity(0))
+    for name in options.steps:
+        with tempfile.TemporaryDirectory(prefix="bench-series-", dir=options.dir) as folder:
+            try:
+                STEPS[name](Run(options, pathlib.Path(folder).resolve(), figures))
+            except (Failure, OSError) as problem:
+                print(f"bench-series: {name}: {problem}", file=sys.stderr)
+                return 1
+    print(json.dumps(figures | {"machine": facts}), flush=True)
+    return 0
+
+
+if __name__ == "__main__":
+    chosen = arguments()
+    try:
+        sys.exit(isolation.run_alone(lambda: main(chosen)))
+    except isolation.Impossible as impossible:
+        sys.exit(f"bench-series: {impossible}")
