@@ -11,7 +11,6 @@ public struct DescriptorTable: Sendable {
   private var nexts: [UInt32] = []
   private static let none = UInt32.max
 
-  public var imageCount: Int { firsts.count }
   /// Limits the memory to about 20 GiB.
   public static let maximumCount = 1 << 27
 

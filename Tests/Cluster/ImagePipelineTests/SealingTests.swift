@@ -1,7 +1,6 @@
 import Base
 import Enrollment
 import ImageCipher
-import ImagePipeline
 import ImageTestSupport
 import Imaging
 import Keys
@@ -9,6 +8,8 @@ import Messages
 import Similarity
 import TestScheduling
 import Testing
+
+@testable import ImagePipeline
 
 @Suite(.calls) struct SealingTests {
   let model = try! TestImages.model()
@@ -19,6 +20,15 @@ import Testing
   ) throws -> SealedImage {
     try ImageSealer(owner: owner, models: ModelSet(model), keys: keys)
       .seal(try PlainImage(bytes: bytes, path: path, labels: labels))
+  }
+
+  @Test func publishedKeyOfAPackedFile() {
+    let file = PackedFile(
+      number: 12, imageID: .init(repeating: 0xab, count: 16),
+      salt: .init(repeating: 0xcd, count: 16))
+    #expect(
+      SecretBytes(Array(0..<32)).key(of: file).withBytes { Array($0).hex }
+        == "e3c07d2c3455bb0236b3e24cb2ffded3844ea690820596e570ac978ea3e016e9")
   }
 
   @Test(arguments: TestImages.kinds) func returnsTheOriginal(

@@ -148,7 +148,6 @@ struct RandomDescriptors {
         table.remove(RandomDescriptors.image(image))
       }
       if round % 1500 == 0 || round == 11_999 {
-        #expect(table.imageCount == model.count)
         #expect(Self.contents(table.pictures) == model.values.joined().map { "\($0)" }.sorted())
       }
     }
@@ -156,7 +155,7 @@ struct RandomDescriptors {
       #expect(table.contains(RandomDescriptors.image(image)) == (model[image] != nil))
       table.remove(RandomDescriptors.image(image))
     }
-    #expect(table.imageCount == 0 && table.pictures.count == 0)
+    #expect(table.pictures.count == 0)
   }
 
   @Test func searchesDoNotSeeLaterChanges() {

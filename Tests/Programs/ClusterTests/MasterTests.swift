@@ -70,7 +70,8 @@ extension InspectionTests {
       try await cluster.wait { (try? cluster.log(first))?.contains("notice   stopped") == true }
       let lines = try cluster.log(first).split(separator: "\n")
       let stopping = try #require(lines.firstIndex { $0.contains("notice   stopping") })
-      #expect(lines[stopping...].contains { $0.contains("leadership leader=\(second)") })
+      // It may stop before it has heard from its successor.
+      #expect(lines[stopping...].contains { $0.contains("role=follower") })
       #expect(try await cluster.leader() == second)
     }
   }
