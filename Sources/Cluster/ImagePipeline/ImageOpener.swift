@@ -74,9 +74,8 @@ public struct ImageOpener: Sendable {
   private static func open(_ file: PackedFile, in pack: OpenedRecord) throws(PipelineError)
     -> OpenedRecord
   {
-    guard let sealed = file.sealed, let id = ImageID(file.imageID) else {
-      throw .malformedRecord("its description is in a pack that cannot be read now")
-    }
+    guard let id = ImageID(file.imageID) else { throw .malformedRecord("its file has no id") }
+    guard let sealed = file.sealed else { throw .packUnreadable }
     let dataKey = pack.dataKey.key(of: file)
     var contents = RecordContents(shared: try tags(sealed.sealedTags, dataKey, isPack: false))
     contents.shared.labels = pack.contents.shared.labels(ofFile: file.number)
@@ -103,7 +102,9 @@ public struct ImageOpener: Sendable {
       image.removedAtMilliseconds = file.removedAtMilliseconds
       image.position = ImageRecord(files: [file], packID: record.imageID).listPosition
       guard let pack else { return image }
-      do { image.tags = try Self.open(file, in: pack).tags } catch { image.problem = "\(error)" }
+      do throws(PipelineError) { image.tags = try Self.open(file, in: pack).tags } catch {
+        image.note(error)
+      }
       return image
     }
   }
@@ -115,7 +116,7 @@ public struct ImageOpener: Sendable {
       imageID: record.imageID, owner: record.owner, sealedBytes: record.sealedBytes,
       storedAtMilliseconds: record.storedAtMilliseconds, collection: record.collection,
       withheld: record.withheld, removedAtMilliseconds: record.removedAtMilliseconds)
-    do { image.tags = try open(record).tags } catch { image.problem = "\(error)" }
+    do { image.tags = try open(record).tags } catch { image.note(error) }
     return image
   }
 
@@ -247,6 +248,12 @@ public struct ImageOpener: Sendable {
     } catch {
       throw .malformedRecord("\(what): \(error)")
     }
+  }
+}
+
+extension OwnImage {
+  fileprivate mutating func note(_ error: PipelineError) {
+    (problem, packIsUnreadable) = ("\(error)", error == .packUnreadable)
   }
 }
 

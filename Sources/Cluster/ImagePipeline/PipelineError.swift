@@ -23,6 +23,8 @@ public enum PipelineError: Error, Equatable, Sendable, CustomStringConvertible {
   case sealBroken(String)
   /// The masters' record of the image is invalid.
   case malformedRecord(String)
+  /// The masters could not read a file's description from the shadows of its pack.
+  case packUnreadable
   /// The record or image belongs to another owner or identifier than the masters claim.
   case foreignRecord(String)
   /// The decrypted file does not have the digest that its owner sealed.
@@ -46,6 +48,7 @@ public enum PipelineError: Error, Equatable, Sendable, CustomStringConvertible {
         + "the key that wrapped them"
     case .malformedRecord(let why): "the image's record is invalid: \(why)"
     case .foreignRecord(let why): "the master returned the record of another image: \(why)"
+    case .packUnreadable: "too few shadows of its pack can be read now"
     case .ownAnswer: "it is an answer of SFMedIR, which is never stored"
     case .digestMismatch: "the decrypted file is not the one that its owner stored"
     }
@@ -63,6 +66,7 @@ extension PipelineError: RPCErrorConvertible {
     case .sealBroken: RPCError(.sealBroken, description)
     case .malformedRecord: RPCError(.malformedRecord, description)
     case .foreignRecord: RPCError(.foreignRecord, description)
+    case .packUnreadable: RPCError(.notEnoughShadows, description)
     case .ownAnswer: RPCError(.ownAnswer, description)
     case .digestMismatch: RPCError(.digestMismatch, description)
     }

@@ -3370,7 +3370,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__delete_image_request__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__delete_image_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__delete_image_reply__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__delete_image_reply__field_descriptors[3] =
 {
   {
     "existed",
@@ -3396,15 +3396,28 @@ static const ProtobufCFieldDescriptor sfmedir__v1__delete_image_reply__field_des
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "packed_files",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DeleteImageReply, packed_files),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__delete_image_reply__field_indices_by_name[] = {
   0,   /* field[0] = existed */
+  2,   /* field[2] = packed_files */
   1,   /* field[1] = undo_days */
 };
 static const ProtobufCIntRange sfmedir__v1__delete_image_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 0, 3 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__delete_image_reply__descriptor =
 {
@@ -3414,7 +3427,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__delete_image_reply__descriptor =
   "Sfmedir__V1__DeleteImageReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__DeleteImageReply),
-  2,
+  3,
   sfmedir__v1__delete_image_reply__field_descriptors,
   sfmedir__v1__delete_image_reply__field_indices_by_name,
   1,  sfmedir__v1__delete_image_reply__number_ranges,
@@ -5404,7 +5417,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_endangered_request__descripto
   (ProtobufCMessageInit) sfmedir__v1__list_endangered_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__endangered_image__field_descriptors[7] =
+static const ProtobufCFieldDescriptor sfmedir__v1__endangered_image__field_descriptors[8] =
 {
   {
     "image_id",
@@ -5490,8 +5503,21 @@ static const ProtobufCFieldDescriptor sfmedir__v1__endangered_image__field_descr
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "files",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__EndangeredImage, files),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__endangered_image__field_indices_by_name[] = {
+  7,   /* field[7] = files */
   3,   /* field[3] = good */
   0,   /* field[0] = image_id */
   4,   /* field[4] = losses_survived */
@@ -5503,7 +5529,7 @@ static const unsigned sfmedir__v1__endangered_image__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__endangered_image__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__endangered_image__descriptor =
 {
@@ -5513,7 +5539,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__endangered_image__descriptor =
   "Sfmedir__V1__EndangeredImage",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__EndangeredImage),
-  7,
+  8,
   sfmedir__v1__endangered_image__field_descriptors,
   sfmedir__v1__endangered_image__field_indices_by_name,
   1,  sfmedir__v1__endangered_image__number_ranges,

@@ -862,6 +862,51 @@ void   sfmedir__v1__move_image_request__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__move_image_request__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   sfmedir__v1__move_image_reply__init
+                     (Sfmedir__V1__MoveImageReply         *message)
+{
+  static const Sfmedir__V1__MoveImageReply init_value = SFMEDIR__V1__MOVE_IMAGE_REPLY__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__move_image_reply__get_packed_size
+                     (const Sfmedir__V1__MoveImageReply *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__move_image_reply__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__move_image_reply__pack
+                     (const Sfmedir__V1__MoveImageReply *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__move_image_reply__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__move_image_reply__pack_to_buffer
+                     (const Sfmedir__V1__MoveImageReply *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__move_image_reply__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__MoveImageReply *
+       sfmedir__v1__move_image_reply__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__MoveImageReply *)
+     protobuf_c_message_unpack (&sfmedir__v1__move_image_reply__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__move_image_reply__free_unpacked
+                     (Sfmedir__V1__MoveImageReply *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__move_image_reply__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   sfmedir__v1__withhold_request__init
                      (Sfmedir__V1__WithholdRequest         *message)
 {
@@ -2683,7 +2728,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__remove_image_request__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__remove_image_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__remove_image_reply__field_descriptors[2] =
+static const ProtobufCFieldDescriptor sfmedir__v1__remove_image_reply__field_descriptors[3] =
 {
   {
     "existed",
@@ -2709,15 +2754,28 @@ static const ProtobufCFieldDescriptor sfmedir__v1__remove_image_reply__field_des
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "packed_files",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__RemoveImageReply, packed_files),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__remove_image_reply__field_indices_by_name[] = {
   0,   /* field[0] = existed */
+  2,   /* field[2] = packed_files */
   1,   /* field[1] = undo_days */
 };
 static const ProtobufCIntRange sfmedir__v1__remove_image_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 0, 3 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__remove_image_reply__descriptor =
 {
@@ -2727,7 +2785,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__remove_image_reply__descriptor =
   "Sfmedir__V1__RemoveImageReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__RemoveImageReply),
-  2,
+  3,
   sfmedir__v1__remove_image_reply__field_descriptors,
   sfmedir__v1__remove_image_reply__field_indices_by_name,
   1,  sfmedir__v1__remove_image_reply__number_ranges,
@@ -2796,6 +2854,44 @@ const ProtobufCMessageDescriptor sfmedir__v1__move_image_request__descriptor =
   sfmedir__v1__move_image_request__field_indices_by_name,
   1,  sfmedir__v1__move_image_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__move_image_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__move_image_reply__field_descriptors[1] =
+{
+  {
+    "files",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__MoveImageReply, files),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__move_image_reply__field_indices_by_name[] = {
+  0,   /* field[0] = files */
+};
+static const ProtobufCIntRange sfmedir__v1__move_image_reply__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__move_image_reply__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.MoveImageReply",
+  "MoveImageReply",
+  "Sfmedir__V1__MoveImageReply",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__MoveImageReply),
+  1,
+  sfmedir__v1__move_image_reply__field_descriptors,
+  sfmedir__v1__move_image_reply__field_indices_by_name,
+  1,  sfmedir__v1__move_image_reply__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__move_image_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__withhold_request__field_descriptors[2] =
@@ -2990,7 +3086,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_own_images_request__descripto
   (ProtobufCMessageInit) sfmedir__v1__list_own_images_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__own_image__field_descriptors[10] =
+static const ProtobufCFieldDescriptor sfmedir__v1__own_image__field_descriptors[11] =
 {
   {
     "image_id",
@@ -3112,11 +3208,24 @@ static const ProtobufCFieldDescriptor sfmedir__v1__own_image__field_descriptors[
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "pack_is_unreadable",
+    11,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__OwnImage, pack_is_unreadable),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__own_image__field_indices_by_name[] = {
   6,   /* field[6] = collection */
   0,   /* field[0] = image_id */
   1,   /* field[1] = owner */
+  10,   /* field[10] = pack_is_unreadable */
   9,   /* field[9] = position */
   5,   /* field[5] = problem */
   8,   /* field[8] = removed_at_milliseconds */
@@ -3128,7 +3237,7 @@ static const unsigned sfmedir__v1__own_image__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__own_image__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 10 }
+  { 0, 11 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__own_image__descriptor =
 {
@@ -3138,7 +3247,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__own_image__descriptor =
   "Sfmedir__V1__OwnImage",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__OwnImage),
-  10,
+  11,
   sfmedir__v1__own_image__field_descriptors,
   sfmedir__v1__own_image__field_indices_by_name,
   1,  sfmedir__v1__own_image__number_ranges,
@@ -3579,7 +3688,7 @@ static const ProtobufCMethodDescriptor sfmedir__v1__image_owner__method_descript
   { "CheckInstances", &sfmedir__v1__check_instances_request__descriptor, &sfmedir__v1__check_instances_reply__descriptor },
   { "RemoveImage", &sfmedir__v1__remove_image_request__descriptor, &sfmedir__v1__remove_image_reply__descriptor },
   { "RestoreImage", &sfmedir__v1__remove_image_request__descriptor, &sfmedir__v1__remove_image_reply__descriptor },
-  { "MoveImage", &sfmedir__v1__move_image_request__descriptor, &sfmedir__v1__empty__descriptor },
+  { "MoveImage", &sfmedir__v1__move_image_request__descriptor, &sfmedir__v1__move_image_reply__descriptor },
   { "WithholdPatient", &sfmedir__v1__withhold_request__descriptor, &sfmedir__v1__withhold_reply__descriptor },
   { "LabelImages", &sfmedir__v1__label_images_request__descriptor, &sfmedir__v1__label_images_reply__descriptor },
   { "ListOwnImages", &sfmedir__v1__list_own_images_request__descriptor, &sfmedir__v1__list_own_images_reply__descriptor },
@@ -3661,7 +3770,7 @@ void sfmedir__v1__image_owner__restore_image(ProtobufCService *service,
 }
 void sfmedir__v1__image_owner__move_image(ProtobufCService *service,
                                           const Sfmedir__V1__MoveImageRequest *input,
-                                          Sfmedir__V1__Empty_Closure closure,
+                                          Sfmedir__V1__MoveImageReply_Closure closure,
                                           void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);

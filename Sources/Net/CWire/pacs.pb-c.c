@@ -444,7 +444,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__spooled_object__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__spooled_object__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__gateway_status_reply__field_descriptors[16] =
+static const ProtobufCFieldDescriptor sfmedir__v1__gateway_status_reply__field_descriptors[17] =
 {
   {
     "node",
@@ -638,10 +638,23 @@ static const ProtobufCFieldDescriptor sfmedir__v1__gateway_status_reply__field_d
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "dropped_objects",
+    17,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GatewayStatusReply, dropped_objects),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__gateway_status_reply__field_indices_by_name[] = {
   13,   /* field[13] = answers */
   3,   /* field[3] = associations */
+  16,   /* field[16] = dropped_objects */
   0,   /* field[0] = node */
   5,   /* field[5] = oldest_waiting_seconds */
   14,   /* field[14] = problems */
@@ -660,7 +673,7 @@ static const unsigned sfmedir__v1__gateway_status_reply__field_indices_by_name[]
 static const ProtobufCIntRange sfmedir__v1__gateway_status_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 16 }
+  { 0, 17 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__gateway_status_reply__descriptor =
 {
@@ -670,7 +683,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__gateway_status_reply__descriptor =
   "Sfmedir__V1__GatewayStatusReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__GatewayStatusReply),
-  16,
+  17,
   sfmedir__v1__gateway_status_reply__field_descriptors,
   sfmedir__v1__gateway_status_reply__field_indices_by_name,
   1,  sfmedir__v1__gateway_status_reply__number_ranges,

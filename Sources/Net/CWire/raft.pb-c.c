@@ -3835,7 +3835,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__log_command__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__log_command__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__log_outcome__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__log_outcome__field_descriptors[7] =
 {
   {
     "status",
@@ -3909,11 +3909,24 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_outcome__field_descriptor
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "packed_files",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__LogOutcome, packed_files),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__log_outcome__field_indices_by_name[] = {
   4,   /* field[4] = epoch */
   3,   /* field[3] = existed */
   1,   /* field[1] = message */
+  6,   /* field[6] = packed_files */
   2,   /* field[2] = reason_name */
   5,   /* field[5] = skipped */
   0,   /* field[0] = status */
@@ -3921,7 +3934,7 @@ static const unsigned sfmedir__v1__log_outcome__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__log_outcome__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__log_outcome__descriptor =
 {
@@ -3931,7 +3944,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__log_outcome__descriptor =
   "Sfmedir__V1__LogOutcome",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__LogOutcome),
-  6,
+  7,
   sfmedir__v1__log_outcome__field_descriptors,
   sfmedir__v1__log_outcome__field_indices_by_name,
   1,  sfmedir__v1__log_outcome__number_ranges,

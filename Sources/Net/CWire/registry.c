@@ -241,6 +241,7 @@ static const sfm_registered_message messages[] = {
   {"mo", &sfmedir__v1__remove_image_request__descriptor},
   {"mo", &sfmedir__v1__remove_image_reply__descriptor},
   {"mo", &sfmedir__v1__move_image_request__descriptor},
+  {"mo", &sfmedir__v1__move_image_reply__descriptor},
   {"mo", &sfmedir__v1__withhold_request__descriptor},
   {"mo", &sfmedir__v1__withhold_reply__descriptor},
   {"mo", &sfmedir__v1__list_own_images_request__descriptor},

@@ -161,7 +161,9 @@ final class Forwarder: Sendable {
     do {
       try await retrying(entry) { [context] in
         let file = try await offload { try context.spool.open(original) }
-        try await context.site.store(file, named: "\(original.instance).dcm", from: original.title)
+        let name = "\(original.instance).dcm"
+        let isStored = try await context.site.store(file, named: name, from: original.title)
+        context.counters.withLock { if isStored { $0.stored += 1 } else { $0.dropped += 1 } }
       }
     } catch {
       try Task.checkCancellation()
@@ -182,6 +184,7 @@ final class Forwarder: Sendable {
       }
       stored = try await context.site.store(series: files, from: batch[0].title)
     }
+    context.counters.withLock { $0.stored += UInt64(batch.indices.count(where: stored.contains)) }
     try Task.checkCancellation()
     var others = batch.indices.filter { !stored.contains($0) }.map { batch[$0] }
     for at in others.indices { others[at].series = nil }
@@ -195,7 +198,6 @@ final class Forwarder: Sendable {
       logFailure($0, entries[0])
       return true
     }
-    context.counters.withLock { $0.stored += UInt64(entries.count { $0.refusal == nil }) }
     backlog.withLock { backlog in
       for entry in entries + others { forget(entry.number) }
       for entry in entries { backlog.finish(entry) }

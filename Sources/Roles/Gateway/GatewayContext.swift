@@ -9,6 +9,7 @@ final class GatewayContext: Sendable {
     var received: UInt64 = 0
     var turnedAway: UInt64 = 0
     var stored: UInt64 = 0
+    var dropped: UInt64 = 0
     var answers: UInt64 = 0
     var rejectedAssociations: UInt64 = 0
   }

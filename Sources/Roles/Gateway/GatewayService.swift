@@ -89,7 +89,7 @@ package final class GatewayService: NodeService {
       associations: UInt32(context.associations.withLock { $0 }),
       spoolBytes: context.spool.usedBytes,
       quotaBytes: context.spool.quotaBytes, receivedObjects: counters.received,
-      storedObjects: counters.stored, answers: counters.answers)
+      storedObjects: counters.stored, answers: counters.answers, droppedObjects: counters.dropped)
     status.problems = context.spoolProblem.withLock { $0.map { ["last object: \($0)"] } ?? [] }
     services.forwarder.report(into: &status)
     services.queries.report(into: &status)

@@ -3,8 +3,8 @@ import RPC
 
 /// All that the gateway may ask of its site.
 protocol Site: Sendable {
-  /// Returns when the masters have committed the object.
-  func store(_ file: SpoolFile, named name: String, from title: String) async throws
+  /// Returns true when the masters have committed the object, and false if the owner drops it.
+  func store(_ file: SpoolFile, named name: String, from title: String) async throws -> Bool
   /// Stores objects of one series together. Returns the places of those that are committed.
   func store(series files: [(file: SpoolFile, name: String)], from title: String) async throws
     -> Set<Int>
@@ -23,10 +23,10 @@ struct SiteDaemons: Site {
   private static let checkedAtOnce = 1000
   private static let maximumAnswerBytes = 16 << 20
 
-  func store(_ file: SpoolFile, named name: String, from title: String) async throws {
+  func store(_ file: SpoolFile, named name: String, from title: String) async throws -> Bool {
     let header = StoreImageHeader(fileName: name, fileBytes: file.sizeBytes)
-    _ = try await send([file], header, ImageOwnerMethods.storeImage, owner, "sent by \(title)")
-      .receiveOnly()
+    return try await send([file], header, ImageOwnerMethods.storeImage, owner, "sent by \(title)")
+      .receiveOnly().dropped.isEmpty
   }
 
   func store(series files: [(file: SpoolFile, name: String)], from title: String) async throws

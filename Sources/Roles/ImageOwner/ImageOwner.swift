@@ -190,7 +190,8 @@ public final class ImageOwner: Sendable {
       replaces: replaced ?? [])
     let answer = try await ask(method, command, context)
     if !answer.existed { context.audit(detail: "no such image") }
-    return RemoveImageReply(existed: answer.existed, undoDays: answer.undoDays)
+    return RemoveImageReply(
+      existed: answer.existed, undoDays: answer.undoDays, packedFiles: answer.packedFiles)
   }
 
   /// Calls the leader, and retries until the deadline.

@@ -29,9 +29,9 @@ struct PackEdit: Sendable {
   }
 
   /// Moves the whole pack. Sharing it needs the ids of all its files, also of the removed ones,
-  /// which may return.
-  func move(_ request: MoveImageRequest) async throws {
-    if file.collection == request.collection { return }
+  /// which may return. Returns the number of moved files, without the removed ones.
+  func move(_ request: MoveImageRequest) async throws -> Int {
+    if file.collection == request.collection { return 0 }
     let visible = try await owner.listing.files(ofPack: file.packID, context).map(\.imageID)
     let prefixes = Set(request.named + [Array(file.imageID.prefix(6))])
     try await update { pack, _ in
@@ -42,11 +42,13 @@ struct PackEdit: Sendable {
       let missing = count - pack.files.count(where: \.imageID.isEmpty) - named
       guard missing <= 0 || request.collection == CollectionName.defaultName else {
         throw RPCError(
-          .storedWithSeries, "\(missing) other files of its series would be shared with it")
+          .storedWithSeries,
+          "\(missing) other file\(missing == 1 ? "" : "s") of its series would be shared with it")
       }
       return try await owner.moved(pack, to: request.collection)
     }
     context.audit(images: visible.filter { $0 != file.imageID })
+    return visible.count
   }
 
   /// Gives a removed file the labels of its new upload. If all its files are removed, the pack also

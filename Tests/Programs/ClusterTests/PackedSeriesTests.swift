@@ -71,6 +71,33 @@ import Testing
     }
   }
 
+  @Test func commandsCountEachFileOfAPackAndNameItsSeries() async throws {
+    try await TestCluster.run(slaves: 3) { cluster in
+      let files = try await upload(to: cluster, series: 1)
+      for slave in ["scs-1", "scs-2"] { try await cluster.kill(slave) }
+      try await cluster.waitForRun(["admin", "endangered", "--lost"], status: 1)
+      let lost = try await cluster.run(["admin", "endangered", "--lost"]).lines
+      #expect(lost.count == 2 && lost.last?["lost"]?.number == 30)
+      let pack = try #require(lost.first?["image_id"]?.text)
+      #expect(try await cluster.require(["sfmedir ls \(pack)"]).contains("ID-1"))
+      #expect(try await cluster.run(["ls", String(pack.reversed())]).status == 66)
+      let listed = try await cluster.follow(["sfmedir ls --files"])
+      #expect(listed.text.contains("the details of 30 files are missing"), "\(listed.text)")
+      for slave in ["scs-1", "scs-2"] { try await cluster.restart(slave) }
+      let steps = [
+        ("rm \(files[3].id)", "1 image removed"), ("rm \(pack)", "29 images removed"),
+        ("rm --undo \(pack)", "29 images restored"),
+        ("admin collection add research", ""),
+        ("admin collection move research \(pack)", "29 images moved"),
+        ("rm --erase --wait \(pack)", "(30 images, "), ("admin erasure list", "30 images"),
+      ]
+      for (command, expected) in steps {
+        let text = try await cluster.require(["sfmedir \(command)"])
+        #expect(expected.isEmpty || text.contains(expected), "\(command): \(text)")
+      }
+    }
+  }
+
   @Test func anErasedSliceLeavesNoByteAndAnEarlierBackupKeepsTheOthers() async throws {
     try await TestCluster.run(slaves: 3) { cluster in
       let files = try await upload(to: cluster, series: 1)

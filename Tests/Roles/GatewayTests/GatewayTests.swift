@@ -30,6 +30,18 @@ import Testing
     }
   }
 
+  @Test func aDroppedObjectIsNotCountedAsStored() async throws {
+    try await Hospital.run { hospital in
+      hospital.change { $0.erased = ["3.1"] }
+      for number in 1...3 {
+        try await hospital.send([slice(number)])
+        await eventually { hospital.gateway.status.waitingObjects == 0 }
+      }
+      let status = hospital.gateway.status
+      #expect((status.receivedObjects, status.storedObjects, status.droppedObjects) == (3, 2, 1))
+    }
+  }
+
   @Test func aFullSpoolAnswersA700() async throws {
     try await Hospital.run("spool_mib = 1") { hospital in
       await #expect(throws: AssociationError.status(.outOfResources)) {

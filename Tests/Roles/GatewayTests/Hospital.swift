@@ -11,6 +11,7 @@ import TestSupport
 /// A real gateway between a small PACS and a site in memory.
 final class Hospital: Site, AuditTrail, ListenerOwner, @unchecked Sendable {
   struct State {
+    var erased: Set<String> = []
     var siteError: RPCError?
     var stored: [String: [UInt8]] = [:]
     /// The number of objects in each call for a series.
@@ -96,17 +97,19 @@ final class Hospital: Site, AuditTrail, ListenerOwner, @unchecked Sendable {
 
   func record(_ event: AuditEvent) { change { $0.audit.append("\(event.action) \(event.detail)") } }
 
-  func store(_ file: SpoolFile, named name: String, from title: String) throws {
+  func store(_ file: SpoolFile, named name: String, from title: String) throws -> Bool {
     if let error = state.siteError { throw error }
     let head = try file.head()
+    if state.erased.contains(head.dataSet.string(.instanceUID)!) { return false }
     let bytes = try file.file.read(at: UInt64(head.dataSetOffset), count: Int(file.sizeBytes))
     change { $0.stored[head.dataSet.string(.instanceUID)!] = bytes }
+    return true
   }
 
   /// It leaves the last one to be sent alone.
   func store(series files: [(file: SpoolFile, name: String)], from title: String) throws -> Set<Int>
   {
-    for (file, name) in files.dropLast() { try store(file, named: name, from: title) }
+    for (file, name) in files.dropLast() { _ = try store(file, named: name, from: title) }
     change { $0.series.append(files.count) }
     return Set(files.indices.dropLast())
   }

@@ -114,13 +114,14 @@ struct EndangeredCommand: ClusterCommand {
     commandName: "endangered",
     abstract: "List all images that miss shadows.",
     discussion: """
-      A pack with many slices of a series is one row. 'sfmedir admin why ID' shows their number.
+      A pack with many slices of a series is one row. 'sfmedir ls ID' shows a row's series and \
+      patient.
 
       EXAMPLE
         sfmedir admin endangered --lost
 
       JSON: a line {"type":"image"} for each image with \(EndangeredImage.keys); then one \
-      {"type":"summary"} with images, lost.
+      {"type":"summary"} with images and lost, which count each file of a pack.
 
       Exit codes: 0 there are none; 1 there are some.
       """)
@@ -144,13 +145,13 @@ struct EndangeredCommand: ClusterCommand {
     }
     images.sort { ($0.missing, $1.lossesSurvived) > ($1.missing, $0.lossesSurvived) }
     var table = Table([
-      .init("image"), .init("owner"), .init("shadows", .right), .init("good", .right),
-      .init("survives"),
+      .init("image"), .init("owner"), .init("files", .right), .init("shadows", .right),
+      .init("good", .right), .init("survives"),
     ])
     for image in images {
       output.emit("image", image)
       table.add([
-        image.imageID.hex, image.owner, "\(image.shadows)", "\(image.good)",
+        image.imageID.hex, image.owner, "\(image.files)", "\(image.shadows)", "\(image.good)",
         !image.problem.isEmpty
           ? image.problem
           : image.missing > 0
@@ -158,16 +159,20 @@ struct EndangeredCommand: ClusterCommand {
             : Units.count(image.lossesSurvived, "loss", "losses"),
       ])
     }
-    let lostCount = images.filter { $0.missing > 0 || !$0.problem.isEmpty }.count
+    let (count, lostCount) = (
+      images.reduce(0) { $0 + Int($1.files) },
+      images.reduce(0) { $0 + ($1.missing > 0 || !$1.problem.isEmpty ? Int($1.files) : 0) }
+    )
     output.emit([
-      "type": "summary", "images": JSONValue(images.count), "lost": JSONValue(lostCount),
+      "type": "summary", "images": JSONValue(count), "lost": JSONValue(lostCount),
     ])
     if images.isEmpty {
       output.print(lost ? "no image is lost" : "every image has all of its shadows")
       return .success
     }
     output.print(table)
-    output.print("\(Units.count(images.count, "image")), \(lostCount) lost")
+    output.print("\(Units.count(count, "image")), \(lostCount) lost")
+    output.remark("'sfmedir ls ID' shows the series and the patient of a row")
     return .someFailed
   }
 }

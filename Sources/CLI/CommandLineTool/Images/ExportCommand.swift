@@ -51,7 +51,9 @@ struct ExportCommand: ClusterCommand {
     }
     let files = list != nil && entries.isEmpty ? [] : try await files(request, at: user)
     guard !files.isEmpty else {
-      throw CommandFailure(.notFound, "there is no such case", code: "NOT_FOUND")
+      throw CommandFailure(
+        .notFound, "there is no such case, or its patient is withheld",
+        advice: "'sfmedir ls' marks withheld series", code: "NOT_FOUND")
     }
     try OutputPaths.makeImageFolder(folder)
     var (manifest, exported, failures) = (ExportManifest(entries: entries), 0, [CommandFailure]())

@@ -14,12 +14,15 @@ struct ImageBatch {
   static let move = ImageBatch(verb: "move", doing: "moving", done: "moved")
 
   /// Stops when no daemon replies, because each further call would also time out.
+  ///
+  /// - Parameter body: returns the number of files that it has changed, which counts if the id
+  ///   stands for a whole pack.
   func run(
     _ ids: [ImageID.Prefix], _ complete: IDCompletion, _ output: Output,
-    _ body: ([UInt8]) async throws -> Void
+    _ body: ([UInt8]) async throws -> UInt32
   ) async throws -> ExitStatus {
     var failures: [CommandFailure] = []
-    var tried = 0
+    var (tried, files) = (0, 0)
     for id in ids {
       var line: JSONObject = ["type": "image", "image_id": .string(id.digits)]
       if failures.last?.isUnanswered == true {
@@ -31,7 +34,7 @@ struct ImageBatch {
       do {
         let whole = try await complete(id)
         line["image_id"] = .string(whole.bytes.hex)
-        try await body(whole.bytes)
+        files += Int(try await body(whole.bytes))
         line["status"] = .string(done)
       } catch {
         let failure = CommandFailure(error, during: "\(doing) \(id.digits)")
@@ -43,7 +46,7 @@ struct ImageBatch {
       try Task.checkCancellation()
     }
     output.fail(items: failures)
-    let (succeeded, notTried) = (tried - failures.count, ids.count - tried)
+    let (succeeded, notTried) = (max(files, tried - failures.count), ids.count - tried)
     output.emit([
       "type": "summary", done: JSONValue(succeeded), "failed": JSONValue(failures.count),
       "not_tried": JSONValue(notTried),

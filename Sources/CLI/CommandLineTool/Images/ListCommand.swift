@@ -19,6 +19,7 @@ struct ListCommand: ClusterCommand {
         sfmedir ls --modality CT --text nodule
         sfmedir ls --label diagnosis=glioma --age 40-59
         sfmedir ls --patient 4711 --files
+        sfmedir ls 0f3a5c81d2e1
 
       JSON: all series, each as a line {"type":"series"} with central_image_id, owner, \
       collections, files, slices, bytes, modality, plane, patient, labels, description, \
@@ -29,9 +30,10 @@ struct ListCommand: ClusterCommand {
       cannot be decrypted; dicom, pseudonymised, stays_at_site and no_case if they apply; at last \
       one {"type":"summary"} with series, images, bytes.
 
-      Exit codes: 0, also if nothing matches; 1 some records cannot be decrypted.
+      Exit codes: 0, also if no filter matches; 1 some records cannot be read; 66 an id is unknown.
       """)
 
+  @Argument(help: "Show only the series of these images.") var ids: [ImageID.Prefix] = []
   @Flag(help: "Show all series, not only the latest \(shownSeries).") var all = false
   @Flag(help: "Show a row for each file.") var files = false
   @Flag(help: "Show the accession numbers and the UIDs of studies and series.") var uids = false
@@ -45,6 +47,9 @@ struct ListCommand: ClusterCommand {
 
   func validate() throws {
     guard !removed || filters.isEmpty else { throw ValidationError("--removed takes no filters") }
+    guard ids.isEmpty || (filters.isEmpty && !removed) else {
+      throw ValidationError("ids exclude filters and --removed")
+    }
     guard !uids || !(files || removed) else {
       throw ValidationError("--uids is for the list of series; --json has the UIDs of files")
     }
@@ -55,13 +60,15 @@ struct ListCommand: ClusterCommand {
     var series: [SeriesEntry] = []
     var files: [OwnImage] = []
     var unreadable: [OwnImage] = []
+    var unknownIDs: [[UInt8]] = []
     var (seriesCount, fileCount, bytes, hasMore) = (0, 0, UInt64(0), false)
   }
 
   func execute(_ output: Output) async throws -> ExitStatus {
     let cluster = try await connection.connect(output)
     // A site that only stores has no catalogue.
-    let asksOwner = removed || (filters.isEmpty && cluster.configuration.imageUser == nil)
+    let asksOwner =
+      removed || (filters.isEmpty && ids.isEmpty && cluster.configuration.imageUser == nil)
     let listed = try await asksOwner ? listFiles(cluster, output) : listSeries(cluster, output)
     output.emit([
       "type": "summary", "series": JSONValue(listed.seriesCount),
@@ -81,7 +88,13 @@ struct ListCommand: ClusterCommand {
         "\(series)\(Units.count(listed.fileCount, "file")), \(Units.bytes(listed.bytes))")
     }
     if listed.hasMore { output.remark("there are more series; add filters, or --all") }
-    return Self.reportProblems(of: listed.unreadable, output)
+    let status = Self.reportProblems(of: listed.unreadable, output)
+    guard listed.unknownIDs.isEmpty else {
+      throw CommandFailure(
+        .notFound, "there is no image \(listed.unknownIDs.map(\.hex).joined(separator: ", "))",
+        code: "NOT_FOUND")
+    }
+    return status
   }
 
   private func listFiles(_ cluster: ClusterConnection, _ output: Output) async throws -> Listed {
@@ -98,13 +111,16 @@ struct ListCommand: ClusterCommand {
   }
 
   private func listSeries(_ cluster: ClusterConnection, _ output: Output) async throws -> Listed {
-    let request = ListSeriesRequest(
+    var request = ListSeriesRequest(
       filter: try filters.filter(), limit: all || outputOptions.json ? 0 : Self.shownSeries,
       withFiles: files || outputOptions.json, maximumAgeMilliseconds: age.milliseconds)
     let (user, timeouts) = (try cluster.remote(.imageUser), cluster.timeouts)
+    let complete = IDCompletion(user, maximumAgeMilliseconds: age.milliseconds)
+    for id in ids { request.imageIDs.append(try await complete(id).bytes) }
     // A complete list of a large archive takes minutes.
     let timeout = request.limit == 0 ? timeouts.transfer(sizeBytes: .max) : timeouts.small
     var listed = Listed()
+    listed.unknownIDs = request.imageIDs
     try await user.stream(
       ImageUserMethods.listSeries, request, during: "listing the series", timeout: timeout
     ) { call in
@@ -130,6 +146,7 @@ struct ListCommand: ClusterCommand {
   private func add(_ series: SeriesEntry, hasFiles: Bool, to listed: inout Listed, _ output: Output)
   {
     output.emit(ImageLine.line(of: series))
+    listed.unknownIDs.removeAll { $0 == series.central?.imageID }
     listed.seriesCount += 1
     listed.fileCount += Int(UInt32(clamping: series.files))
     listed.bytes = listed.bytes.addingClamped(series.bytes)
@@ -138,14 +155,21 @@ struct ListCommand: ClusterCommand {
     if let central = series.central, !central.problem.isEmpty { listed.unreadable.append(central) }
   }
 
-  /// Reports the images whose records cannot be decrypted.
+  /// Reports the images whose records cannot be read or decrypted.
   static func reportProblems(of images: [OwnImage], _ output: Output) -> ExitStatus {
-    output.fail(
-      items: images.map { image in
+    var failures = images.filter { !$0.packIsUnreadable }.map { image in
+      CommandFailure(
+        .someFailed, "the record of \(image.imageID.hex) cannot be decrypted: \(image.problem)",
+        advice: "if 'sfmedir status' reports missing keys, see the runbook keys-missing")
+    }
+    if case let count = images.count(where: \.packIsUnreadable), count > 0 {
+      failures.append(
         CommandFailure(
-          .someFailed, "the record of \(image.imageID.hex) cannot be decrypted: \(image.problem)",
-          advice: "if 'sfmedir status' reports missing keys, see the runbook keys-missing")
-      })
+          .someFailed,
+          "the details of \(Units.count(count, "file")) are missing: too few shadows can be read",
+          advice: "'sfmedir status' shows which slaves are away"))
+    }
+    output.fail(items: failures)
     return images.isEmpty ? .success : .someFailed
   }
 

@@ -82,6 +82,7 @@ struct RemoveCommand: ClusterCommand {
         throw RPCError(.notRemovable, "this owner has no such \(undo ? "removed " : "")image")
       }
       days = reply.undoDays
+      return max(1, reply.packedFiles)
     }
     if !undo, days > 0 {
       output.print("'sfmedir rm --undo' restores an image within \(Units.count(days, "day"))")

@@ -27,7 +27,7 @@ struct PacsStatusCommand: ClusterCommand {
       {"type":"waiting"} for each of the oldest 100 waiting ones, with number, calling_title, \
       file_bytes, reason; then one {"type":"gateway"} with node, title, purpose, \
       associations, waiting, oldest_waiting_seconds, waiting_queries, refused, spool_bytes, \
-      quota_bytes, received, stored, answers, problems.
+      quota_bytes, received, stored, answers, dropped, problems.
 
       Exit codes: 0; 1 there are problems or refused objects.
       """)
@@ -48,6 +48,8 @@ struct PacsStatusCommand: ClusterCommand {
         + (status.purpose.isEmpty
           ? "off" : "for \(status.purpose), \(status.waitingQueries) waiting"),
       "since start  \(status.receivedObjects) received, \(status.storedObjects) stored, "
+        + (status.droppedObjects > 0
+          ? "\(status.droppedObjects) dropped (erased, rejected or an answer), " : "")
         + "\(status.answers) answered",
     ]
     for line in lines + status.problems.map({ "problem      \($0)" }) {
@@ -67,7 +69,7 @@ struct PacsStatusCommand: ClusterCommand {
       "refused": JSONValue(status.refusedObjects), "spool_bytes": JSONValue(status.spoolBytes),
       "quota_bytes": JSONValue(status.quotaBytes), "received": JSONValue(status.receivedObjects),
       "stored": JSONValue(status.storedObjects), "answers": JSONValue(status.answers),
-      "problems": JSONValue(status.problems),
+      "dropped": JSONValue(status.droppedObjects), "problems": JSONValue(status.problems),
     ])
     return status.problems.isEmpty && status.refused.isEmpty ? .success : .someFailed
   }

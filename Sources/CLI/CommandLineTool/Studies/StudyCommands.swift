@@ -82,6 +82,7 @@ struct StudyGetCommand: ClusterCommand {
     var downloads = Downloads(files, from: try owner.cluster.remote(.imageUser))
     return try await ImageBatch.download.run(ids, IDCompletion(owner), output) { id in
       try await downloads.fetch(id, to: paths[id] ?? "")
+      return 1
     }
   }
 }
@@ -108,6 +109,7 @@ struct StudyRemoveCommand: ClusterCommand {
     let owner = try await connection.remote(.imageOwner, output)
     return try await ImageBatch.remove.run(selection.ids(owner), IDCompletion(owner), output) {
       _ = try await owner.call(ImageOwnerMethods.removeImage, RemoveImageRequest(imageID: $0))
+      return 1
     }
   }
 }

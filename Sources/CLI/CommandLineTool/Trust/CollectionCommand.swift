@@ -70,9 +70,10 @@ struct CollectionMoveCommand: ClusterCommand {
     let owner = try await connection.remote(.imageOwner, output)
     let named = ids.map { Array($0.range.lowerBound.bytes.prefix(6)) }
     return try await ImageBatch.move.run(ids, IDCompletion(owner), output) {
-      _ = try await owner.call(
+      try await owner.call(
         ImageOwnerMethods.moveImage,
-        MoveImageRequest(imageID: $0, collection: collection, named: named))
+        MoveImageRequest(imageID: $0, collection: collection, named: named)
+      ).files
     }
   }
 }

@@ -129,7 +129,10 @@ struct ErasureListCommand: ClusterCommand {
     for erasure in erasures {
       let order = erasure.order ?? ErasureOrder()
       output.emit(erasure.line)
-      let (unknown, count) = (erasure.outcome?.unknownIDs.count ?? 0, order.imageIDs.count)
+      let unknown = erasure.outcome?.unknownIDs.count ?? 0
+      // The id of a pack stands for all its files.
+      let count = max(
+        order.imageIDs.count, Int(UInt32(clamping: erasure.outcome?.erasedImages ?? 0)) + unknown)
       let images = (unknown > 0 ? "\(count - unknown) of " : "") + Units.count(count, "image")
       table.add([
         "\(order.number)", Units.time(milliseconds: order.orderedAtMilliseconds), order.site,

@@ -466,10 +466,14 @@ struct  Sfmedir__V1__DeleteImageReply
    * For how long a removed image can be restored.
    */
   uint32_t undo_days;
+  /*
+   * As in RemoveImageReply.
+   */
+  uint32_t packed_files;
 };
 #define SFMEDIR__V1__DELETE_IMAGE_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__delete_image_reply__descriptor) \
-    , 0, 0 }
+    , 0, 0, 0 }
 
 
 typedef enum {
@@ -996,10 +1000,14 @@ struct  Sfmedir__V1__EndangeredImage
    * Why the image could not be examined. Empty: it was examined.
    */
   char *problem;
+  /*
+   * 1, or for a pack the number of its files that are not gone.
+   */
+  uint32_t files;
 };
 #define SFMEDIR__V1__ENDANGERED_IMAGE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__endangered_image__descriptor) \
-    , {0,NULL}, (char *)protobuf_c_empty_string, 0, 0, 0, 0, (char *)protobuf_c_empty_string }
+    , {0,NULL}, (char *)protobuf_c_empty_string, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0 }
 
 
 struct  Sfmedir__V1__ListEndangeredReply

@@ -35,6 +35,7 @@ typedef struct Sfmedir__V1__LabelImagesReply Sfmedir__V1__LabelImagesReply;
 typedef struct Sfmedir__V1__RemoveImageRequest Sfmedir__V1__RemoveImageRequest;
 typedef struct Sfmedir__V1__RemoveImageReply Sfmedir__V1__RemoveImageReply;
 typedef struct Sfmedir__V1__MoveImageRequest Sfmedir__V1__MoveImageRequest;
+typedef struct Sfmedir__V1__MoveImageReply Sfmedir__V1__MoveImageReply;
 typedef struct Sfmedir__V1__WithholdRequest Sfmedir__V1__WithholdRequest;
 typedef struct Sfmedir__V1__WithholdReply Sfmedir__V1__WithholdReply;
 typedef struct Sfmedir__V1__ListOwnImagesRequest Sfmedir__V1__ListOwnImagesRequest;
@@ -449,10 +450,14 @@ struct  Sfmedir__V1__RemoveImageReply
    * For how long a removed image can be restored.
    */
   uint32_t undo_days;
+  /*
+   * The number of files in a pack that it has removed or restored.
+   */
+  uint32_t packed_files;
 };
 #define SFMEDIR__V1__REMOVE_IMAGE_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__remove_image_reply__descriptor) \
-    , 0, 0 }
+    , 0, 0, 0 }
 
 
 struct  Sfmedir__V1__MoveImageRequest
@@ -470,6 +475,19 @@ struct  Sfmedir__V1__MoveImageRequest
 #define SFMEDIR__V1__MOVE_IMAGE_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__move_image_request__descriptor) \
     , {0,NULL}, (char *)protobuf_c_empty_string, 0,NULL }
+
+
+struct  Sfmedir__V1__MoveImageReply
+{
+  ProtobufCMessage base;
+  /*
+   * The number of files that have changed their collection.
+   */
+  uint32_t files;
+};
+#define SFMEDIR__V1__MOVE_IMAGE_REPLY__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__move_image_reply__descriptor) \
+    , 0 }
 
 
 struct  Sfmedir__V1__WithholdRequest
@@ -548,10 +566,14 @@ struct  Sfmedir__V1__OwnImage
    * Only in answers of ListOwnImages.
    */
   ProtobufCBinaryData position;
+  /*
+   * The problem is that too few shadows of its pack can be read.
+   */
+  protobuf_c_boolean pack_is_unreadable;
 };
 #define SFMEDIR__V1__OWN_IMAGE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__own_image__descriptor) \
-    , {0,NULL}, (char *)protobuf_c_empty_string, NULL, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, {0,NULL} }
+    , {0,NULL}, (char *)protobuf_c_empty_string, NULL, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, {0,NULL}, 0 }
 
 
 struct  Sfmedir__V1__ListOwnImagesReply
@@ -1013,6 +1035,25 @@ Sfmedir__V1__MoveImageRequest *
 void   sfmedir__v1__move_image_request__free_unpacked
                      (Sfmedir__V1__MoveImageRequest *message,
                       ProtobufCAllocator *allocator);
+/* Sfmedir__V1__MoveImageReply methods */
+void   sfmedir__v1__move_image_reply__init
+                     (Sfmedir__V1__MoveImageReply         *message);
+size_t sfmedir__v1__move_image_reply__get_packed_size
+                     (const Sfmedir__V1__MoveImageReply   *message);
+size_t sfmedir__v1__move_image_reply__pack
+                     (const Sfmedir__V1__MoveImageReply   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__move_image_reply__pack_to_buffer
+                     (const Sfmedir__V1__MoveImageReply   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__MoveImageReply *
+       sfmedir__v1__move_image_reply__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__move_image_reply__free_unpacked
+                     (Sfmedir__V1__MoveImageReply *message,
+                      ProtobufCAllocator *allocator);
 /* Sfmedir__V1__WithholdRequest methods */
 void   sfmedir__v1__withhold_request__init
                      (Sfmedir__V1__WithholdRequest         *message);
@@ -1205,6 +1246,9 @@ typedef void (*Sfmedir__V1__RemoveImageReply_Closure)
 typedef void (*Sfmedir__V1__MoveImageRequest_Closure)
                  (const Sfmedir__V1__MoveImageRequest *message,
                   void *closure_data);
+typedef void (*Sfmedir__V1__MoveImageReply_Closure)
+                 (const Sfmedir__V1__MoveImageReply *message,
+                  void *closure_data);
 typedef void (*Sfmedir__V1__WithholdRequest_Closure)
                  (const Sfmedir__V1__WithholdRequest *message,
                   void *closure_data);
@@ -1259,7 +1303,7 @@ struct Sfmedir__V1__ImageOwner_Service
                         void *closure_data);
   void (*move_image)(Sfmedir__V1__ImageOwner_Service *service,
                      const Sfmedir__V1__MoveImageRequest *input,
-                     Sfmedir__V1__Empty_Closure closure,
+                     Sfmedir__V1__MoveImageReply_Closure closure,
                      void *closure_data);
   void (*withhold_patient)(Sfmedir__V1__ImageOwner_Service *service,
                            const Sfmedir__V1__WithholdRequest *input,
@@ -1327,7 +1371,7 @@ void sfmedir__v1__image_owner__restore_image(ProtobufCService *service,
                                              void *closure_data);
 void sfmedir__v1__image_owner__move_image(ProtobufCService *service,
                                           const Sfmedir__V1__MoveImageRequest *input,
-                                          Sfmedir__V1__Empty_Closure closure,
+                                          Sfmedir__V1__MoveImageReply_Closure closure,
                                           void *closure_data);
 void sfmedir__v1__image_owner__withhold_patient(ProtobufCService *service,
                                                 const Sfmedir__V1__WithholdRequest *input,
@@ -1371,6 +1415,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__label_images_reply__descrip
 extern const ProtobufCMessageDescriptor sfmedir__v1__remove_image_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__remove_image_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__move_image_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__move_image_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__withhold_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__withhold_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__list_own_images_request__descriptor;

@@ -96,10 +96,14 @@ struct  Sfmedir__V1__GatewayStatusReply
    */
   size_t n_waiting;
   Sfmedir__V1__SpooledObject **waiting;
+  /*
+   * Since the start: objects that are never stored, such as copies of erased images.
+   */
+  uint64_t dropped_objects;
 };
 #define SFMEDIR__V1__GATEWAY_STATUS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__gateway_status_reply__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, 0,NULL, 0, 0, 0, 0,NULL, 0,NULL }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, 0,NULL, 0, 0, 0, 0,NULL, 0,NULL, 0 }
 
 
 struct  Sfmedir__V1__RefusedSelection

@@ -584,10 +584,14 @@ struct  Sfmedir__V1__LogOutcome
    * As in SetCodesReply.
    */
   uint32_t skipped;
+  /*
+   * As in RemoveImageReply.
+   */
+  uint32_t packed_files;
 };
 #define SFMEDIR__V1__LOG_OUTCOME__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__log_outcome__descriptor) \
-    , 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0 }
+    , 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0 }
 
 
 struct  Sfmedir__V1__RaftRequestVote

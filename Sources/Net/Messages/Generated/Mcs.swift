@@ -433,19 +433,22 @@ public struct DeleteImageRequest: WireMessage, Equatable {
 public struct DeleteImageReply: WireMessage, Equatable {
   public var existed: Bool = false
   public var undoDays: UInt32 = 0
+  public var packedFiles: UInt32 = 0
 
   public init() {}
   public init(
-    existed: Bool = false, undoDays: UInt32 = 0
+    existed: Bool = false, undoDays: UInt32 = 0, packedFiles: UInt32 = 0
   ) {
     self.existed = existed
     self.undoDays = undoDays
+    self.packedFiles = packedFiles
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DeleteImageReply>) { sfmedir__v1__delete_image_reply__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__DeleteImageReply, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&existed, &c.existed)
     try a.copy(&undoDays, &c.undo_days)
+    try a.copy(&packedFiles, &c.packed_files)
   }
 }
 
@@ -1122,11 +1125,12 @@ public struct EndangeredImage: WireMessage, Equatable {
   public var lossesSurvived: UInt32 = 0
   public var missing: UInt32 = 0
   public var problem: String = ""
+  public var files: UInt32 = 0
 
   public init() {}
   public init(
     imageID: [UInt8] = [], owner: String = "", shadows: UInt32 = 0, good: UInt32 = 0,
-    lossesSurvived: UInt32 = 0, missing: UInt32 = 0, problem: String = ""
+    lossesSurvived: UInt32 = 0, missing: UInt32 = 0, problem: String = "", files: UInt32 = 0
   ) {
     self.imageID = imageID
     self.owner = owner
@@ -1135,6 +1139,7 @@ public struct EndangeredImage: WireMessage, Equatable {
     self.lossesSurvived = lossesSurvived
     self.missing = missing
     self.problem = problem
+    self.files = files
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__EndangeredImage>) { sfmedir__v1__endangered_image__init(c) }
@@ -1146,6 +1151,7 @@ public struct EndangeredImage: WireMessage, Equatable {
     try a.copy(&lossesSurvived, &c.losses_survived)
     try a.copy(&missing, &c.missing)
     try a.copy(&problem, &c.problem)
+    try a.copy(&files, &c.files)
   }
 }
 

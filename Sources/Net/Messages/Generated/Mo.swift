@@ -523,19 +523,22 @@ public struct RemoveImageRequest: WireMessage, Equatable {
 public struct RemoveImageReply: WireMessage, Equatable {
   public var existed: Bool = false
   public var undoDays: UInt32 = 0
+  public var packedFiles: UInt32 = 0
 
   public init() {}
   public init(
-    existed: Bool = false, undoDays: UInt32 = 0
+    existed: Bool = false, undoDays: UInt32 = 0, packedFiles: UInt32 = 0
   ) {
     self.existed = existed
     self.undoDays = undoDays
+    self.packedFiles = packedFiles
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__RemoveImageReply>) { sfmedir__v1__remove_image_reply__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__RemoveImageReply, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&existed, &c.existed)
     try a.copy(&undoDays, &c.undo_days)
+    try a.copy(&packedFiles, &c.packed_files)
   }
 }
 
@@ -558,6 +561,22 @@ public struct MoveImageRequest: WireMessage, Equatable {
     try a.copy(&imageID, &c.image_id)
     try a.copy(&collection, &c.collection)
     try a.copy(&named, &c.named, &c.n_named)
+  }
+}
+
+public struct MoveImageReply: WireMessage, Equatable {
+  public var files: UInt32 = 0
+
+  public init() {}
+  public init(
+    files: UInt32 = 0
+  ) {
+    self.files = files
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__MoveImageReply>) { sfmedir__v1__move_image_reply__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__MoveImageReply, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&files, &c.files)
   }
 }
 
@@ -639,12 +658,14 @@ public struct OwnImage: WireMessage, Equatable {
   public var withheld: Bool = false
   public var removedAtMilliseconds: UInt64 = 0
   public var position: [UInt8] = []
+  public var packIsUnreadable: Bool = false
 
   public init() {}
   public init(
     imageID: [UInt8] = [], owner: String = "", tags: ImageTags? = nil, sealedBytes: UInt64 = 0,
     storedAtMilliseconds: UInt64 = 0, problem: String = "", collection: String = "",
-    withheld: Bool = false, removedAtMilliseconds: UInt64 = 0, position: [UInt8] = []
+    withheld: Bool = false, removedAtMilliseconds: UInt64 = 0, position: [UInt8] = [],
+    packIsUnreadable: Bool = false
   ) {
     self.imageID = imageID
     self.owner = owner
@@ -656,6 +677,7 @@ public struct OwnImage: WireMessage, Equatable {
     self.withheld = withheld
     self.removedAtMilliseconds = removedAtMilliseconds
     self.position = position
+    self.packIsUnreadable = packIsUnreadable
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__OwnImage>) { sfmedir__v1__own_image__init(c) }
@@ -670,6 +692,7 @@ public struct OwnImage: WireMessage, Equatable {
     try a.copy(&withheld, &c.withheld)
     try a.copy(&removedAtMilliseconds, &c.removed_at_milliseconds)
     try a.copy(&position, &c.position)
+    try a.copy(&packIsUnreadable, &c.pack_is_unreadable)
   }
 }
 
@@ -814,7 +837,7 @@ public enum ImageOwnerMethods {
     "sfmedir.v1.ImageOwner/RemoveImage", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let restoreImage = Method<RemoveImageRequest, RemoveImageReply>(
     "sfmedir.v1.ImageOwner/RestoreImage", clientStreams: false, serverStreams: false, idempotency: .idempotent)
-  public static let moveImage = Method<MoveImageRequest, Empty>(
+  public static let moveImage = Method<MoveImageRequest, MoveImageReply>(
     "sfmedir.v1.ImageOwner/MoveImage", clientStreams: false, serverStreams: false, idempotency: .idempotent)
   public static let withholdPatient = Method<WithholdRequest, WithholdReply>(
     "sfmedir.v1.ImageOwner/WithholdPatient", clientStreams: false, serverStreams: false, idempotency: .idempotent)

@@ -44,6 +44,7 @@ public struct GatewayStatusReply: WireMessage, Equatable {
   public var answers: UInt64 = 0
   public var problems: [String] = []
   public var waiting: [SpooledObject] = []
+  public var droppedObjects: UInt64 = 0
 
   public init() {}
   public init(
@@ -51,7 +52,8 @@ public struct GatewayStatusReply: WireMessage, Equatable {
     waitingObjects: UInt64 = 0, oldestWaitingSeconds: UInt64 = 0, waitingQueries: UInt64 = 0,
     spoolBytes: UInt64 = 0, quotaBytes: UInt64 = 0, refusedObjects: UInt64 = 0,
     refused: [SpooledObject] = [], receivedObjects: UInt64 = 0, storedObjects: UInt64 = 0,
-    answers: UInt64 = 0, problems: [String] = [], waiting: [SpooledObject] = []
+    answers: UInt64 = 0, problems: [String] = [], waiting: [SpooledObject] = [],
+    droppedObjects: UInt64 = 0
   ) {
     self.node = node
     self.title = title
@@ -69,6 +71,7 @@ public struct GatewayStatusReply: WireMessage, Equatable {
     self.answers = answers
     self.problems = problems
     self.waiting = waiting
+    self.droppedObjects = droppedObjects
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GatewayStatusReply>) { sfmedir__v1__gateway_status_reply__init(c) }
@@ -89,6 +92,7 @@ public struct GatewayStatusReply: WireMessage, Equatable {
     try a.copy(&answers, &c.answers)
     try a.copy(&problems, &c.problems, &c.n_problems)
     try a.copy(&waiting, &c.waiting, &c.n_waiting)
+    try a.copy(&droppedObjects, &c.dropped_objects)
   }
 }
 

@@ -676,11 +676,12 @@ public struct LogOutcome: WireMessage, Equatable {
   public var existed: Bool = false
   public var epoch: UInt32 = 0
   public var skipped: UInt32 = 0
+  public var packedFiles: UInt32 = 0
 
   public init() {}
   public init(
     status: UInt32 = 0, message: String = "", reasonName: String = "", existed: Bool = false,
-    epoch: UInt32 = 0, skipped: UInt32 = 0
+    epoch: UInt32 = 0, skipped: UInt32 = 0, packedFiles: UInt32 = 0
   ) {
     self.status = status
     self.message = message
@@ -688,6 +689,7 @@ public struct LogOutcome: WireMessage, Equatable {
     self.existed = existed
     self.epoch = epoch
     self.skipped = skipped
+    self.packedFiles = packedFiles
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__LogOutcome>) { sfmedir__v1__log_outcome__init(c) }
@@ -698,6 +700,7 @@ public struct LogOutcome: WireMessage, Equatable {
     try a.copy(&existed, &c.existed)
     try a.copy(&epoch, &c.epoch)
     try a.copy(&skipped, &c.skipped)
+    try a.copy(&packedFiles, &c.packed_files)
   }
 }
 

@@ -220,6 +220,7 @@ public let registeredMessageTypes: [any WireMessage.Type] = [
   RemoveImageRequest.self,
   RemoveImageReply.self,
   MoveImageRequest.self,
+  MoveImageReply.self,
   WithholdRequest.self,
   WithholdReply.self,
   ListOwnImagesRequest.self,

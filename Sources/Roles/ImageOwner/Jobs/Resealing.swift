@@ -12,15 +12,17 @@ extension ImageOwner {
   static let keepsChanging = RPCError(.aborted, "the image or its keys keep changing; try again")
   private static let recordsAtOnce = 16
 
-  func moveImage(_ request: MoveImageRequest, _ context: CallContext) async throws -> Empty {
+  func moveImage(_ request: MoveImageRequest, _ context: CallContext) async throws -> MoveImageReply
+  {
     context.audit(images: [request.imageID], detail: "to \(request.collection)")
     let stored = try await record(request.imageID, context)
     if stored.packedFile != nil {
-      try await PackEdit(stored, at: self, context).move(request)
-    } else {
-      try await update(stored, context) { try await moved($0, to: request.collection) }
+      return MoveImageReply(
+        files: UInt32(try await PackEdit(stored, at: self, context).move(request)))
     }
-    return Empty()
+    try await update(stored, context) { try await moved($0, to: request.collection) }
+    let files = stored.collection == request.collection ? 0 : stored.visibleFiles
+    return MoveImageReply(files: UInt32(files))
   }
 
   /// Nil if it is there already.

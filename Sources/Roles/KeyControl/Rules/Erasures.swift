@@ -125,10 +125,15 @@ extension KeyStoreContents {
       if !items.isEmpty { lines += ["", title] + items.map { "  " + $0 } }
     }
     let unknown = Set(outcome.unknownIDs)
+    var erased = order.imageIDs.filter { !unknown.contains($0) }.map(\.hex)
+    if outcome.erasedImages > erased.count, !erased.isEmpty {
+      erased.append(
+        "(\(outcome.erasedImages) images, because the id of a pack names all its files)")
+    }
     add(
       "Erased records, wrapped keys, descriptors and shadows of:",
       order.owner.isEmpty
-        ? order.imageIDs.filter { !unknown.contains($0) }.map(\.hex)
+        ? erased
         : ["all \(outcome.erasedImages) images of \(order.owner), and all its keys"])
     if order.unknownShadows { add("Deleted:", ["all shadows that no image has"]) }
     add("No image of this site, or erased earlier:", outcome.unknownIDs.map(\.hex))

@@ -101,7 +101,8 @@ struct OperatorCalls: Sendable {
       for sharing in try await state.sharings(of: ids) {
         checked += 1
         reply.scannedThrough = sharing.imageID
-        guard let image = await endangered(sharing, lostOnly: request.lostOnly) else { continue }
+        guard var image = await endangered(sharing, lostOnly: request.lostOnly) else { continue }
+        image.files = UInt32(try await state.image(sharing.imageID)?.record.keptFiles ?? 0)
         reply.images.append(image)
         if reply.images.count == limit { return reply }
       }

@@ -74,7 +74,9 @@ struct RecordCalls: Sendable {
     let outcome = try await log.propose(command, client: request.client, sequence: request.sequence)
     try outcome.check()
     if !outcome.existed { context.audit(detail: "no such image") }
-    return DeleteImageReply(existed: outcome.existed, undoDays: UInt32(configuration.undoDays))
+    return DeleteImageReply(
+      existed: outcome.existed, undoDays: UInt32(configuration.undoDays),
+      packedFiles: outcome.packedFiles)
   }
 
   private func listRecords(_ request: ListRecordsRequest, _ context: CallContext) async throws

@@ -64,7 +64,12 @@ package struct RecordCommands: StateTable {
     }
     guard row.record.owner == owner else { return Applied(outcome: .notOwner) }
     if row.record.isPack {
-      let named = if let member { [member] } else { try packTable.members(of: id) }
+      var named = if let member { [member] } else { try packTable.members(of: id) }
+      // Undo only the last removal. Files that were removed before it stay removed.
+      if time == 0, let last = named.filter({ !$0.isGone }).map(\.file.removedAtMilliseconds).max()
+      {
+        named.removeAll { $0.file.removedAtMilliseconds != last }
+      }
       var changed: [PackTable.Member] = []
       for one in named
       where !one.isGone && one.file.isVisible == (time > 0) {
@@ -77,7 +82,7 @@ package struct RecordCommands: StateTable {
         changed.append(one)
       }
       return Applied(
-        outcome: LogOutcome(existed: !changed.isEmpty),
+        outcome: LogOutcome(existed: !changed.isEmpty, packedFiles: UInt32(changed.count)),
         changes: try packTable.setRemoval(of: changed, to: time))
     }
     guard row.record.isRemoved != (time > 0) else { return Applied(outcome: LogOutcome()) }
