@@ -23,6 +23,7 @@ import Testing
       defer { tried += 1 }
       let answer = tried < answers.count ? answers[tried] : nil
       if let answer { throw RPCError(answer, "why") }
+      return 1
     }
     return (tried, status)
   }
