@@ -46,12 +46,15 @@ def _shares(run, folder, rows, as_series):
     for row in rows:
         paths[row["split"]].append(_write(row, folder, out, as_series))
     shares = []
-    with run.cluster("--encoder", run.options.encoder) as cluster, connect(cluster) as connection:
+    with run.cluster("--encoder", run.options.encoder) as cluster:
         cluster.command("upload", "--wait", *paths["train"], seconds=3600)
-        for path in paths["test"]:
-            _, results = query(connection, path.read_bytes(), RESULTS)
-            wanted = path.name.split("-")[0] + "-"
-            shares.append(statistics.mean(one.tags.file_name.startswith(wanted) for one in results))
+        # The daemon would close a connection that is idle during the upload.
+        with connect(cluster) as connection:
+            for path in paths["test"]:
+                _, results = query(connection, path.read_bytes(), RESULTS)
+                wanted = path.name.split("-")[0] + "-"
+                shares.append(
+                    statistics.mean(one.tags.file_name.startswith(wanted) for one in results))
     return shares
 
 

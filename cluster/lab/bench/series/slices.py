@@ -52,6 +52,8 @@ def write_frames(sources, path, size):
     """Writes one object of nearly `size` bytes, below 4 GiB. Returns the number of its frames."""
     [one] = _of_new_patient([pydicom.dcmread(sources[0])])
     frames = [pydicom.dcmread(source).PixelData for source in sources]
+    # Public series have slices that are cut off.
+    frames = [frame for frame in frames if len(frame) == len(frames[0])]
     one.NumberOfFrames = count = min(size, 2**32 - 2) // len(frames[0])
     del one[0x7FE0_0000:]
     one.file_meta.TransferSyntaxUID = pydicom.uid.ExplicitVRLittleEndian
