@@ -38,6 +38,13 @@ pacs: ## test the gateway with real DICOM peers; DATA=folder with dicom, STEPS='
 	@$(PROGRAMS)
 	@cluster/lab/pacs/check.py '$(DATA)' $(STEPS)
 
+dicom: ## test DICOM's rules, and DICOMweb with real clients; ARGUMENTS=--help
+	@cluster/install-dependencies.sh chromium curl fonts-liberation orthanc orthanc-dicomweb
+	@cluster/python-environment.sh .build-dicom/python cluster/lab/dicom/requirements.txt
+	@$(PROGRAMS)
+	@.build-dicom/python/bin/python cluster/lab/dicom/check.py $(STEPS) $(ARGUMENTS) \
+	  $(if $(DATA),--data '$(DATA)') $(if $(SERIES),--series '$(SERIES)')
+
 PAGE_PACKAGES = chromium dcmtk glewlwyd fonts-liberation python3-venv
 page: ## test page, HTTP API and Python in Chromium; STEPS=short ARGUMENTS=--help
 	@cluster/install-dependencies.sh $(PAGE_PACKAGES)

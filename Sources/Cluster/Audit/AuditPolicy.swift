@@ -55,6 +55,8 @@ enum AuditPolicy {
     MasterCloudMethods.fetchRegions.name: ("compared", .query),
     ImageUserMethods.keepQuery.name: ("kept a query", .query),
     ImageUserMethods.getFrame.name: ("viewed", .sent),
+    ImageUserMethods.getPixels.name: ("viewed", .sent),
+    ImageUserMethods.getHeads.name: ("read attributes", .sent),
     ImageUserMethods.getLists.name: ("read lists", .query),
     ImageUserMethods.changeList.name: ("changed a list", .updated),
     ImageUserMethods.similar.name: ("searched", .query),

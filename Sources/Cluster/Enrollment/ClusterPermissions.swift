@@ -100,6 +100,8 @@ extension PermissionTable {
       ImageUserMethods.changeList.name: [.reader, .web],
       ImageUserMethods.similar.name: [.gateway],
       ImageUserMethods.getImage.name: [.reader, .web],
+      ImageUserMethods.getHeads.name: [.reader, .web],
+      ImageUserMethods.getPixels.name: [.reader, .web],
       ImageUserMethods.listSeries.name: [.reader, .uploader, .web],
       ImageUserMethods.completeID.name: [.reader],
       ImageUserMethods.masterStatus.name: [.admin, .operator],

@@ -13,7 +13,7 @@ package struct CaseSummary: Sendable {
   package var dicom: DicomTags { tags.dicom ?? DicomTags() }
   package var site: String { Identity.site(of: file.owner) }
   package var patient: String {
-    dicom.patientID.isEmpty ? series.labels[Label.patient] ?? "" : dicom.patientID
+    tags.patientIDs.first ?? series.labels[Label.patient] ?? dicom.patientID
   }
 
   /// YYYY-MM-DD, or empty.

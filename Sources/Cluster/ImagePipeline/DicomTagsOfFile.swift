@@ -10,6 +10,8 @@ extension DicomTags {
       modality: summary.modality,
       bodyPart: summary.bodyPart, age: summary.age, sex: summary.sex, studyDate: summary.studyDate,
       seriesDescription: summary.seriesDescription, instanceNumber: summary.instanceNumber,
-      plane: summary.plane?.rawValue ?? "", studyDescription: summary.studyDescription)
+      plane: summary.plane?.rawValue ?? "", studyDescription: summary.studyDescription,
+      birthDate: summary.birthDate, studyTime: summary.studyTime, studyID: summary.studyID,
+      referringPhysician: summary.referringPhysician, seriesNumber: summary.seriesNumber)
   }
 }

@@ -1,4 +1,5 @@
 import Base
+import Dicom
 import Enrollment
 import Keys
 import Messages
@@ -38,7 +39,7 @@ public struct ImageListing: Sendable {
       let naming = try ImageNaming(owner: owner, keys: keys.ring)
       question.studyToken = naming.token(.study, request.studyUid)
       if !request.patient.isEmpty {
-        question.patientToken = naming.patientToken(Array(request.patient.utf8))
+        question.patientToken = try naming.patientToken(typed: request.patient)
       }
     }
     repeat {
@@ -72,17 +73,41 @@ public struct ImageListing: Sendable {
   public func files(ofPack id: [UInt8], maximumAgeMilliseconds: UInt64 = 0, _ context: CallContext)
     async throws -> [OwnImage]
   {
-    var question = ListImagesRequest(maximumAgeMilliseconds: maximumAgeMilliseconds, packID: id)
+    let request = ListImagesRequest(maximumAgeMilliseconds: maximumAgeMilliseconds, packID: id)
     var files: [OwnImage] = []
-    while files.count < PackLimits.files {
-      let page = try await ask(question, context)
-      guard let pack = page.records.first, pack.imageID == id, !pack.files.isEmpty else { break }
-      let opener = await ImageOpener(for: pack, keys: keys)
+    try await forEachPage(of: request, context) { pack, opener in
       files += try await offload { opener.entries(for: pack) }
-      guard page.more, let last = files.last else { break }
-      question.after = last.position
     }
     return files
+  }
+
+  /// The same files, with what ``ImageOpener/head(of:from:)`` needs. Unreadable ones are missing.
+  public func records(ofPack id: [UInt8], _ context: CallContext) async throws
+    -> [[UInt8]: OpenedRecord]
+  {
+    var records: [[UInt8]: OpenedRecord] = [:]
+    try await forEachPage(of: ListImagesRequest(packID: id, withRemainders: true), context) {
+      pack, opener in
+      records.merge(try await offload { try opener.files(of: pack) }) { $1 }
+    }
+    return records
+  }
+
+  private func forEachPage(
+    of request: ListImagesRequest, _ context: CallContext,
+    _ take: (ImageRecord, ImageOpener) async throws -> Void
+  ) async throws {
+    var (question, count) = (request, 0)
+    while count < PackLimits.files {
+      let page = try await ask(question, context)
+      guard let pack = page.records.first, pack.imageID == request.packID,
+        let last = pack.files.last
+      else { return }
+      try await take(pack, await ImageOpener(for: pack, keys: keys))
+      guard page.more else { return }
+      question.after = ImageRecord(files: [last], packID: pack.imageID).listPosition
+      count += pack.files.count
+    }
   }
 
   /// Asks the masters for the ids that begin with these digits.
@@ -109,7 +134,6 @@ public struct ImageListing: Sendable {
 extension ListOwnImagesRequest {
   fileprivate func selects(_ image: ImageTags) -> Bool {
     guard studyUid.isEmpty || image.dicom?.studyUid == studyUid else { return false }
-    return patient.isEmpty || image.dicom?.patientID == patient
-      || image.labels[Label.patient] == patient
+    return patient.isEmpty || image.patientIDs.contains(Patient.id(from: patient))
   }
 }

@@ -4,6 +4,7 @@ import Enrollment
 import ImageCipher
 import Keys
 import Messages
+import RPC
 
 /// Derives image identifiers. The same file of the same owner always gets the same identifier, so
 /// uploads can be repeated. Only the owner has its id secret, so others cannot see whether it has
@@ -45,9 +46,17 @@ public struct ImageNaming: Sendable {
     pseudonymKey.withBytes { Pseudonymiser(secret: $0, allowing: risks) }
   }
 
-  /// The 16 bytes by which a patient is withheld. The issuer is ignored, so no image is missed.
-  public func patientToken(_ patientID: [UInt8]) -> [UInt8] {
-    token([[7], patientID], byteCount: 16)
+  /// The 16 bytes by which a patient is withheld. They stand for all who have this id.
+  public func patientToken(_ id: String) -> [UInt8] {
+    token([[7], Array(Patient.id(from: id).utf8)], byteCount: 16)
+  }
+
+  /// The same for an id that a person has typed. Throws `PlaceholderId`.
+  public func patientToken(typed id: String) throws(RPCError) -> [UInt8] {
+    guard !Patient.id(from: id).isEmpty else {
+      throw RPCError(.placeholderId, "this id is a placeholder, which many patients may have")
+    }
+    return patientToken(id)
   }
 
   /// A token, equal for equal parts. The length of each part is included in the hash.

@@ -18,18 +18,24 @@ public struct OpenedRecord: Sendable {
   /// Nil at other sites.
   public var identity: ImageIdentity? { contents.identity }
 
-  var cipher: StripeCipher { StripeCipher(key: dataKey, fileBytes: Int(contents.shared.fileBytes)) }
+  var cipher: StripeCipher {
+    StripeCipher(
+      key: dataKey, fileBytes: Int(contents.shared.fileBytes) + Int(contents.shared.attachedBytes))
+  }
+
+  /// Whether the shadows hold anything but the file that the tags describe.
+  var needsWork: Bool { contents.needsRemainder || contents.shared.attachedBytes > 0 }
 
   /// Whether its file is read in parts by a daemon with this limit for whole files.
   public func isLarge(for wholeFileBytes: Int) -> Bool {
-    // An original is rebuilt in memory. Only the own site's owners make such records.
-    contents.shared.fileBytes > (contents.needsRemainder ? 512 << 20 : wholeFileBytes)
+    // An original is rebuilt in memory.
+    cipher.fileBytes > (needsWork ? 512 << 20 : wholeFileBytes)
   }
 
   /// The memory for the encrypted image, its plain form, and the original of a pseudonymised file.
   public func memoryBytes(for wholeFileBytes: Int) -> Int {
     isLarge(for: wholeFileBytes)
-      ? LargeFile.memoryBytes : (contents.needsRemainder ? 3 : 2) * cipher.fileBytes
+      ? LargeFile.memoryBytes : (needsWork ? 3 : 2) * max(cipher.fileBytes, Int(tags.fileBytes))
   }
 }
 
@@ -59,6 +65,7 @@ public struct ImageOpener: Sendable {
     let isPack = record.fileCount > 0
     var contents = RecordContents(shared: try Self.tags(record.sealedTags, dataKey, isPack: isPack))
     // A dishonest owner could fill the catalogues of other sites with texts.
+    contents.shared.head = []
     (contents.shared.labels, contents.shared.fileLabels) = (
       contents.shared.sharedLabels, contents.shared.sharedFileLabels
     )
@@ -78,6 +85,7 @@ public struct ImageOpener: Sendable {
     guard let sealed = file.sealed else { throw .packUnreadable }
     let dataKey = pack.dataKey.key(of: file)
     var contents = RecordContents(shared: try tags(sealed.sealedTags, dataKey, isPack: false))
+    contents.head = exchange(&contents.shared.head, with: [])
     contents.shared.labels = pack.contents.shared.labels(ofFile: file.number)
     contents.shared.labels = contents.shared.sharedLabels
     if let secret = pack.identity?.packKey {
@@ -88,6 +96,15 @@ public struct ImageOpener: Sendable {
     }
     return OpenedRecord(
       owner: pack.owner, contents: contents, sealedBytes: file.sealedBytes, dataKey: dataKey)
+  }
+
+  /// The files that come with a pack, by their ids. Those that cannot be opened are missing.
+  func files(of pack: ImageRecord) throws(PipelineError) -> [[UInt8]: OpenedRecord] {
+    let opened = try open(pack)
+    let files = pack.files.compactMap { file in
+      (try? Self.open(file, in: opened)).map { (file.imageID, $0) }
+    }
+    return Dictionary(files) { $1 }
   }
 
   /// The entries for a list: that of a single file, or those of the files that come with a pack.
@@ -133,7 +150,7 @@ public struct ImageOpener: Sendable {
     }
     let count = Int(record.sealedBytes)
     guard !record.isLarge(for: wholeFileBytes) else {
-      if record.contents.needsRemainder {
+      if record.needsWork {
         throw PipelineError.malformedRecord("a file of this size has no remainder")
       }
       return .large(
@@ -154,15 +171,57 @@ public struct ImageOpener: Sendable {
   public func file(
     from sealed: [UInt8], of record: OpenedRecord
   ) throws(PipelineError) -> [UInt8] {
-    let file: [UInt8]
+    var file: [UInt8]
     do { file = try record.cipher.open(sealed) } catch { throw PipelineError(error) }
+    let attached = Array(file.suffix(Int(record.contents.shared.attachedBytes)))
+    if !attached.isEmpty { file.removeLast(attached.count) }
     guard sha256(file) == record.contents.shared.fileDigest else { throw .digestMismatch }
     guard record.contents.needsRemainder else { return file }
-    guard let original = try? Pseudonymiser.restore(file, remainder: record.contents.remainder),
+    let stated = record.contents.remainder
+    let remainder = try AttachedRemainder(key: stated)?.open(attached) ?? stated
+    guard let original = Remainder.apply(remainder, to: file),
       sha256(original) == record.tags.fileDigest
     else { throw .malformedRecord("its remainder does not give the original file") }
     return original
   }
+
+  /// The DICOM file that the record's tags describe, up to its pixels or a little further.
+  ///
+  /// It comes from the remainder or the description in a pack. Without these, the first stripes are
+  /// read.
+  public static func head(of record: OpenedRecord, from source: @escaping SealedSource) async throws
+    -> [UInt8]
+  {
+    let (contents, cipher) = (record.contents, record.cipher)
+    guard record.sealedBytes <= cipher.maximumSealedBytes else {
+      throw PipelineError.malformedRecord("it claims \(record.sealedBytes) encrypted bytes")
+    }
+    let (fileBytes, stored) = (
+      Int(contents.shared.fileBytes),
+      LargeFile(cipher: cipher, sealedBytes: Int(record.sealedBytes), digest: [], source: source)
+    )
+    if contents.needsRemainder {
+      var remainder = contents.remainder
+      if let attached = AttachedRemainder(key: remainder) {
+        remainder = try await attached.open(stored.bytes(fileBytes..<cipher.fileBytes))
+      }
+      let head = try await offload(sizeBytes: 16 * remainder.count) { [remainder] in
+        Remainder.head(remainder)
+      }
+      guard let head else { throw PipelineError.malformedRecord("its remainder is damaged") }
+      return head
+    }
+    var (head, end) = (contents.head, StripeCipher.stripeBytes)
+    guard head.isEmpty else { return head }
+    while head.count < min(fileBytes, maximumHeadBytes) {
+      head += try await stored.bytes(head.count..<min(end, fileBytes))
+      if let count = DicomObject.headBytes(of: head) { return Array(head.prefix(count)) }
+      end *= 4
+    }
+    return head
+  }
+
+  public static let maximumHeadBytes = 32 << 20
 
   /// Does nothing at other sites, which never have the key of a default collection.
   private func addIdentity(of record: ImageRecord, _ id: ImageID, to contents: inout RecordContents)
@@ -226,7 +285,9 @@ public struct ImageOpener: Sendable {
     guard tags.fileDigest.count == (isPack ? 0 : 32) else {
       throw .malformedRecord("its tags have a digest of \(tags.fileDigest.count) bytes")
     }
-    guard tags.fileBytes <= StripeCipher.maximumFileBytes else {
+    guard tags.fileBytes <= StripeCipher.maximumFileBytes - UInt64(tags.attachedBytes),
+      tags.attachedBytes <= 2 * AttachedRemainder.maximumBytes
+    else {
       throw .malformedRecord("its tags claim a file of \(tags.fileBytes) bytes")
     }
     do throws(PipelineError) {

@@ -102,7 +102,8 @@ public struct ImageSealer: Sendable {
   {
     let naming = try ImageNaming(owner: owner, keys: keys)
     let imageID = naming.imageID(fileDigest: file.digest)
-    let prepared = try PreparedFile(file, reading, naming: naming, pseudonymises: pseudonymises)
+    let prepared = try PreparedFile(
+      file, reading, naming: naming, pseudonymises: pseudonymises, entropy: entropy)
     let dataKey = file.spooled?.dataKey ?? SecretBytes(randomCount: QMS1.keyBytes, entropy: entropy)
     let found = reading.pictures.filter { !$0.descriptions.isEmpty }
     var record = try record(
@@ -132,7 +133,7 @@ public struct ImageSealer: Sendable {
     let name = KeyName.image(CollectionName(owner: owner, name: collection))
     guard let current = keys.current(name) else { throw .keyMissing(name, version: 0) }
     let naming = try ImageNaming(owner: owner, keys: keys)
-    let tokens = SubjectTokens(of: contents, owner: owner, imageID: id, naming: naming)
+    let tokens = SubjectTokens(of: contents.tags, imageID: id, naming: naming)
     var record = ImageRecord(
       imageID: id.bytes, owner: owner,
       wrappedDataKey: DataKeyWrap.wrap(

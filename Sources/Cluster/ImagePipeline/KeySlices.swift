@@ -66,19 +66,29 @@ public enum KeySlices {
             isKey: $0.encoder == encoder && !$0.sealedEmbedding.isEmpty)
         }
       }
-      for slice in chosen(slices) { frames[slice.file].append(slice.frame) }
+      // A pack has pictures of its key slices only. They must get the same parts as at its upload.
+      let extent = stack.flatMap { files[$0].tags.slicePositions }.compactMap {
+        ImageTags(slicePosition: $0).position.map { 1000 * $0 }
+      }
+      for slice in chosen(slices, spanning: extent) { frames[slice.file].append(slice.frame) }
     }
     return frames.map { $0.sorted() }
   }
 
   /// Divides the stack into equal parts, and takes one slice of each.
-  private static func chosen(_ slices: [Slice], least: Int = 1) -> [Slice] {
+  ///
+  /// - Parameter others: further positions of the stack.
+  private static func chosen(_ slices: [Slice], spanning others: [Double] = [], least: Int = 1)
+    -> [Slice]
+  {
     var positions = slices.compactMap(\.position)
+    var all = positions + others
     // Pictures without positions, such as the views of a mammogram, are all different.
     if positions.count < slices.count {
       positions = slices.indices.map { Double($0) * spacingMicrometres }
+      all = positions
     }
-    guard let first = positions.min(), let last = positions.max() else { return [] }
+    guard let first = all.min(), let last = all.max() else { return [] }
     let parts = min(maximum, max(least, Int((last - first) / spacingMicrometres) + 1))
     let places = positions.map { ($0 - first) / (last - first + 1) * Double(parts) }
     return Dictionary(grouping: slices.indices) { min(parts - 1, Int(places[$0])) }.compactMap {

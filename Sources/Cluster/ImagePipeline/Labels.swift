@@ -14,6 +14,8 @@ extension Label {
   public static let (system, source, date) = (
     "diagnosis_system", "diagnosis_source", "diagnosis_date"
   )
+  /// Its source has taken the diagnosis back. In a change, `diagnosis` says which one.
+  public static let withdrawn = "diagnosis_withdrawn"
 
   public static let maximumCount = 64
   public static let maximumKeyBytes = 64
@@ -28,12 +30,18 @@ extension Label {
     text.lowercased().split(whereSeparator: \.isWhitespace).joined(separator: "_")
   }
 
+  /// YYYYMMDD, with or without hhmmss.
+  static func isDate(_ text: String) -> Bool {
+    UInt64(text) != nil && [8, 14].contains(text.count) && CalendarDay(text) != nil
+  }
+
   /// A label as a person has written it.
   public init(writtenKey: String, value: String) {
     switch Self.key(from: writtenKey) {
     case Self.report: self.init(report: value)
     case Self.source: self.init(key: Self.source, value: value.lowercased())
-    case Self.date: self.init(key: Self.date, value: CalendarDay(value)?.text ?? value)
+    case Self.date where !Self.isDate(value):
+      self.init(key: Self.date, value: CalendarDay(value)?.text ?? value)
     case let key: self.init(key: key, value: value)
     }
   }
@@ -52,7 +60,7 @@ extension [Label] {
 
   /// "diagnosis=glioma grade=4", without the labels that have places of their own.
   public var text: String {
-    let hidden = [Label.patient, Label.report, Label.words, Label.system, Label.source, Label.date]
+    let hidden = [Label.patient, Label.report] + Statement.keys.filter { $0 != Label.diagnosis }
     let shown = filter { $0.key == Label.diagnosis } + filter { $0.key != Label.diagnosis }
     return shown.filter { !hidden.contains($0.key) }.map { "\($0.key)=\($0.value)" }
       .joined(separator: " ")
@@ -77,10 +85,11 @@ extension [Label] {
       let limit = key == Label.report ? Label.maximumReportBytes : Label.maximumValueBytes
       try require(size <= limit, "the value of \(key) has \(size) bytes; the limit is \(limit)")
       try require(
-        key != Label.source || (Self.sources + [Self.correction, ""]).contains(label.value),
+        key != Label.source
+          || (Statement.sources + [Statement.correction, ""]).contains(label.value),
         "\(key) must be pathology, follow-up or report")
       try require(
-        key != Label.date || label.value == CalendarDay(label.value)?.text ?? "",
+        key != Label.date || label.value.isEmpty || Label.isDate(label.value),
         "\(key) must be a date like 2026-03-01")
       total += key.utf8.count + size
     }
@@ -88,66 +97,9 @@ extension [Label] {
       total <= Label.maximumTotalBytes,
       "the labels have \(total) bytes; the limit is \(Label.maximumTotalBytes)")
   }
-
-  /// The labels after a change, sorted by key. A label without a value removes its key.
-  ///
-  /// A new diagnosis replaces system, source and date of the old one. If it is weaker, only labels
-  /// that do not belong to it are changed.
-  public func changed(by changes: [Label]) -> [Label] {
-    let ofDiagnosis = [Label.diagnosis, Label.words, Label.system, Label.source, Label.date]
-    var labels = [String: Label](map { ($0.key, $0) }) { $1 }
-    var changes = changes
-    if changes.isWeaker(than: self) {
-      changes.removeAll {
-        ofDiagnosis.contains($0.key) || $0.key == Label.report && labels[$0.key] != nil
-      }
-    } else if let new = changes.first(where: { $0.key == Label.diagnosis }),
-      new.value != self[Label.diagnosis]
-    {
-      for key in ofDiagnosis { labels[key] = nil }
-      // Otherwise a repeated import would undo a person's correction.
-      if self[Label.source] != nil, changes[Label.source] == nil, !new.value.isEmpty {
-        labels[Label.source] = Label(
-          key: Label.source, value: Self.correction, ofStudy: new.ofStudy)
-        labels[Label.date] = first { $0.key == Label.date }
-      }
-    } else if changes[Label.diagnosis] == nil, changes[Label.report] != nil,
-      self[Label.diagnosis] != nil
-    {
-      // The source of a mere text is not that of the diagnosis.
-      changes.removeAll { ofDiagnosis.contains($0.key) }
-    }
-    for change in changes { labels[change.key] = change.value.isEmpty ? nil : change }
-    return labels.values.sorted { $0.key < $1.key }
-  }
-
-  /// From the least to the most reliable.
-  private static let sources = ["report", "follow-up", "pathology"]
-  /// The source of a diagnosis by which a person has replaced one with a source.
-  private static let correction = "correction"
-
-  private func isWeaker(than present: [Label]) -> Bool {
-    guard let new = evidence else { return false }
-    guard present[Label.source] == Self.correction else {
-      return present.evidence.map { new < $0 } ?? false
-    }
-    // Only a later result of pathology beats a correction.
-    return new <= (Self.sources.count - 1, 1, present[Label.date] ?? "")
-  }
-
-  private var evidence: (source: Int, hasDiagnosis: Int, date: String)? {
-    self[Label.source].flatMap(Self.sources.firstIndex).map {
-      ($0, self[Label.diagnosis] == nil ? 0 : 1, self[Label.date] ?? "")
-    }
-  }
 }
 
 extension ImageTags {
-  /// The DICOM patient id, or else the label `patient`. Empty if the patient is unknown.
-  public var patient: String {
-    [dicom?.patientID, labels[Label.patient]].compactMap { $0 }.first { !$0.isEmpty } ?? ""
-  }
-
   /// The only labels that other sites get: a diagnosis of one word, with its system and source.
   var sharedLabels: [Label] {
     let codes = labels.filter { $0.value.isCode && !namesPatient($0.value) }
@@ -171,7 +123,7 @@ extension ImageTags {
   public func namesPatient(_ text: String) -> Bool {
     let dicom = dicom ?? DicomTags()
     let names = dicom.patientName.split { !$0.isLetter }.map(String.init)
-    let own = names + [dicom.patientID, dicom.accession, labels[Label.patient] ?? ""]
+    let own = names + patientIDs + [dicom.accession, dicom.birthDate]
     let (text, words) = (
       text.lowercased(), text.lowercased().split { !$0.isLetter && !$0.isNumber }
     )

@@ -36,14 +36,16 @@ public struct PackSealer: Sendable {
   public func slice(_ file: PlainImage, _ reading: Reading) -> Slice? {
     guard reading.frameCount == 1, !file.isDeflated,
       let prepared = try? PreparedFile(
-        file, reading, naming: naming, pseudonymises: sealer.pseudonymises),
+        file, reading, naming: naming, pseudonymises: sealer.pseudonymises,
+        entropy: sealer.entropy),
+      prepared.contents.tags.damage.isEmpty,
       let tokens = prepared.tokens, ![tokens.study, tokens.series, tokens.instance].contains([]),
       prepared.effects.rejected.isEmpty, let identity = prepared.contents.identity,
       prepared.bytes.count <= PackLimits.fileBytes + (512 << 10)
     else { return nil }
     let common = RecordContents(
       shared: prepared.contents.shared.common,
-      identity: ImageIdentity(tags: identity.tags?.common, patientIssuer: identity.patientIssuer))
+      identity: ImageIdentity(tags: identity.tags?.common))
     return Slice(id: naming.imageID(fileDigest: file.digest), prepared: prepared, common: common)
   }
 
@@ -59,7 +61,7 @@ public struct PackSealer: Sendable {
     if ordered[0].tags.noCase.isEmpty {
       let numbers = KeySlices.described(at: ordered.map(\.tags.position))
       pictures = try await readers.read(
-        pictures: .pack { .whole(ordered[Int($0)].prepared.bytes) },
+        pictures: .pack { .whole(ordered[Int($0)].prepared.file) },
         ReadJob(.listed, frames: numbers, models: sealer.models.stored)
       ).pictures
     }
@@ -87,7 +89,9 @@ public struct PackSealer: Sendable {
       record.files.append(file)
       let (key, bytes) = (dataKey.key(of: file), slice.prepared.bytes)
       descriptions.append(
-        slice.prepared.contents.described(slice.id, key, siteKey.key(of: file), entropy).encoded())
+        slice.prepared.contents.described(
+          slice.id, head: slice.prepared.head, key, siteKey.key(of: file), entropy
+        ).encoded())
       files.append(StripeCipher(key: key, fileBytes: bytes.count).seal(bytes, entropy: entropy))
     }
     record.partBytes = (descriptions + files).map { UInt32($0.count) }
@@ -121,10 +125,11 @@ extension SecretBytes {
 extension RecordContents {
   /// Labels can change, so they are only in the record of the pack.
   fileprivate func described(
-    _ id: ImageID, _ dataKey: SecretBytes, _ siteKey: SecretBytes, _ entropy: any Entropy
+    _ id: ImageID, head: [UInt8], _ dataKey: SecretBytes, _ siteKey: SecretBytes,
+    _ entropy: any Entropy
   ) -> FileDescription {
     var (shared, identity) = (shared, identity ?? ImageIdentity())
-    shared.labels = []
+    (shared.labels, shared.head) = ([], head)
     identity.tags?.labels = []
     func sealed(_ text: [UInt8], _ part: SealedIdentity) -> [UInt8] {
       text.isEmpty ? [] : part.seal(text, of: id, under: siteKey, keyVersion: 0, entropy: entropy)
@@ -141,6 +146,7 @@ extension ImageTags {
   fileprivate var common: ImageTags {
     var tags = self
     (tags.fileName, tags.fileBytes, tags.fileDigest, tags.slicePosition) = ("", 0, [], 0)
+    tags.attachedBytes = 0
     tags.dicom?.instanceUid = ""
     tags.dicom?.instanceNumber = 0
     return tags

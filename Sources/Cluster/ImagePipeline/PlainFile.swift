@@ -16,6 +16,21 @@ public enum PlainFile: Sendable {
     }
   }
 
+  /// A DICOM file that has this frame, and its index there. Nil if a large file lacks it.
+  public func excerpt(ofFrame index: Int) async throws -> (file: [UInt8], index: Int)? {
+    switch self {
+    case .whole(let bytes): return (bytes, index)
+    case .large(let file):
+      guard
+        let excerpt = try await file.withFrames({
+          try await $0.excerpt(ofFrame: index, read: file.bytes)
+        }) ?? nil,
+        let object = try? DicomObject(excerpt).withOneFrame
+      else { return nil }
+      return (object.dataSet.file(transferSyntax: object.transferSyntax), 0)
+    }
+  }
+
   /// The digest of a large file is verified only before its last piece.
   public func forEachPiece(_ take: ([UInt8]) async throws -> Void) async throws {
     switch self {
@@ -104,22 +119,28 @@ public struct LargeFile: Sendable {
   func reading(_ job: ReadJob, by read: ([UInt8], ReadJob) async throws -> Reading) async throws
     -> Reading
   {
+    try await withFrames { frames in
+      try await Reading(of: job, frameCount: frames.frameCount) { frame, job in
+        guard let excerpt = try await frames.excerpt(ofFrame: frame, read: bytes) else {
+          return Reading(.damaged("frame \(frame + 1) is missing or too large"))
+        }
+        return try await read(excerpt, job)
+      }
+    } ?? Reading(.noPicture("a file of this size is searched only if it has complete DICOM frames"))
+  }
+
+  /// Nil if the file has no frames that can be read one by one.
+  fileprivate func withFrames<Value>(_ body: (inout FrameLocator) async throws -> Value)
+    async throws -> Value?
+  {
     var known = outline.withLock { $0.frames }
     if known == nil {
       known = .some(try await FrameLocator(fileBytes: cipher.fileBytes, read: bytes))
     }
     defer { outline.withLock { $0.frames = known } }
-    guard var frames = known ?? nil else {
-      return Reading(
-        .noPicture("a file of this size is searched only if it has complete DICOM frames"))
-    }
+    guard var frames = known ?? nil else { return nil }
     defer { known = frames }
-    return try await Reading(of: job, frameCount: frames.frameCount) { frame, job in
-      guard let excerpt = try await frames.excerpt(ofFrame: frame, read: bytes) else {
-        return Reading(.damaged("frame \(frame + 1) is missing or too large"))
-      }
-      return try await read(excerpt, job)
-    }
+    return try await body(&frames)
   }
 
   /// - Parameter range: within the file.

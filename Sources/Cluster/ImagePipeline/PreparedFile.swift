@@ -15,11 +15,23 @@ struct PreparedFile {
   /// The text of a report, as a label of its own file.
   private var report: [Label] = []
 
+  /// The file for other sites, without an attached remainder.
+  var file: [UInt8] {
+    contents.shared.attachedBytes == 0 ? bytes : Array(bytes.prefix(Int(contents.shared.fileBytes)))
+  }
+
+  /// That file up to its pixels. Empty if that is too long for the description in a pack.
+  var head: [UInt8] {
+    let start = Array(bytes.prefix(16 << 10))
+    return Array(start.prefix(DicomObject.headBytes(of: start) ?? 0))
+  }
+
   /// The masters' limit for the instances that one note keeps out.
   private static let maximumRejected = 10_000
 
   init(
-    _ file: PlainImage, _ reading: Reading, naming: ImageNaming, pseudonymises: Bool
+    _ file: PlainImage, _ reading: Reading, naming: ImageNaming, pseudonymises: Bool,
+    entropy: any Entropy
   ) throws(PipelineError) {
     // A reader must not decide whether a file is pseudonymised, so the format is not its word.
     let isLarge = file.spooled != nil
@@ -33,19 +45,19 @@ struct PreparedFile {
         fileBytes: UInt64(file.file.byteCount), fileDigest: file.digest,
         frameSpacingMicrometres: reading.frameCount > 1 ? reading.frameSpacingMicrometres : 0))
     let id = naming.imageID(fileDigest: file.digest)
-    if format == .dicom {
-      // The frames of a large file are not all decoded, so only the same file counts as a copy.
-      let pixels = isLarge && reading.failure == nil ? file.digest : reading.pixelDigest
-      try describeDicom(pixels: pixels, isLarge: isLarge, naming)
-      if pseudonymises, isLarge {
-        keepAtSite("it is too large to be pseudonymised")
-      } else if pseudonymises {
-        pseudonymise(as: id, naming)
-      }
-    }
+    if format == .dicom { try describeDicom(file, reading, naming) }
     describePictures(reading)
     if ![.png, .jpeg, .dicom].contains(format) {
       keepAtSite("its header may name the patient, and a volume may show a face")
+    } else if !contents.tags.damage.isEmpty {
+      keepAtSite("it is damaged: \(contents.tags.damage)")
+    } else if pseudonymises, isLarge {
+      keepAtSite("it is too large to be pseudonymised")
+    } else if pseudonymises {
+      do throws(StaysAtSite) {
+        let form = try format == .dicom ? pseudonymised(naming) : cleaned(file.labels)
+        try share(form, named: "\(id).\(format == .dicom ? "dcm" : format.rawValue)", entropy)
+      } catch { keepAtSite("\(error)") }
     }
     try contents.set(labels: report.changed(by: file.labels), of: id)
   }
@@ -65,12 +77,18 @@ struct PreparedFile {
     contents.identity?.tags?.noCase = exclusion ?? reading.failure?.description ?? noCase
   }
 
-  private mutating func describeDicom(pixels: [UInt8]?, isLarge: Bool, _ naming: ImageNaming)
+  private mutating func describeDicom(_ file: PlainImage, _ reading: Reading, _ naming: ImageNaming)
     throws(PipelineError)
   {
-    let whole = isLarge ? nil : try? DicomObject(bytes)
+    let isLarge = file.spooled != nil
+    var (whole, damage) = (DicomObject?.none, file.spooled?.damage)
+    do { whole = isLarge ? nil : try DicomObject(bytes) } catch { damage = "\(error)" }
+    damage = damage ?? whole?.damage ?? (reading.isDamaged ? reading.failure?.description : nil)
+    contents.shared.damage = damage ?? ""
     guard let object = whole ?? (try? DicomObject(prefix: bytes)) else { return }
     guard !object.dataSet.isAnswer else { throw .ownAnswer }
+    // The frames of a large file are not all decoded, so only the same file counts as a copy.
+    let pixels = isLarge && reading.failure == nil ? file.digest : reading.pixelDigest
     let summary = object.summary
     contents.shared.dicom = DicomTags(summary)
     contents.shared.position = summary.position
@@ -83,8 +101,8 @@ struct PreparedFile {
       subjectDigest: naming.token(
         [[11]] + object.dataSet.correctableValues.map { Array($0.utf8) }, byteCount: 16),
       // A damaged copy has lost something too.
-      lossy: summary.isLossy || (pixels == nil && (whole == nil || summary.hasPixels)),
-      patientIssuer: Array(summary.issuer.utf8))
+      lossy: summary.isLossy || damage != nil
+        || (pixels == nil && (whole == nil || summary.hasPixels)))
     tokens = StudyTokens(
       study: naming.token(.study, summary.studyUID),
       series: naming.token(.series, summary.seriesUID),
@@ -98,36 +116,54 @@ struct PreparedFile {
       if note.reason != .retentionExpired {
         tokens?.rejected = Array(effects.rejected.prefix(Self.maximumRejected))
       }
-    } else if let text = whole?.reportText {
+    } else if let text = whole?.reportText ?? reading.documentText {
       report = [Label(report: text)]
     }
   }
 
-  private mutating func pseudonymise(as id: ImageID, _ naming: ImageNaming) {
-    let result: Pseudonymised
-    do throws(StaysAtSite) { result = try pseudonymised(naming) } catch {
-      return keepAtSite("\(error)")
-    }
-    guard result.remainder.count <= SealedIdentity.maximumTextBytes else {
-      return keepAtSite("its identifying and private attributes exceed 64 KiB")
-    }
-    guard contents.identity != nil,
-      (try? Pseudonymiser.restore(result.file, remainder: result.remainder)) == bytes
-    else { return keepAtSite("the original cannot be rebuilt from the pseudonymised file") }
-    let original = contents.shared
-    bytes = result.file
-    contents.shared = ImageTags(
-      fileName: "\(id).dcm", format: original.format, frames: original.frames,
-      fileBytes: UInt64(bytes.count),
-      fileDigest: sha256(bytes), dicom: DicomTags(result.summary), pseudonymised: true,
-      burntInText: original.burntInText, mayShowFace: original.mayShowFace)
-    if contents.needsRemainder { contents.remainder = result.remainder }
-  }
+  /// What other sites get, and what rebuilds the original from it.
+  private typealias SharedForm = (file: [UInt8], remainder: [UInt8], dicom: DicomTags?)
 
   /// Pictures that may show text are pseudonymised too, so that a later rule can share them.
-  private func pseudonymised(_ naming: ImageNaming) throws(StaysAtSite) -> Pseudonymised {
+  private func pseudonymised(_ naming: ImageNaming) throws(StaysAtSite) -> SharedForm {
     let risks = contents.shared.burntInText ? BurnedInRisk.allCases : []
-    return try naming.pseudonymiser(allowing: Set(risks)).pseudonymise(bytes)
+    let result = try naming.pseudonymiser(allowing: Set(risks)).pseudonymise(bytes)
+    return (result.file, result.remainder, DicomTags(result.summary))
+  }
+
+  private func cleaned(_ labels: [Label]) throws(StaysAtSite) -> SharedForm {
+    guard let clean = CleanPicture(bytes),
+      let remainder = clean.file == bytes ? [] : clean.remainder(of: bytes)
+    else { throw .unknownEncoding }
+    guard !PatientValues(id: labels[Label.patient] ?? "").occur(in: clean.file[...]) else {
+      throw .namesPatient
+    }
+    return (clean.file, remainder, nil)
+  }
+
+  private mutating func share(_ form: SharedForm, named name: String, _ entropy: any Entropy)
+    throws(StaysAtSite)
+  {
+    let (original, isSame) = (contents.shared, form.file == bytes)
+    guard isSame || Remainder.apply(form.remainder, to: form.file) == bytes else {
+      throw .cannotBeRebuilt
+    }
+    contents.identity = contents.identity ?? ImageIdentity(tags: original)
+    bytes = form.file
+    contents.shared = ImageTags(
+      fileName: name, format: original.format, width: original.width, height: original.height,
+      frames: original.frames, fileBytes: UInt64(bytes.count),
+      fileDigest: isSame ? original.fileDigest : sha256(bytes), dicom: form.dicom,
+      pseudonymised: true, burntInText: original.burntInText, noCase: original.noCase,
+      mayShowFace: original.mayShowFace)
+    if isSame { return }
+    contents.remainder = form.remainder
+    guard form.remainder.count > SealedIdentity.maximumTextBytes else { return }
+    let attached = AttachedRemainder.seal(form.remainder, entropy: entropy)
+    bytes += attached.sealed
+    (contents.remainder, contents.shared.attachedBytes) = (
+      attached.key, UInt32(attached.sealed.count)
+    )
   }
 
   private mutating func keepAtSite(_ reason: String) {
@@ -152,7 +188,7 @@ extension DataSet {
     ]
     let rescale = [DicomTag(0x0028, 0x1052, .ds), DicomTag(0x0028, 0x1053, .ds)]
     let named: [DicomTag] = [
-      .patientID, .issuer, .patientName, .birthDate, .sex, .accession, .studyUID, .seriesUID,
+      .patientID, .patientName, .birthDate, .sex, .accession, .studyUID, .seriesUID,
       .studyDate, .bodyPart, .burnedInAnnotation,
     ]
     return [named, laterality, orientation, rescale].joined().map { tag in

@@ -12,6 +12,8 @@ struct RecordContents: Sendable {
   var identity: ImageIdentity?
   /// Empty if the shadows hold the original file, and in lists.
   var remainder: [UInt8] = []
+  /// The file in the shadows up to its pixels, if the description of a pack has it.
+  var head: [UInt8] = []
 
   var tags: ImageTags { identity?.tags ?? shared }
   /// Whether `tags` describe another file than the shadows hold.
@@ -43,8 +45,10 @@ struct RecordContents: Sendable {
   /// Describes the shadows of an earlier upload of the same original. They hold another file if the
   /// setting or the rules of pseudonymisation have changed since.
   mutating func adoptFile(of stored: RecordContents) {
+    // An attached remainder has a key of its own.
+    (shared.attachedBytes, remainder) = (stored.shared.attachedBytes, stored.remainder)
     guard shared.fileDigest != stored.shared.fileDigest else { return }
-    (shared, remainder) = (stored.shared, stored.remainder)
+    shared = stored.shared
     shared.labels = tags.sharedLabels
     if !shared.pseudonymised { shared.staysAtSite = "it was first stored without pseudonymisation" }
     identity?.tags?.staysAtSite = shared.staysAtSite

@@ -57,7 +57,7 @@ public struct RecordResealer: Sendable {
       try contents.set(labels: labels, ofFiles: fileLabels, of: id)
       if [Label.patient, Label.study].contains(where: { before[$0] != labels[$0] }) {
         let naming = try ImageNaming(owner: record.owner, keys: keys)
-        subject = SubjectTokens(of: contents, owner: record.owner, imageID: id, naming: naming)
+        subject = SubjectTokens(of: contents.tags, imageID: id, naming: naming)
       }
     }
     if let subject {

@@ -1,4 +1,5 @@
 import Base
+import Dicom
 import ImageCipher
 import Imaging
 import Messages
@@ -13,6 +14,8 @@ public struct SpooledFile: Sendable {
   /// The first stripe.
   let head: [UInt8]
   let sealedTag: [UInt8]
+  /// Not nil: it is a DICOM object that is not complete.
+  let damage: String?
 
   /// Space that stays for the audit journal and the keys.
   private static let reserveBytes: UInt64 = 512 << 20
@@ -68,5 +71,8 @@ public struct SpooledFile: Sendable {
         return bytes.count == piece.count ? bytes : nil
       }
     }
+    damage =
+      DicomObject.recognizes(head)
+      ? try await DicomObject.damage(fileBytes: cipher.fileBytes, read: file.bytes) : nil
   }
 }

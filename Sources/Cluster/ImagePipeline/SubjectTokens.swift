@@ -1,4 +1,5 @@
 import Base
+import Dicom
 import Enrollment
 import Messages
 
@@ -13,37 +14,34 @@ struct SubjectTokens: Sendable, Equatable {
   /// The same for the label `patient`, if the file names its patient too.
   let alias: [UInt8]
 
-  /// The patient is identified by patient ID and issuer, or else by the label `patient`, or else by
-  /// the study. The study is identified by its UID, or else by the label `study`. Without any of
-  /// these, the picture gets tokens of its own.
-  init(of contents: RecordContents, owner: String, imageID: ImageID, naming: ImageNaming) {
-    func label(_ key: String) -> [UInt8] { Array((contents.tags.labels[key] ?? "").utf8) }
-    let (dicom, owner) = (contents.tags.dicom ?? DicomTags(), Array(owner.utf8))
-    let (id, issuer) = (Array(dicom.patientID.utf8), contents.identity?.patientIssuer ?? [])
-    // Patient IDs without an issuer and labels are only unique within one owner, so the owner is
-    // included in the hash.
-    let studyName: [[UInt8]] =
-      if !dicom.studyUid.isEmpty {
-        [[1], Array(dicom.studyUid.utf8)]
-      } else if !label(Label.study).isEmpty {
-        [[2], owner, label(Label.study)]
-      } else {
-        [[3], imageID.bytes]
-      }
-    let patientName: [[UInt8]] =
-      if !id.isEmpty {
-        issuer.isEmpty ? [[4], owner, id] : [[5], issuer, id]
-      } else if !label(Label.patient).isEmpty {
-        [[6], owner, label(Label.patient)]
-      } else {
-        studyName
-      }
-    let patientID = id.isEmpty ? label(Label.patient) : id
-    withholding = patientID.isEmpty ? [] : naming.patientToken(patientID)
-    alias =
-      [[], patientID].contains(label(Label.patient))
-      ? [] : naming.patientToken(label(Label.patient))
-    study = naming.token(studyName)
-    patient = naming.token(patientName)
+  /// A picture that names neither patient nor study gets tokens of its own.
+  init(of tags: ImageTags, imageID: ImageID, naming: ImageNaming) {
+    func token(_ kind: UInt8, _ name: [String]) -> [UInt8] {
+      naming.token(name.isEmpty ? [[3], imageID.bytes] : [[kind]] + name.map { Array($0.utf8) })
+    }
+    let ids = tags.patientIDs.map { naming.patientToken($0) }
+    (withholding, alias) = (ids.first ?? [], ids.dropFirst().first ?? [])
+    study = token(1, tags.study.isEmpty ? [] : [tags.study])
+    patient = tags.patient.id.isEmpty ? study : token(4, tags.patient.name)
   }
+}
+
+extension ImageTags {
+  /// The Study Instance UID, or else the label `study`, or empty.
+  public var study: String {
+    [dicom?.studyUid, labels[Label.study]].compactMap { $0 }.first { !$0.isEmpty } ?? ""
+  }
+
+  /// The id in the file and the label `patient`, without placeholders and without repetition.
+  public var patientIDs: [String] {
+    let ids = [dicom?.patientID, labels[Label.patient]].map { Patient.id(from: $0 ?? "") }
+    return (ids[0] == ids[1] ? [ids[0]] : ids).filter { !$0.isEmpty }
+  }
+
+  public var patient: Patient {
+    Patient(id: patientIDs.first ?? "", birthDate: dicom?.birthDate ?? "", study: study)
+  }
+
+  /// The patient's id for people. It is a placeholder if the file has nothing better.
+  public var shownPatient: String { patientIDs.first ?? dicom?.patientID ?? "" }
 }

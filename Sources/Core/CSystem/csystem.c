@@ -106,3 +106,7 @@ int sfm_is_dumpable(void) { return prctl(PR_GET_DUMPABLE, 0, 0, 0, 0); }
 __attribute__((weak)) const char sfm_commit[] = "";
 
 const char *sfm_build_commit(void) { return sfm_commit; }
+
+const void *sfm_find_bytes(const void *bytes, size_t count, const void *needle, size_t length) {
+  return memmem(bytes, count, needle, length);
+}

@@ -2678,7 +2678,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__search_result__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__search_result__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__fetch_image_request__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__fetch_image_request__field_descriptors[5] =
 {
   {
     "image_ids",
@@ -2728,17 +2728,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__fetch_image_request__field_de
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "with_remainder",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__FetchImageRequest, with_remainder),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__fetch_image_request__field_indices_by_name[] = {
   0,   /* field[0] = image_ids */
   1,   /* field[1] = maximum_age_milliseconds */
   3,   /* field[3] = range */
+  4,   /* field[4] = with_remainder */
   2,   /* field[2] = without_image */
 };
 static const ProtobufCIntRange sfmedir__v1__fetch_image_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__fetch_image_request__descriptor =
 {
@@ -2748,7 +2761,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__fetch_image_request__descriptor =
   "Sfmedir__V1__FetchImageRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__FetchImageRequest),
-  4,
+  5,
   sfmedir__v1__fetch_image_request__field_descriptors,
   sfmedir__v1__fetch_image_request__field_indices_by_name,
   1,  sfmedir__v1__fetch_image_request__number_ranges,
@@ -3830,7 +3843,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__set_withheld_request__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__set_withheld_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__list_images_request__field_descriptors[7] =
+static const ProtobufCFieldDescriptor sfmedir__v1__list_images_request__field_descriptors[8] =
 {
   {
     "after",
@@ -3916,6 +3929,18 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_images_request__field_de
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "with_remainders",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ListImagesRequest, with_remainders),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__list_images_request__field_indices_by_name[] = {
   0,   /* field[0] = after */
@@ -3925,11 +3950,12 @@ static const unsigned sfmedir__v1__list_images_request__field_indices_by_name[] 
   5,   /* field[5] = patient_token */
   3,   /* field[3] = removed */
   4,   /* field[4] = study_token */
+  7,   /* field[7] = with_remainders */
 };
 static const ProtobufCIntRange sfmedir__v1__list_images_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__list_images_request__descriptor =
 {
@@ -3939,7 +3965,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_images_request__descriptor =
   "Sfmedir__V1__ListImagesRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ListImagesRequest),
-  7,
+  8,
   sfmedir__v1__list_images_request__field_descriptors,
   sfmedir__v1__list_images_request__field_indices_by_name,
   1,  sfmedir__v1__list_images_request__number_ranges,

@@ -637,6 +637,51 @@ void   sfmedir__v1__check_instances_reply__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__check_instances_reply__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   sfmedir__v1__instance_state__init
+                     (Sfmedir__V1__InstanceState         *message)
+{
+  static const Sfmedir__V1__InstanceState init_value = SFMEDIR__V1__INSTANCE_STATE__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__instance_state__get_packed_size
+                     (const Sfmedir__V1__InstanceState *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__instance_state__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__instance_state__pack
+                     (const Sfmedir__V1__InstanceState *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__instance_state__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__instance_state__pack_to_buffer
+                     (const Sfmedir__V1__InstanceState *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__instance_state__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__InstanceState *
+       sfmedir__v1__instance_state__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__InstanceState *)
+     protobuf_c_message_unpack (&sfmedir__v1__instance_state__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__instance_state__free_unpacked
+                     (Sfmedir__V1__InstanceState *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__instance_state__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   sfmedir__v1__label_images_request__init
                      (Sfmedir__V1__LabelImagesRequest         *message)
 {
@@ -1286,7 +1331,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__label__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__label__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__dicom_tags__field_descriptors[17] =
+static const ProtobufCFieldDescriptor sfmedir__v1__dicom_tags__field_descriptors[22] =
 {
   {
     "patient_id",
@@ -1492,10 +1537,71 @@ static const ProtobufCFieldDescriptor sfmedir__v1__dicom_tags__field_descriptors
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "birth_date",
+    18,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DicomTags, birth_date),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "study_time",
+    19,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DicomTags, study_time),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "study_id",
+    20,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DicomTags, study_id),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "referring_physician",
+    21,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DicomTags, referring_physician),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "series_number",
+    22,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__DicomTags, series_number),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__dicom_tags__field_indices_by_name[] = {
   2,   /* field[2] = accession */
   10,   /* field[10] = age */
+  17,   /* field[17] = birth_date */
   9,   /* field[9] = body_part */
   6,   /* field[6] = class_uid */
   14,   /* field[14] = instance_number */
@@ -1504,18 +1610,22 @@ static const unsigned sfmedir__v1__dicom_tags__field_indices_by_name[] = {
   0,   /* field[0] = patient_id */
   1,   /* field[1] = patient_name */
   15,   /* field[15] = plane */
+  20,   /* field[20] = referring_physician */
   13,   /* field[13] = series_description */
+  21,   /* field[21] = series_number */
   4,   /* field[4] = series_uid */
   11,   /* field[11] = sex */
   12,   /* field[12] = study_date */
   16,   /* field[16] = study_description */
+  19,   /* field[19] = study_id */
+  18,   /* field[18] = study_time */
   3,   /* field[3] = study_uid */
   7,   /* field[7] = transfer_syntax */
 };
 static const ProtobufCIntRange sfmedir__v1__dicom_tags__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 17 }
+  { 0, 22 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__dicom_tags__descriptor =
 {
@@ -1525,7 +1635,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__dicom_tags__descriptor =
   "Sfmedir__V1__DicomTags",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__DicomTags),
-  17,
+  22,
   sfmedir__v1__dicom_tags__field_descriptors,
   sfmedir__v1__dicom_tags__field_indices_by_name,
   1,  sfmedir__v1__dicom_tags__number_ranges,
@@ -1583,7 +1693,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__file_labels__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__file_labels__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors[19] =
+static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors[22] =
 {
   {
     "file_name",
@@ -1813,9 +1923,47 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "damage",
+    24,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ImageTags, damage),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "attached_bytes",
+    25,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ImageTags, attached_bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "head",
+    26,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ImageTags, head),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__image_tags__field_indices_by_name[] = {
+  20,   /* field[20] = attached_bytes */
   11,   /* field[11] = burnt_in_text */
+  19,   /* field[19] = damage */
   8,   /* field[8] = dicom */
   5,   /* field[5] = file_bytes */
   6,   /* field[6] = file_digest */
@@ -1824,6 +1972,7 @@ static const unsigned sfmedir__v1__image_tags__field_indices_by_name[] = {
   1,   /* field[1] = format */
   14,   /* field[14] = frame_spacing_micrometres */
   4,   /* field[4] = frames */
+  21,   /* field[21] = head */
   3,   /* field[3] = height */
   16,   /* field[16] = instance_numbers */
   7,   /* field[7] = labels */
@@ -1840,7 +1989,7 @@ static const ProtobufCIntRange sfmedir__v1__image_tags__number_ranges[3 + 1] =
   { 1, 0 },
   { 11, 9 },
   { 20, 15 },
-  { 0, 19 }
+  { 0, 22 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__image_tags__descriptor =
 {
@@ -1850,14 +1999,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__image_tags__descriptor =
   "Sfmedir__V1__ImageTags",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ImageTags),
-  19,
+  22,
   sfmedir__v1__image_tags__field_descriptors,
   sfmedir__v1__image_tags__field_indices_by_name,
   3,  sfmedir__v1__image_tags__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__image_tags__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__image_identity__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__image_identity__field_descriptors[5] =
 {
   {
     "tags",
@@ -1908,18 +2057,6 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_identity__field_descrip
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
-    "patient_issuer",
-    5,
-    PROTOBUF_C_LABEL_NONE,
-    PROTOBUF_C_TYPE_BYTES,
-    0,   /* quantifier_offset */
-    offsetof(Sfmedir__V1__ImageIdentity, patient_issuer),
-    NULL,
-    NULL,
-    0,             /* flags */
-    0,NULL,NULL    /* reserved1,reserved2, etc */
-  },
-  {
     "pack_key",
     6,
     PROTOBUF_C_LABEL_NONE,
@@ -1935,15 +2072,15 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_identity__field_descrip
 static const unsigned sfmedir__v1__image_identity__field_indices_by_name[] = {
   1,   /* field[1] = content_digest */
   3,   /* field[3] = lossy */
-  5,   /* field[5] = pack_key */
-  4,   /* field[4] = patient_issuer */
+  4,   /* field[4] = pack_key */
   2,   /* field[2] = subject_digest */
   0,   /* field[0] = tags */
 };
-static const ProtobufCIntRange sfmedir__v1__image_identity__number_ranges[1 + 1] =
+static const ProtobufCIntRange sfmedir__v1__image_identity__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 6, 4 },
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__image_identity__descriptor =
 {
@@ -1953,14 +2090,14 @@ const ProtobufCMessageDescriptor sfmedir__v1__image_identity__descriptor =
   "Sfmedir__V1__ImageIdentity",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ImageIdentity),
-  6,
+  5,
   sfmedir__v1__image_identity__field_descriptors,
   sfmedir__v1__image_identity__field_indices_by_name,
-  1,  sfmedir__v1__image_identity__number_ranges,
+  2,  sfmedir__v1__image_identity__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__image_identity__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__store_image_header__field_descriptors[4] =
+static const ProtobufCFieldDescriptor sfmedir__v1__store_image_header__field_descriptors[5] =
 {
   {
     "file_name",
@@ -2010,17 +2147,30 @@ static const ProtobufCFieldDescriptor sfmedir__v1__store_image_header__field_des
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "only_intact",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__StoreImageHeader, only_intact),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__store_image_header__field_indices_by_name[] = {
   3,   /* field[3] = collection */
   1,   /* field[1] = file_bytes */
   0,   /* field[0] = file_name */
   2,   /* field[2] = labels */
+  4,   /* field[4] = only_intact */
 };
 static const ProtobufCIntRange sfmedir__v1__store_image_header__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__store_image_header__descriptor =
 {
@@ -2030,7 +2180,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__store_image_header__descriptor =
   "Sfmedir__V1__StoreImageHeader",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__StoreImageHeader),
-  4,
+  5,
   sfmedir__v1__store_image_header__field_descriptors,
   sfmedir__v1__store_image_header__field_indices_by_name,
   1,  sfmedir__v1__store_image_header__number_ranges,
@@ -2475,20 +2625,20 @@ const ProtobufCMessageDescriptor sfmedir__v1__check_instances_request__descripto
 static const ProtobufCFieldDescriptor sfmedir__v1__check_instances_reply__field_descriptors[1] =
 {
   {
-    "stored",
+    "instances",
     1,
     PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_BOOL,
-    offsetof(Sfmedir__V1__CheckInstancesReply, n_stored),
-    offsetof(Sfmedir__V1__CheckInstancesReply, stored),
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Sfmedir__V1__CheckInstancesReply, n_instances),
+    offsetof(Sfmedir__V1__CheckInstancesReply, instances),
+    &sfmedir__v1__instance_state__descriptor,
     NULL,
-    NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
 static const unsigned sfmedir__v1__check_instances_reply__field_indices_by_name[] = {
-  0,   /* field[0] = stored */
+  0,   /* field[0] = instances */
 };
 static const ProtobufCIntRange sfmedir__v1__check_instances_reply__number_ranges[1 + 1] =
 {
@@ -2508,6 +2658,70 @@ const ProtobufCMessageDescriptor sfmedir__v1__check_instances_reply__descriptor 
   sfmedir__v1__check_instances_reply__field_indices_by_name,
   1,  sfmedir__v1__check_instances_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__check_instances_reply__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__instance_state__field_descriptors[3] =
+{
+  {
+    "stored",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__InstanceState, stored),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "intact",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__InstanceState, intact),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "class_uid",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__InstanceState, class_uid),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__instance_state__field_indices_by_name[] = {
+  2,   /* field[2] = class_uid */
+  1,   /* field[1] = intact */
+  0,   /* field[0] = stored */
+};
+static const ProtobufCIntRange sfmedir__v1__instance_state__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__instance_state__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.InstanceState",
+  "InstanceState",
+  "Sfmedir__V1__InstanceState",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__InstanceState),
+  3,
+  sfmedir__v1__instance_state__field_descriptors,
+  sfmedir__v1__instance_state__field_indices_by_name,
+  1,  sfmedir__v1__instance_state__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__instance_state__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__label_images_request__field_descriptors[7] =

@@ -682,6 +682,141 @@ void   sfmedir__v1__get_image_request__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__get_image_request__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   sfmedir__v1__get_heads_request__init
+                     (Sfmedir__V1__GetHeadsRequest         *message)
+{
+  static const Sfmedir__V1__GetHeadsRequest init_value = SFMEDIR__V1__GET_HEADS_REQUEST__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__get_heads_request__get_packed_size
+                     (const Sfmedir__V1__GetHeadsRequest *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__get_heads_request__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__get_heads_request__pack
+                     (const Sfmedir__V1__GetHeadsRequest *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__get_heads_request__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__get_heads_request__pack_to_buffer
+                     (const Sfmedir__V1__GetHeadsRequest *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__get_heads_request__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__GetHeadsRequest *
+       sfmedir__v1__get_heads_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__GetHeadsRequest *)
+     protobuf_c_message_unpack (&sfmedir__v1__get_heads_request__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__get_heads_request__free_unpacked
+                     (Sfmedir__V1__GetHeadsRequest *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__get_heads_request__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__get_pixels_request__init
+                     (Sfmedir__V1__GetPixelsRequest         *message)
+{
+  static const Sfmedir__V1__GetPixelsRequest init_value = SFMEDIR__V1__GET_PIXELS_REQUEST__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__get_pixels_request__get_packed_size
+                     (const Sfmedir__V1__GetPixelsRequest *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__get_pixels_request__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__get_pixels_request__pack
+                     (const Sfmedir__V1__GetPixelsRequest *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__get_pixels_request__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__get_pixels_request__pack_to_buffer
+                     (const Sfmedir__V1__GetPixelsRequest *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__get_pixels_request__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__GetPixelsRequest *
+       sfmedir__v1__get_pixels_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__GetPixelsRequest *)
+     protobuf_c_message_unpack (&sfmedir__v1__get_pixels_request__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__get_pixels_request__free_unpacked
+                     (Sfmedir__V1__GetPixelsRequest *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__get_pixels_request__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   sfmedir__v1__pixels_header__init
+                     (Sfmedir__V1__PixelsHeader         *message)
+{
+  static const Sfmedir__V1__PixelsHeader init_value = SFMEDIR__V1__PIXELS_HEADER__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__pixels_header__get_packed_size
+                     (const Sfmedir__V1__PixelsHeader *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__pixels_header__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__pixels_header__pack
+                     (const Sfmedir__V1__PixelsHeader *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__pixels_header__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__pixels_header__pack_to_buffer
+                     (const Sfmedir__V1__PixelsHeader *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__pixels_header__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__PixelsHeader *
+       sfmedir__v1__pixels_header__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__PixelsHeader *)
+     protobuf_c_message_unpack (&sfmedir__v1__pixels_header__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__pixels_header__free_unpacked
+                     (Sfmedir__V1__PixelsHeader *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__pixels_header__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   sfmedir__v1__get_image_header__init
                      (Sfmedir__V1__GetImageHeader         *message)
 {
@@ -1260,7 +1395,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__age_range__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__age_range__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__series_filter__field_descriptors[15] =
+static const ProtobufCFieldDescriptor sfmedir__v1__series_filter__field_descriptors[16] =
 {
   {
     "modalities",
@@ -1442,12 +1577,25 @@ static const ProtobufCFieldDescriptor sfmedir__v1__series_filter__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "fragments",
+    16,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Sfmedir__V1__SeriesFilter, n_fragments),
+    offsetof(Sfmedir__V1__SeriesFilter, fragments),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__series_filter__field_indices_by_name[] = {
   9,   /* field[9] = ages */
   2,   /* field[2] = body_parts */
   5,   /* field[5] = collections */
   13,   /* field[13] = consented */
+  15,   /* field[15] = fragments */
   8,   /* field[8] = labels */
   0,   /* field[0] = modalities */
   7,   /* field[7] = names */
@@ -1463,7 +1611,7 @@ static const unsigned sfmedir__v1__series_filter__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__series_filter__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 15 }
+  { 0, 16 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__series_filter__descriptor =
 {
@@ -1473,7 +1621,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__series_filter__descriptor =
   "Sfmedir__V1__SeriesFilter",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SeriesFilter),
-  15,
+  16,
   sfmedir__v1__series_filter__field_descriptors,
   sfmedir__v1__series_filter__field_indices_by_name,
   1,  sfmedir__v1__series_filter__number_ranges,
@@ -2717,7 +2865,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__query_result__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__query_result__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__get_image_request__field_descriptors[3] =
+static const ProtobufCFieldDescriptor sfmedir__v1__get_image_request__field_descriptors[4] =
 {
   {
     "image_id",
@@ -2755,16 +2903,29 @@ static const ProtobufCFieldDescriptor sfmedir__v1__get_image_request__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "uncompressed",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GetImageRequest, uncompressed),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__get_image_request__field_indices_by_name[] = {
   2,   /* field[2] = further_ids */
   0,   /* field[0] = image_id */
   1,   /* field[1] = maximum_age_milliseconds */
+  3,   /* field[3] = uncompressed */
 };
 static const ProtobufCIntRange sfmedir__v1__get_image_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__get_image_request__descriptor =
 {
@@ -2774,11 +2935,164 @@ const ProtobufCMessageDescriptor sfmedir__v1__get_image_request__descriptor =
   "Sfmedir__V1__GetImageRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__GetImageRequest),
-  3,
+  4,
   sfmedir__v1__get_image_request__field_descriptors,
   sfmedir__v1__get_image_request__field_indices_by_name,
   1,  sfmedir__v1__get_image_request__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__get_image_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__get_heads_request__field_descriptors[1] =
+{
+  {
+    "image_ids",
+    1,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Sfmedir__V1__GetHeadsRequest, n_image_ids),
+    offsetof(Sfmedir__V1__GetHeadsRequest, image_ids),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__get_heads_request__field_indices_by_name[] = {
+  0,   /* field[0] = image_ids */
+};
+static const ProtobufCIntRange sfmedir__v1__get_heads_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__get_heads_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.GetHeadsRequest",
+  "GetHeadsRequest",
+  "Sfmedir__V1__GetHeadsRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__GetHeadsRequest),
+  1,
+  sfmedir__v1__get_heads_request__field_descriptors,
+  sfmedir__v1__get_heads_request__field_indices_by_name,
+  1,  sfmedir__v1__get_heads_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__get_heads_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__get_pixels_request__field_descriptors[3] =
+{
+  {
+    "image_id",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GetPixelsRequest, image_id),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "frame_numbers",
+    2,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_UINT32,
+    offsetof(Sfmedir__V1__GetPixelsRequest, n_frame_numbers),
+    offsetof(Sfmedir__V1__GetPixelsRequest, frame_numbers),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "uncompressed",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GetPixelsRequest, uncompressed),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__get_pixels_request__field_indices_by_name[] = {
+  1,   /* field[1] = frame_numbers */
+  0,   /* field[0] = image_id */
+  2,   /* field[2] = uncompressed */
+};
+static const ProtobufCIntRange sfmedir__v1__get_pixels_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__get_pixels_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.GetPixelsRequest",
+  "GetPixelsRequest",
+  "Sfmedir__V1__GetPixelsRequest",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__GetPixelsRequest),
+  3,
+  sfmedir__v1__get_pixels_request__field_descriptors,
+  sfmedir__v1__get_pixels_request__field_indices_by_name,
+  1,  sfmedir__v1__get_pixels_request__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__get_pixels_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__pixels_header__field_descriptors[2] =
+{
+  {
+    "size_bytes",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PixelsHeader, size_bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "transfer_syntax",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__PixelsHeader, transfer_syntax),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__pixels_header__field_indices_by_name[] = {
+  0,   /* field[0] = size_bytes */
+  1,   /* field[1] = transfer_syntax */
+};
+static const ProtobufCIntRange sfmedir__v1__pixels_header__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__pixels_header__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.PixelsHeader",
+  "PixelsHeader",
+  "Sfmedir__V1__PixelsHeader",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__PixelsHeader),
+  2,
+  sfmedir__v1__pixels_header__field_descriptors,
+  sfmedir__v1__pixels_header__field_indices_by_name,
+  1,  sfmedir__v1__pixels_header__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__pixels_header__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor sfmedir__v1__get_image_header__field_descriptors[4] =
@@ -2972,7 +3286,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__kept_query__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__kept_query__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__get_frame_request__field_descriptors[5] =
+static const ProtobufCFieldDescriptor sfmedir__v1__get_frame_request__field_descriptors[9] =
 {
   {
     "image_id",
@@ -3034,18 +3348,70 @@ static const ProtobufCFieldDescriptor sfmedir__v1__get_frame_request__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "as_png",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GetFrameRequest, as_png),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "quality",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GetFrameRequest, quality),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "window_center",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GetFrameRequest, window_center),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "window_width",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GetFrameRequest, window_width),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__get_frame_request__field_indices_by_name[] = {
+  5,   /* field[5] = as_png */
   2,   /* field[2] = frame_number */
   0,   /* field[0] = image_id */
+  6,   /* field[6] = quality */
   1,   /* field[1] = query_id */
   3,   /* field[3] = side */
+  7,   /* field[7] = window_center */
+  8,   /* field[8] = window_width */
   4,   /* field[4] = with_values */
 };
 static const ProtobufCIntRange sfmedir__v1__get_frame_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 0, 9 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__get_frame_request__descriptor =
 {
@@ -3055,7 +3421,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__get_frame_request__descriptor =
   "Sfmedir__V1__GetFrameRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__GetFrameRequest),
-  5,
+  9,
   sfmedir__v1__get_frame_request__field_descriptors,
   sfmedir__v1__get_frame_request__field_indices_by_name,
   1,  sfmedir__v1__get_frame_request__number_ranges,
@@ -3559,7 +3925,7 @@ const ProtobufCEnumDescriptor sfmedir__v1__likeness__descriptor =
   sfmedir__v1__likeness__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descriptors[11] =
+static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descriptors[13] =
 {
   { "KeepQuery", &sfmedir__v1__keep_query_header__descriptor, &sfmedir__v1__kept_query__descriptor },
   { "GetFrame", &sfmedir__v1__get_frame_request__descriptor, &sfmedir__v1__frame_reply__descriptor },
@@ -3568,6 +3934,8 @@ static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descripto
   { "Similar", &sfmedir__v1__similar_header__descriptor, &sfmedir__v1__similar_header__descriptor },
   { "QueryImages", &sfmedir__v1__query_images_header__descriptor, &sfmedir__v1__query_reply__descriptor },
   { "GetImage", &sfmedir__v1__get_image_request__descriptor, &sfmedir__v1__get_image_header__descriptor },
+  { "GetHeads", &sfmedir__v1__get_heads_request__descriptor, &sfmedir__v1__get_image_header__descriptor },
+  { "GetPixels", &sfmedir__v1__get_pixels_request__descriptor, &sfmedir__v1__pixels_header__descriptor },
   { "ListSeries", &sfmedir__v1__list_series_request__descriptor, &sfmedir__v1__list_series_reply__descriptor },
   { "CompleteID", &sfmedir__v1__completion_request__descriptor, &sfmedir__v1__completion_reply__descriptor },
   { "MasterStatus", &sfmedir__v1__empty__descriptor, &sfmedir__v1__cluster_status_reply__descriptor },
@@ -3575,16 +3943,18 @@ static const ProtobufCMethodDescriptor sfmedir__v1__image_user__method_descripto
 };
 const unsigned sfmedir__v1__image_user__method_indices_by_name[] = {
   3,        /* ChangeList */
-  8,        /* CompleteID */
+  10,        /* CompleteID */
   1,        /* GetFrame */
+  7,        /* GetHeads */
   6,        /* GetImage */
   2,        /* GetLists */
+  8,        /* GetPixels */
   0,        /* KeepQuery */
-  7,        /* ListSeries */
-  9,        /* MasterStatus */
+  9,        /* ListSeries */
+  11,        /* MasterStatus */
   5,        /* QueryImages */
   4,        /* Similar */
-  10         /* UserStatus */
+  12         /* UserStatus */
 };
 const ProtobufCServiceDescriptor sfmedir__v1__image_user__descriptor =
 {
@@ -3593,7 +3963,7 @@ const ProtobufCServiceDescriptor sfmedir__v1__image_user__descriptor =
   "ImageUser",
   "Sfmedir__V1__ImageUser",
   "sfmedir.v1",
-  11,
+  13,
   sfmedir__v1__image_user__method_descriptors,
   sfmedir__v1__image_user__method_indices_by_name
 };
@@ -3653,13 +4023,29 @@ void sfmedir__v1__image_user__get_image(ProtobufCService *service,
   assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
   service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
+void sfmedir__v1__image_user__get_heads(ProtobufCService *service,
+                                        const Sfmedir__V1__GetHeadsRequest *input,
+                                        Sfmedir__V1__GetImageHeader_Closure closure,
+                                        void *closure_data)
+{
+  assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
+  service->invoke(service, 7, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void sfmedir__v1__image_user__get_pixels(ProtobufCService *service,
+                                         const Sfmedir__V1__GetPixelsRequest *input,
+                                         Sfmedir__V1__PixelsHeader_Closure closure,
+                                         void *closure_data)
+{
+  assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
+  service->invoke(service, 8, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
 void sfmedir__v1__image_user__list_series(ProtobufCService *service,
                                           const Sfmedir__V1__ListSeriesRequest *input,
                                           Sfmedir__V1__ListSeriesReply_Closure closure,
                                           void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
-  service->invoke(service, 7, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 9, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__image_user__complete_id(ProtobufCService *service,
                                           const Sfmedir__V1__CompletionRequest *input,
@@ -3667,7 +4053,7 @@ void sfmedir__v1__image_user__complete_id(ProtobufCService *service,
                                           void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
-  service->invoke(service, 8, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 10, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__image_user__master_status(ProtobufCService *service,
                                             const Sfmedir__V1__Empty *input,
@@ -3675,7 +4061,7 @@ void sfmedir__v1__image_user__master_status(ProtobufCService *service,
                                             void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
-  service->invoke(service, 9, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 11, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__image_user__user_status(ProtobufCService *service,
                                           const Sfmedir__V1__Empty *input,
@@ -3683,7 +4069,7 @@ void sfmedir__v1__image_user__user_status(ProtobufCService *service,
                                           void *closure_data)
 {
   assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
-  service->invoke(service, 10, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+  service->invoke(service, 12, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void sfmedir__v1__image_user__init (Sfmedir__V1__ImageUser_Service *service,
                                     Sfmedir__V1__ImageUser_ServiceDestroy destroy)

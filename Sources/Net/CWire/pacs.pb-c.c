@@ -830,7 +830,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__sync_day_request__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__sync_day_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__synced_instances__field_descriptors[6] =
+static const ProtobufCFieldDescriptor sfmedir__v1__synced_instances__field_descriptors[7] =
 {
   {
     "study_uid",
@@ -904,11 +904,24 @@ static const ProtobufCFieldDescriptor sfmedir__v1__synced_instances__field_descr
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "is_cut",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SyncedInstances, is_cut),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__synced_instances__field_indices_by_name[] = {
   3,   /* field[3] = fetched */
   4,   /* field[4] = instance_uids */
   1,   /* field[1] = instances */
+  6,   /* field[6] = is_cut */
   2,   /* field[2] = missing */
   5,   /* field[5] = problem */
   0,   /* field[0] = study_uid */
@@ -916,7 +929,7 @@ static const unsigned sfmedir__v1__synced_instances__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__synced_instances__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__synced_instances__descriptor =
 {
@@ -926,7 +939,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__synced_instances__descriptor =
   "Sfmedir__V1__SyncedInstances",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SyncedInstances),
-  6,
+  7,
   sfmedir__v1__synced_instances__field_descriptors,
   sfmedir__v1__synced_instances__field_indices_by_name,
   1,  sfmedir__v1__synced_instances__number_ranges,

@@ -561,7 +561,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__reader_preview__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__reader_preview__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__reader_reply__field_descriptors[8] =
+static const ProtobufCFieldDescriptor sfmedir__v1__reader_reply__field_descriptors[10] =
 {
   {
     "failure",
@@ -659,21 +659,47 @@ static const ProtobufCFieldDescriptor sfmedir__v1__reader_reply__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "is_damaged",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReaderReply, is_damaged),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "document_text",
+    10,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__ReaderReply, document_text),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__reader_reply__field_indices_by_name[] = {
+  9,   /* field[9] = document_text */
   3,   /* field[3] = exclusion */
   0,   /* field[0] = failure */
   2,   /* field[2] = frame_count */
   7,   /* field[7] = frame_spacing_micrometres */
   5,   /* field[5] = frames */
   1,   /* field[1] = has_no_picture */
+  8,   /* field[8] = is_damaged */
   4,   /* field[4] = pixel_digest */
   6,   /* field[6] = preview */
 };
 static const ProtobufCIntRange sfmedir__v1__reader_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 8 }
+  { 0, 10 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__reader_reply__descriptor =
 {
@@ -683,30 +709,32 @@ const ProtobufCMessageDescriptor sfmedir__v1__reader_reply__descriptor =
   "Sfmedir__V1__ReaderReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__ReaderReply),
-  8,
+  10,
   sfmedir__v1__reader_reply__field_descriptors,
   sfmedir__v1__reader_reply__field_indices_by_name,
   1,  sfmedir__v1__reader_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__reader_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCEnumValue sfmedir__v1__frame_choice__enum_values_by_number[5] =
+static const ProtobufCEnumValue sfmedir__v1__frame_choice__enum_values_by_number[6] =
 {
   { "FRAME_CHOICE_UNSPECIFIED", "SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_UNSPECIFIED", 0 },
   { "FRAME_CHOICE_INDEXED", "SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_INDEXED", 1 },
   { "FRAME_CHOICE_MIDDLE", "SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_MIDDLE", 2 },
   { "FRAME_CHOICE_LISTED", "SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_LISTED", 3 },
   { "FRAME_CHOICE_ENCODER_INPUT", "SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_ENCODER_INPUT", 4 },
+  { "FRAME_CHOICE_SAMPLES", "SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_SAMPLES", 5 },
 };
 static const ProtobufCIntRange sfmedir__v1__frame_choice__value_ranges[] = {
-{0, 0},{0, 5}
+{0, 0},{0, 6}
 };
-static const ProtobufCEnumValueIndex sfmedir__v1__frame_choice__enum_values_by_name[5] =
+static const ProtobufCEnumValueIndex sfmedir__v1__frame_choice__enum_values_by_name[6] =
 {
   { "FRAME_CHOICE_ENCODER_INPUT", 4 },
   { "FRAME_CHOICE_INDEXED", 1 },
   { "FRAME_CHOICE_LISTED", 3 },
   { "FRAME_CHOICE_MIDDLE", 2 },
+  { "FRAME_CHOICE_SAMPLES", 5 },
   { "FRAME_CHOICE_UNSPECIFIED", 0 },
 };
 const ProtobufCEnumDescriptor sfmedir__v1__frame_choice__descriptor =
@@ -716,9 +744,9 @@ const ProtobufCEnumDescriptor sfmedir__v1__frame_choice__descriptor =
   "FrameChoice",
   "Sfmedir__V1__FrameChoice",
   "sfmedir.v1",
-  5,
+  6,
   sfmedir__v1__frame_choice__enum_values_by_number,
-  5,
+  6,
   sfmedir__v1__frame_choice__enum_values_by_name,
   1,
   sfmedir__v1__frame_choice__value_ranges,

@@ -5,9 +5,6 @@
 
 #include <stdio.h>
 
-/// The orientation (1 to 8) in the TIFF structure of EXIF, or 1 if there is none.
-uint32_t image_exif_orientation(const uint8_t *tiff, size_t size);
-
 static inline SfmedirImageStatus image_fail(
     SfmedirImageMessage *message, SfmedirImageStatus status, const char *text) {
     snprintf(message->text, sizeof message->text, "%s", text);

@@ -25,14 +25,15 @@ struct AllowList {
   private static let publicSchemes: Set = ["DCM", "SCT", "SRT", "SNM3", "UCUM", "LN"]
 
   private let original: DicomSummary
+  private let values: PatientValues
   private let keys: Pseudonymiser
   /// A patient can be called Hand or Post.
   private let nameWords: Set<String>
 
-  init(for original: DicomSummary, _ keys: Pseudonymiser) {
-    self.original = original
-    self.keys = keys
-    nameWords = Set(Vocabulary.words(in: original.patientName))
+  init(for original: DicomSummary, _ values: PatientValues, _ keys: Pseudonymiser) {
+    (self.original, self.values, self.keys) = (original, values, keys)
+    nameWords = Set(
+      Vocabulary.words(in: "\(original.patientName) \(Patient.id(from: original.patientID))"))
   }
 
   /// Whether the object is a segmentation, a parametric map or an object of radiotherapy. The
@@ -42,7 +43,7 @@ struct AllowList {
       || ["SEG", "RTDOSE"].contains(summary.modality)
   }
 
-  func apply(to set: DataSet) -> DataSet {
+  func apply(to set: DataSet) throws(StaysAtSite) -> DataSet {
     var result = DataSet()
     result.isBigEndian = set.isBigEndian
     for element in set.elements {
@@ -54,7 +55,7 @@ struct AllowList {
       case (.dummy, _): result.set(tag, vr == .tm ? "000000" : Self.removed)
       case (.clean, _) where vr == .sq:
         let items = set.items(tag).filter { $0.isBigEndian == set.isBigEndian }
-        result.set(tag, items: items.map(apply))
+        result.set(tag, items: try items.map { item throws(StaysAtSite) in try apply(to: item) })
       case (.clean, .bytes): result.set(tag, set.string(tag).map { clean($0, tag, in: set) } ?? "")
       case (.keep, .bytes(let bytes)):
         if let type = Self.type(of: bytes, found: element.tag.vr, expected: vr) {
@@ -69,6 +70,12 @@ struct AllowList {
           if vr == .us { result.set(tag, numbers[0]) }
         }
       default: continue
+      }
+      // The form of these values is right, but their content is the sender's.
+      if treatment == .keep || tag == .codeValue, let bytes = result.bytes(tag),
+        values.occur(in: bytes, as: vr)
+      {
+        throw .namesPatient
       }
     }
     return result

@@ -35,10 +35,9 @@ extension DataSet {
       conversion: "WSD", orientation: "", laterality: "",
     ])
     // The PACS compares these with its study, so they keep their bytes and their character set.
-    let (physician, studyID) = (DicomTag(0x0008, 0x0090, .pn), DicomTag(0x0020, 0x0010, .sh))
     let required: [DicomTag] = [
       .patientName, .patientID, .birthDate, .sex, .studyUID, .studyDate, .studyTime, .accession,
-      physician, studyID,
+      .referringPhysician, .studyID,
     ]
     for tag in required { answer.set(tag, "") }
     for tag in required + [.characterSet, .issuer, .studyDescription] {

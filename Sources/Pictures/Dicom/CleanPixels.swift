@@ -48,6 +48,14 @@ struct CleanPixels {
     }
   }
 
+  func contain(_ values: PatientValues) -> Bool {
+    switch element.value {
+    case .bytes(let bytes): values.occur(in: bytes)
+    case .fragments(let fragments): fragments.contains { values.occur(in: $0) }
+    case .items: false
+    }
+  }
+
   /// Adds the pixels, and those of their attributes that the allow-list has dropped because they
   /// have the wrong type or case.
   func add(to clean: inout DataSet, from original: DataSet) {

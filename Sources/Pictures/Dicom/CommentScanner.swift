@@ -1,15 +1,17 @@
 /// Finds comments, application data and trailing bytes in compressed frames.
 ///
 /// A frame begins with a fragment, and may continue in the next ones at any byte.
-struct CommentScanner {
+package struct CommentScanner {
   /// Ascending ranges of the file. Each is inside one fragment, and none is empty.
-  private(set) var comments: [Range<Int>] = []
+  package private(set) var comments: [Range<Int>] = []
+  /// The content of each Exif segment, from its name on.
+  package private(set) var exifSegments: [ArraySlice<UInt8>] = []
   private var current: ArraySlice<UInt8> = []
   private var following: ArraySlice<ArraySlice<UInt8>>
 
-  init(_ fragments: [ArraySlice<UInt8>]) { following = fragments[...] }
+  package init(_ fragments: [ArraySlice<UInt8>]) { following = fragments[...] }
 
-  mutating func scan(transferSyntax: String) throws(StaysAtSite) {
+  package mutating func scan(transferSyntax: String) throws(StaysAtSite) {
     // This format has no place for comments.
     if transferSyntax == TransferSyntax.runLength { return }
     guard let codec = TransferSyntax.codec(of: transferSyntax),
@@ -37,6 +39,9 @@ struct CommentScanner {
       if (0xD0...0xD8).contains(marker) { continue }
       let length = try number(2) - 2
       isInScan = marker == 0xDA
+      if marker == 0xE1, startsWith("Exif\0") {
+        exifSegments.append(current.prefix(max(length, 0)))
+      }
       // These three headers tell the decoder the colour transform.
       let needed =
         switch marker {

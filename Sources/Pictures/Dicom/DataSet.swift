@@ -1,12 +1,16 @@
+internal import CSystem
+
 /// Attributes in the order of their tags: an object, an item, a command or an identifier.
 public struct DataSet: Sendable, Equatable {
-  struct Element: Sendable, Equatable {
-    var tag: DicomTag
-    var value: Value
+  package struct Element: Sendable, Equatable {
+    package var tag: DicomTag
+    package var value: Value
+
+    package init(tag: DicomTag, value: Value) { (self.tag, self.value) = (tag, value) }
   }
 
   /// Slices share the memory that was read, and their indices are offsets in it.
-  enum Value: Sendable, Equatable {
+  package enum Value: Sendable, Equatable {
     case bytes(ArraySlice<UInt8>)
     case items([DataSet])
     /// Compressed pixels. The first fragment is the table of frame offsets.
@@ -14,10 +18,12 @@ public struct DataSet: Sendable, Equatable {
   }
 
   /// Invariant: the tags are strictly ascending.
-  var elements: [Element] = []
+  package internal(set) var elements: [Element] = []
   /// The byte order of binary values.
   package internal(set) var isBigEndian = false
   var characterSet = TextEncoding.utf8
+  /// The pixel data at which the reading of a prefix has stopped.
+  package internal(set) var omittedPixels: DicomTag?
 
   public init() {}
 
@@ -36,7 +42,49 @@ public struct DataSet: Sendable, Equatable {
   public func string(_ tag: DicomTag) -> String? {
     let limit = tag.vr == .ut ? 1 << 16 : 1024
     guard let text = bytes(tag)?.prefix(limit).unpadded, !text.isEmpty else { return nil }
-    return characterSet.decode(text)
+    return characterSet.decode(text, as: tag.vr)
+  }
+
+  /// The whole text with its leading spaces, or an empty one.
+  package func text(_ tag: DicomTag) -> String {
+    var bytes = bytes(tag) ?? []
+    while bytes.last == 0x20 || bytes.last == 0 { bytes = bytes.dropLast() }
+    return characterSet.decode(bytes, as: tag.vr)
+  }
+
+  /// The value, with its numbers in little endian.
+  package func littleEndianBytes(_ tag: DicomTag) -> ArraySlice<UInt8>? {
+    guard isBigEndian, var bytes = bytes(tag), var width = type(of: tag)?.wordBytes else {
+      return bytes(tag)
+    }
+    if tag == .pixelData, width > 1 { width = max(2, min(integer(.bitsAllocated) ?? 0, 64) / 8) }
+    for start in stride(from: bytes.startIndex, through: bytes.endIndex - width, by: width)
+    where width > 1 {
+      for step in 0..<width / 2 { bytes.swapAt(start + step, start + width - 1 - step) }
+    }
+    return bytes
+  }
+
+  /// The same values in little endian.
+  ///
+  /// - Parameter type: gets each element whose type the file does not state, and its data set.
+  package func littleEndian(type: (DicomTag, DataSet) -> ValueRepresentation = { tag, _ in tag.vr })
+    -> DataSet
+  {
+    var result = self
+    result.isBigEndian = false
+    // The lengths of groups would be wrong.
+    result.elements = elements.filter { $0.tag.number & 0xFFFF != 0 }.map { element in
+      var (tag, value) = (element.tag, element.value)
+      if tag.vr == .un { tag = DicomTag(number: tag.number, type(tag, self)) }
+      switch value {
+      case .bytes: value = .bytes(littleEndianBytes(tag) ?? [])
+      case .items(let items): value = .items(items.map { $0.littleEndian(type: type) })
+      case .fragments: break
+      }
+      return Element(tag: tag, value: value)
+    }
+    return result
   }
 
   /// The first value of a numeric attribute, if it is a whole number of at most 32 bits.
@@ -99,7 +147,7 @@ public struct DataSet: Sendable, Equatable {
 
   public mutating func set(_ tag: DicomTag, items: [DataSet]) { self[tag] = .items(items) }
 
-  subscript(tag: DicomTag) -> Value? {
+  package subscript(tag: DicomTag) -> Value? {
     get {
       let index = position(of: tag)
       return index < elements.count && elements[index].tag == tag ? elements[index].value : nil
@@ -122,6 +170,15 @@ public struct DataSet: Sendable, Equatable {
 }
 
 extension ArraySlice<UInt8> {
+  /// The distance from the start to the first occurrence.
+  package func firstOffset(of needle: [UInt8]) -> Int? {
+    withUnsafeBytes { bytes in
+      bytes.baseAddress.flatMap { start in
+        sfm_find_bytes(start, bytes.count, needle, needle.count).map { $0 - start }
+      }
+    }
+  }
+
   package var unpadded: Self {
     var rest = drop { $0 == 0x20 }
     while rest.last == 0x20 || rest.last == 0 { rest = rest.dropLast() }

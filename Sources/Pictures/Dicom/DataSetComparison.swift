@@ -1,31 +1,51 @@
 extension DataSet {
-  /// Whether both have the same attributes with the same values.
-  ///
-  /// Ignores what an archive may change when it encodes a data set again: group lengths, the
-  /// lengths of sequences, and padding.
-  public func hasSameValues(as other: DataSet) -> Bool {
-    isBigEndian == other.isBigEndian
-      && content.elementsEqual(other.content) { left, right in
-        guard left.tag == right.tag else { return false }
-        switch (left.value, right.value) {
-        case (.items(let one), .items(let two)):
-          return one.elementsEqual(two) { $0.hasSameValues(as: $1) }
-        case (.items(let items), .bytes(let bytes)), (.bytes(let bytes), .items(let items)):
-          return items.isEmpty && bytes.isEmpty
-        case (.bytes(let one), .bytes(let two)):
-          return one == two || one.isPadding(two) || two.isPadding(one)
-            || Self.texts.contains(left.tag.vr) && one.unpadded == two.unpadded
-        default: return left.value == right.value
-        }
+  /// How a copy differs from an original. It contains no values.
+  public enum Difference: Equatable, Sendable, CustomStringConvertible {
+    case missing(DicomTag)
+    case changed(DicomTag)
+
+    public var description: String {
+      switch self {
+      case .changed(.pixelData): "the pixels differ"
+      case .changed(let tag): "the attribute \(tag) has another value"
+      case .missing(let tag): "the attribute \(tag) is missing"
       }
+    }
   }
 
-  private static let texts: [ValueRepresentation] = [
-    .ae, .as, .cs, .da, .ds, .dt, .is, .lo, .lt, .pn, .sh, .st, .tm, .uc, .ui, .ur, .ut,
-  ]
+  /// The first attribute that a copy has lost or changed; that of the pixels comes first.
+  ///
+  /// An archive may add attributes, fill empty ones, and encode lengths, padding, text and byte
+  /// order anew.
+  public func difference(in copy: DataSet) -> Difference? {
+    let content = elements.filter {
+      $0.tag.number & 0xFFFF != 0 && $0.tag.number != 0xFFFC_FFFC && $0.tag != .characterSet
+    }
+    for element in content.filter(\.tag.isPixelData) + content.filter({ !$0.tag.isPixelData })
+    where element.value != .bytes([]) && element.value != .items([]) {
+      switch (element.value, copy[element.tag]) {
+      case (_, nil): return .missing(element.tag)
+      case (.items(let own), .items(let other)) where own.count == other.count:
+        for (own, other) in zip(own, other) {
+          if let difference = own.difference(in: other) { return difference }
+        }
+      case (.bytes, .bytes) where hasSameValue(element.tag, as: copy): continue
+      // The first fragment is the table of offsets.
+      case (.fragments(let own), .fragments(let other))
+      where own.dropFirst().joined().elementsEqual(other.dropFirst().joined()): continue
+      default: return .changed(element.tag)
+      }
+    }
+    return nil
+  }
 
-  private var content: [Element] {
-    elements.filter { $0.tag.number & 0xFFFF != 0 && $0.tag.number != 0xFFFC_FFFC }
+  private func hasSameValue(_ tag: DicomTag, as copy: DataSet) -> Bool {
+    let (own, other) = (littleEndianBytes(tag) ?? [], copy.littleEndianBytes(tag) ?? [])
+    if own == other || own.isPadding(other) || other.isPadding(own) { return true }
+    let vr = [tag.vr, copy.type(of: tag) ?? .un].first { $0 != .un } ?? .un
+    guard vr.isText || vr == .un && !tag.isPixelData else { return false }
+    return characterSet.decode(own.unpadded, as: vr)
+      == copy.characterSet.decode(other.unpadded, as: vr)
   }
 }
 

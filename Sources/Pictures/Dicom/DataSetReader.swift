@@ -2,7 +2,8 @@ extension DataSet {
   /// Reads a data set without a file header.
   ///
   /// - Parameters:
-  ///   - isPrefix: stop without an error at the pixels, at a defect or at the end.
+  ///   - isPrefix: stop without an error at the pixels, at a defect or at the end. Time and
+  ///     memory are then in proportion to the bytes.
   ///   - inflatedLimit: lowers the limit for the size of a deflated data set.
   public init(
     _ bytes: ArraySlice<UInt8>, transferSyntax: String, isPrefix: Bool = false,
@@ -10,7 +11,8 @@ extension DataSet {
   ) throws(DicomError) {
     var bytes = bytes
     if transferSyntax == TransferSyntax.deflated {
-      let limit = min(inflatedLimit, isPrefix ? 1 << 20 : Deflate.maximumBytes)
+      let wanted = isPrefix ? max(1 << 20, 8 * bytes.count) : .max
+      let limit = min(inflatedLimit, wanted, Deflate.maximumBytes)
       let inflated = Deflate.expand(bytes, limit: limit)
       if let failure = inflated.failure, !isPrefix { throw failure }
       bytes = inflated.bytes[...]
@@ -44,18 +46,6 @@ struct Encoding {
   }
 }
 
-enum TextEncoding {
-  /// Falls back to Latin-1 if the text is not valid.
-  case utf8
-  /// Also stands for other character sets: their letters look wrong, but texts stay distinct.
-  case latin1
-
-  func decode(_ bytes: ArraySlice<UInt8>) -> String {
-    if self == .utf8, let text = String(validating: bytes, as: UTF8.self) { return text }
-    return String(String.UnicodeScalarView(bytes.lazy.map { Unicode.Scalar($0) }))
-  }
-}
-
 /// Reads each byte once, and copies no values.
 struct DataSetReader {
   private static let maximumDepth = 32
@@ -82,13 +72,16 @@ struct DataSetReader {
   }
 
   mutating func readTopLevel(_ encoding: Encoding, isPrefix: Bool) throws(DicomError) -> DataSet {
-    if isPrefix { budget = 1 << 16 }
+    if isPrefix { budget = min(budget, max(1 << 16, rest.count / 8)) }
     var dataSet = DataSet()
     dataSet.isBigEndian = encoding.isBigEndian
     do {
       while !rest.prefix(8).allSatisfy({ $0 == 0 }) {
         let header = try readHeader(encoding)
-        if isPrefix, header.tag == .pixelData { break }
+        if isPrefix, header.tag.isPixelData {
+          dataSet.omittedPixels = header.tag
+          break
+        }
         if header.tag.isPixelData {
           let value = try readPixels(header, encoding)
           dataSet.elements.append(DataSet.Element(tag: header.tag, value: value))
@@ -185,7 +178,7 @@ struct DataSetReader {
       let bytes = try take(length)
       value = .bytes(bytes)
       if tag == .characterSet, !bytes.unpadded.isEmpty {
-        set.characterSet = bytes.unpadded.elementsEqual("ISO_IR 192".utf8) ? .utf8 : .latin1
+        set.characterSet = TextEncoding(terms: String(decoding: bytes.prefix(256), as: UTF8.self))
       }
       // Without a dictionary, the first item reveals an implicit sequence.
       if tag.vr == .sq || tag.vr == .un && tag != .pixelData && bytes.starts(with: Self.itemTag) {

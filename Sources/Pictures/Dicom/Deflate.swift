@@ -28,6 +28,9 @@ package enum Deflate {
     }
   }
 
+  /// The CRC-32 of gzip and PNG.
+  package static func checksum(of bytes: [UInt8]) -> Int { Int(crc32_z(0, bytes, bytes.count)) }
+
   package typealias Result = (bytes: [UInt8], failure: DicomError?)
   private typealias Call = (UnsafeMutablePointer<z_stream>?) -> Int32
 

@@ -30,6 +30,18 @@ public struct DicomObject: Sendable {
       reader.rest, transferSyntax: transferSyntax, isPrefix: isPrefix, inflatedLimit: inflatedLimit)
   }
 
+  /// The length of the start of a file that has all attributes before the pixels, and the header of
+  /// the pixel data. Nil if these bytes do not reach that far, or are deflated.
+  public static func headBytes(of prefix: [UInt8]) -> Int? {
+    guard let start = try? DicomObject(prefix: Array(prefix.prefix(1024))),
+      start.transferSyntax != TransferSyntax.deflated
+    else { return nil }
+    var reader = DataSetReader(prefix[start.dataSetOffset...])
+    return (try? reader.skipToPixels(Encoding(start.transferSyntax))).map { _ in
+      reader.rest.startIndex
+    }
+  }
+
   /// The same object, but it states one frame.
   package var withOneFrame: DicomObject {
     var copy = self
@@ -72,7 +84,6 @@ public enum DicomError: Error, Equatable, Sendable, CustomStringConvertible {
   case truncated
   case malformed(offset: Int)
   case tooLarge
-  case wrongRemainder
 
   public var description: String {
     switch self {
@@ -80,7 +91,6 @@ public enum DicomError: Error, Equatable, Sendable, CustomStringConvertible {
     case .truncated: "the DICOM data end inside an attribute"
     case .malformed(let offset): "the DICOM data are damaged at byte \(offset)"
     case .tooLarge: "the DICOM data have too many attributes, levels or inflated bytes"
-    case .wrongRemainder: "the removed parts do not belong to this pseudonymised file"
     }
   }
 }

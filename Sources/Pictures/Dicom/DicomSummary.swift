@@ -2,7 +2,8 @@
 public struct DicomSummary: Sendable, Equatable {
   public var patientID = ""
   public var patientName = ""
-  public var issuer = ""
+  /// YYYYMMDD
+  public var birthDate = ""
   public var accession = ""
   public var studyUID = ""
   public var seriesUID = ""
@@ -14,6 +15,10 @@ public struct DicomSummary: Sendable, Equatable {
   public var age = ""
   public var sex = ""
   public var studyDate = ""
+  public var studyTime = ""
+  public var studyID = ""
+  public var referringPhysician = ""
+  public var seriesNumber = ""
   public var studyDescription = ""
   public var seriesDescription = ""
   public var plane: ImagePlane?
@@ -28,10 +33,15 @@ public struct DicomSummary: Sendable, Equatable {
 
   public init() {}
 
+  public var patient: Patient { Patient(id: patientID, birthDate: birthDate, study: studyUID) }
+
   init(_ set: DataSet, transferSyntax: String) {
     patientID = set.string(.patientID) ?? ""
     patientName = set.string(.patientName) ?? ""
-    issuer = set.string(.issuer) ?? ""
+    birthDate = CalendarDay(set.string(.birthDate))?.text ?? ""
+    (studyTime, studyID) = (set.string(.studyTime) ?? "", set.string(.studyID) ?? "")
+    referringPhysician = set.string(.referringPhysician) ?? ""
+    seriesNumber = set.string(.seriesNumber) ?? ""
     accession = set.string(.accession) ?? ""
     studyUID = set.string(.studyUID) ?? ""
     seriesUID = set.string(.seriesUID) ?? ""
@@ -48,8 +58,8 @@ public struct DicomSummary: Sendable, Equatable {
     studyDate = CalendarDay(set.string(.studyDate))?.text ?? ""
     instanceNumber = UInt32(clamping: set.integer(.instanceNumber) ?? 0)
     hasPixels = set[.pixelData] != nil
-    let isLossless = TransferSyntax.codec(of: transferSyntax).map(Self.losslessCodecs.contains)
-    isLossy = isLossless == false || set.string(DicomTag(0x0028, 0x2110, .cs)) == "01"
+    isLossy =
+      TransferSyntax.mayBeLossy(transferSyntax) || set.string(DicomTag(0x0028, 0x2110, .cs)) == "01"
     let words = Vocabulary.words(
       in: "\(bodyPart) \(seriesDescription) \(studyDescription)")
     isHead =
@@ -57,8 +67,6 @@ public struct DicomSummary: Sendable, Equatable {
       || ["CT", "MR", "PT", "NM"].contains(modality)
         && !words.contains(where: Vocabulary.belowHead.contains)
   }
-
-  private static let losslessCodecs: Set = [57, 70, 80, 90, 92, 110, 201, 202]
 
   private static func age(in set: DataSet) -> String? {
     if let age = set.string(.age), age.utf8.count == 4, age.utf8.prefix(3).allSatisfy(\.isDigit),

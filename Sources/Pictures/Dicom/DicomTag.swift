@@ -1,7 +1,7 @@
 /// The number of an attribute, with its value representation. Only numbers are compared.
 ///
 /// Declare other tags in an extension, in the module that uses them.
-public struct DicomTag: Hashable, Comparable, Sendable {
+public struct DicomTag: Hashable, Comparable, Sendable, CustomStringConvertible {
   public let number: UInt32
   public let vr: ValueRepresentation
 
@@ -9,14 +9,22 @@ public struct DicomTag: Hashable, Comparable, Sendable {
     self.init(number: UInt32(group) << 16 | UInt32(element), vr)
   }
 
-  init(number: UInt32, _ vr: ValueRepresentation) {
+  package init(number: UInt32, _ vr: ValueRepresentation) {
     self.number = number
     self.vr = vr
   }
 
-  var group: UInt16 { UInt16(number >> 16) }
+  /// Eight hexadecimal capitals.
+  package var hex: String {
+    String(String(1 << 32 | Int(number), radix: 16, uppercase: true).dropFirst())
+  }
+  public var description: String { "(\(hex.prefix(4)),\(hex.suffix(4)))" }
+
+  package var group: UInt16 { UInt16(number >> 16) }
   /// Pixel data as floats, doubles or integers.
-  var isPixelData: Bool { number == 0x7FE0_0008 || number == 0x7FE0_0009 || self == .pixelData }
+  package var isPixelData: Bool {
+    number == 0x7FE0_0008 || number == 0x7FE0_0009 || self == .pixelData
+  }
 
   public static func == (left: Self, right: Self) -> Bool { left.number == right.number }
   public static func < (left: Self, right: Self) -> Bool { left.number < right.number }
@@ -36,6 +44,7 @@ public struct DicomTag: Hashable, Comparable, Sendable {
   public static let accession = DicomTag(0x0008, 0x0050, .sh)
   public static let modality = DicomTag(0x0008, 0x0060, .cs)
   public static let manufacturer = DicomTag(0x0008, 0x0070, .lo)
+  public static let referringPhysician = DicomTag(0x0008, 0x0090, .pn)
   public static let codeValue = DicomTag(0x0008, 0x0100, .sh)
   public static let codingScheme = DicomTag(0x0008, 0x0102, .sh)
   public static let codeMeaning = DicomTag(0x0008, 0x0104, .lo)
@@ -44,6 +53,8 @@ public struct DicomTag: Hashable, Comparable, Sendable {
   public static let referencedClassUID = DicomTag(0x0008, 0x1150, .ui)
   public static let referencedInstanceUID = DicomTag(0x0008, 0x1155, .ui)
   public static let referencedInstances = DicomTag(0x0008, 0x1199, .sq)
+  public static let failureReason = DicomTag(0x0008, 0x1197, .us)
+  public static let failedInstances = DicomTag(0x0008, 0x1198, .sq)
   public static let patientName = DicomTag(0x0010, 0x0010, .pn)
   public static let patientID = DicomTag(0x0010, 0x0020, .lo)
   public static let issuer = DicomTag(0x0010, 0x0021, .lo)
@@ -53,8 +64,11 @@ public struct DicomTag: Hashable, Comparable, Sendable {
   public static let bodyPart = DicomTag(0x0018, 0x0015, .cs)
   public static let studyUID = DicomTag(0x0020, 0x000D, .ui)
   public static let seriesUID = DicomTag(0x0020, 0x000E, .ui)
+  public static let studyID = DicomTag(0x0020, 0x0010, .sh)
   public static let seriesNumber = DicomTag(0x0020, 0x0011, .is)
   public static let instanceNumber = DicomTag(0x0020, 0x0013, .is)
+  public static let relatedSeries = DicomTag(0x0020, 0x1206, .is)
+  public static let relatedInstances = DicomTag(0x0020, 0x1209, .is)
   public static let samplesPerPixel = DicomTag(0x0028, 0x0002, .us)
   public static let photometricInterpretation = DicomTag(0x0028, 0x0004, .cs)
   public static let planarConfiguration = DicomTag(0x0028, 0x0006, .us)
@@ -112,8 +126,25 @@ public enum ValueRepresentation: UInt16, Sendable {
   case ut = 0x5554
   case uv = 0x5556
 
-  init?(_ letters: ArraySlice<UInt8>) {
+  package init?(_ letters: ArraySlice<UInt8>) {
     self.init(rawValue: UInt16(letters.prefix(2).unsigned(bigEndian: true)))
+  }
+
+  package var isText: Bool {
+    switch self {
+    case .ae, .as, .cs, .da, .ds, .dt, .is, .lo, .lt, .pn, .sh, .st, .tm, .uc, .ui, .ur, .ut: true
+    default: false
+    }
+  }
+
+  /// The size of the numbers whose bytes have an order.
+  package var wordBytes: Int {
+    switch self {
+    case .at, .ow, .ss, .us: 2
+    case .fl, .of, .ol, .sl, .ul: 4
+    case .fd, .od, .ov, .sv, .uv: 8
+    default: 1
+    }
   }
 
   /// The byte that makes the length of a value even.

@@ -41,17 +41,26 @@ public enum TransferSyntax {
   public static let explicitLittleEndian = "1.2.840.10008.1.2.1"
   public static let explicitBigEndian = "1.2.840.10008.1.2.2"
   public static let deflated = "1.2.840.10008.1.2.1.99"
-  static let runLength = "1.2.840.10008.1.2.5"
+  package static let runLength = "1.2.840.10008.1.2.5"
   /// The syntaxes that compress nothing.
-  static let plain = [explicitLittleEndian, explicitBigEndian, implicitLittleEndian]
+  package static let plain = [explicitLittleEndian, explicitBigEndian, implicitLittleEndian]
 
   /// Whether the pixel data are samples, not code streams.
   package static func isNative(_ syntax: String) -> Bool {
     plain.contains(syntax) || syntax == deflated
   }
 
+  /// Whether the pixels of this syntax can be decoded.
+  package static func isReadable(_ syntax: String) -> Bool {
+    isNative(syntax) || FrameCodec(syntax) != nil
+  }
+
+  package static func mayBeLossy(_ syntax: String) -> Bool {
+    codec(of: syntax).map { ![57, 70, 80, 90, 92, 110, 201, 202].contains($0) } ?? false
+  }
+
   /// The last number of a syntax of the JPEG and MPEG families.
-  static func codec(of syntax: String) -> Int? {
+  package static func codec(of syntax: String) -> Int? {
     let family = "1.2.840.10008.1.2.4."
     return syntax.hasPrefix(family) ? Int(syntax.dropFirst(family.count)) : nil
   }

@@ -1,8 +1,9 @@
 import Base
 
-/// The diagnosis and the report of one order (OBR) in an HL7 v2 result (docs/formats/labels.md).
+/// What one order (OBR) of an HL7 v2 result says, or why it or a whole message says nothing
+/// (docs/formats/labels.md).
 public struct HL7Result: Sendable, Equatable {
-  /// Of the OBR segment, from 1.
+  /// Of the OBR or MSH segment, from 1.
   public var line = 0
   public var accession = ""
   /// Both are empty, or one word each.
@@ -11,13 +12,17 @@ public struct HL7Result: Sendable, Equatable {
   /// The code in words.
   public var meaning = ""
   public var isPathology = false
-  /// YYYYMMDD, or empty.
+  /// YYYYMMDD, with hhmmss if the time is known, or empty.
   public var date = ""
   public var text = ""
   /// The ids of the patient in the message. The study must have one of them.
   public var patientIDs: [String] = []
+  /// An earlier diagnosis is void: that with `code`, or any if it is empty.
+  public var withdraws = false
+  /// Not empty: why it changes nothing.
+  public var skipped = ""
 
-  /// Reads the result messages (ORU) of a file in UTF-8 or Latin-1.
+  /// Reads all messages of a file.
   public static func read(_ file: ArraySlice<UInt8>) throws(HL7Error) -> [HL7Result] {
     try HL7Reader.read(file)
   }
@@ -32,12 +37,42 @@ public struct HL7Error: Error, Equatable, Sendable {
 private struct HL7Reader {
   private typealias Bytes = ArraySlice<UInt8>
 
+  /// Of an order (OBR-25) or an observation (OBX-11).
+  private enum Status {
+    case final, corrected, void, unfinished
+
+    init(_ letter: String) {
+      switch letter {
+      case "", "F", "U", "A": self = .final
+      case "C", "M": self = .corrected
+      case "W", "D", "X": self = .void
+      default: self = .unfinished
+      }
+    }
+  }
+
+  /// An order while its segments are read.
+  private struct Order {
+    var result: HL7Result
+    let status: Status
+    /// The code of a void observation; empty if it has none.
+    var voidCode: String?
+    /// An observation was corrected, or was sent for the wrong patient.
+    var isCorrected = false
+    /// The order states the time of its report.
+    let isDated: Bool
+    let isCancelled: Bool
+  }
+
   /// Field, component, repetition, escape and subcomponent.
   private var delimiters = Array("|^~\\&".utf8)
-  private var isResult = false
+  private var encoding = TextEncoding.utf8
+  /// The message, as long as it has no order.
+  private var emptyMessage: HL7Result?
+  private var (isResult, sentAt) = (false, "")
   private var patientIDs: [String] = []
   private var fields: [Bytes] = []
-  private var order: HL7Result?
+  private var order: Order?
   private var results: [HL7Result] = []
   private static let maximumResults = 1 << 20
 
@@ -52,7 +87,7 @@ private struct HL7Reader {
       try reader.read(segment: segment.drop { $0 <= 0x20 }, line: line)
     }
     try reader.finishOrder()
-    return reader.results
+    return reader.results + [reader.emptyMessage].compactMap { $0 }
   }
 
   private mutating func read(segment: Bytes, line: Int) throws(HL7Error) {
@@ -64,61 +99,114 @@ private struct HL7Reader {
         throw HL7Error(line: line, rule: "MSH needs 5 delimiters")
       }
     }
-    fields = segment.split(
+    // In some character sets, the second byte of a letter looks like a delimiter.
+    fields = ArraySlice(encoding.decode(segment).utf8).split(
       separator: delimiters[0], maxSplits: 32, omittingEmptySubsequences: false)
     switch name {
-    // The first delimiter counts as MSH-1, so this is MSH-9.
-    case "MSH": (isResult, patientIDs) = (value(8) == "ORU", [])
+    // The first delimiter counts as MSH-1, so these are MSH-7, MSH-9 and MSH-18.
+    case "MSH":
+      if let emptyMessage { try add(emptyMessage) }
+      (sentAt, isResult, patientIDs) = (time(6), value(8) == "ORU", [])
+      encoding = TextEncoding(hl7: value(17))
+      emptyMessage = HL7Result(
+        line: line, skipped: isResult ? "the message has no order" : "the message is no result")
     case "PID":
       let ids: Bytes = fields.count > 3 ? fields[3] : []
       patientIDs = ids.split(separator: delimiters[2], maxSplits: 15).map { id in
         unescaped(id.prefix { $0 != delimiters[1] }).printable(limit: 256)
       }.filter { !$0.isEmpty }
-    case "OBR" where isResult && isFinal(25):
-      order = HL7Result(
+    case "OBR" where isResult:
+      let result = HL7Result(
         line: line, accession: [18, 3, 2].map { value($0) }.first { !$0.isEmpty } ?? "",
         isPathology: ["SP", "CP", "PAT"].contains(value(24)),
-        date: (CalendarDay(value(22)) ?? CalendarDay(value(7)))?.text ?? "", patientIDs: patientIDs)
-    case "OBX" where isFinal(11):
-      if ["CE", "CWE", "CNE"].contains(value(2)) { addCode(5) }
-      if ["TX", "FT", "ST"].contains(value(2)), fields.count > 5 { add(unescaped(fields[5])) }
+        date: time(22).isEmpty ? time(7) : time(22), patientIDs: patientIDs)
+      order = Order(
+        result: result, status: Status(value(25)), isDated: !time(22).isEmpty,
+        isCancelled: value(25) == "X")
+      emptyMessage = nil
+    case "OBX": readObservation()
     case "DG1": addCode(3)
     default: break
     }
   }
 
-  /// Excludes preliminary, cancelled and wrong results.
-  private func isFinal(_ field: Int) -> Bool { ["", "F", "C"].contains(value(field)) }
+  private mutating func readObservation() {
+    let isCoded = ["CE", "CWE", "CNE"].contains(value(2))
+    switch Status(value(11)) {
+    case .unfinished: break
+    case .void:
+      if value(11) == "W" { order?.isCorrected = true }
+      let code = isCoded && value(5).isCode ? value(5) : ""
+      if order?.voidCode?.isEmpty != false, isCoded || order?.result.text == "" {
+        order?.voidCode = code
+      }
+    case let status:
+      if isCoded, status == .corrected { order?.isCorrected = true }
+      if isCoded { addCode(5) }
+      if ["TX", "FT", "ST"].contains(value(2)), fields.count > 5 { add(unescaped(fields[5])) }
+    }
+  }
 
   private mutating func addCode(_ field: Int) {
     let (code, system) = (value(field), value(field, component: 2))
     let (isCode, meaning) = (code.isCode && system.isCode, value(field, component: 1))
-    if isCode, order?.code == "" {
-      order?.code = code
-      order?.meaning = meaning
-      order?.system = ["I10": "ICD-10", "SCT": "SNOMED-CT"][system] ?? system
+    if isCode, order?.result.code == "" {
+      order?.result.code = code
+      order?.result.meaning = meaning
+      order?.result.system = ["I10": "ICD-10", "SCT": "SNOMED-CT"][system] ?? system
     }
     add(meaning.isEmpty && !isCode ? code : meaning)
   }
 
   private mutating func add(_ text: String) {
-    guard order?.text.utf8.count ?? 0 < DicomObject.maximumTextBytes else { return }
-    order?.text += text + "\n"
+    guard order?.result.text.utf8.count ?? 0 < DicomObject.maximumTextBytes else { return }
+    order?.result.text += text + "\n"
   }
 
   private mutating func finishOrder() throws(HL7Error) {
-    guard var result = order else { return }
-    order = nil
+    guard let order = order.take() else { return }
+    var result = order.result
     result.accession = result.accession.printable(limit: 256)
     result.text = result.text.printable(limit: DicomObject.maximumTextBytes)
-    if result.code.isEmpty, result.text.isEmpty { return }
-    guard (1...64).contains(result.accession.utf8.count) else {
+    let voidCode = order.voidCode ?? ""
+    // DG1 may repeat a void code.
+    if result.code == voidCode, !voidCode.isEmpty { (result.code, result.text) = ("", "") }
+    // A correction replaces the whole result, so one without a code leaves none.
+    let corrects = order.status == .corrected || order.isCorrected || !voidCode.isEmpty
+    if order.status == .void {
+      // A cancelled order without observations may be an addition that never had a result.
+      let hasContent = order.voidCode != nil || !result.code.isEmpty || !result.text.isEmpty
+      (result.withdraws, result.text) = (hasContent || !order.isCancelled, "")
+    } else if result.code.isEmpty {
+      result.withdraws = result.text.isEmpty ? order.voidCode != nil : corrects
+    }
+    if result.withdraws, result.code.isEmpty { result.code = voidCode }
+    if order.status == .unfinished, order.voidCode == nil || !result.withdraws {
+      result.skipped = "the result is not final"
+    } else if result.code.isEmpty, result.text.isEmpty, !result.withdraws {
+      result.skipped = "the result has no final code and no final text"
+    }
+    if order.status == .unfinished { result.text = "" }
+    // A correction has the same time of observation as the result that it corrects.
+    if !order.isDated, corrects || result.withdraws { result.date = max(result.date, sentAt) }
+    guard !result.skipped.isEmpty || (1...64).contains(result.accession.utf8.count) else {
       throw HL7Error(line: result.line, rule: "the accession number needs 1 to 64 bytes")
     }
+    try add(result)
+  }
+
+  private mutating func add(_ result: HL7Result) throws(HL7Error) {
     guard results.count < Self.maximumResults else {
       throw HL7Error(line: result.line, rule: "a file may have \(Self.maximumResults) results")
     }
     results.append(result)
+  }
+
+  private func time(_ field: Int) -> String {
+    guard let day = CalendarDay(value(field)) else { return "" }
+    let clock = value(field).dropFirst(8).prefix(6).prefix { $0.isASCII && $0.isNumber }
+    return day.text
+      + (clock.isEmpty || !value(field).hasPrefix(day.text) ? "" : (clock + "00000").prefix(6))
   }
 
   private func value(_ field: Int, component: Int = 0) -> String {

@@ -24,7 +24,8 @@ public struct Pseudonymiser: Sendable {
     for risk in BurnedInRisk.allCases where !allowed.contains(risk) {
       if risk.applies(to: object.dataSet, original) { throw .burnedIn(risk) }
     }
-    var clean = AllowList(for: original, self).apply(to: object.dataSet)
+    let values = PatientValues(object.dataSet)
+    var clean = try AllowList(for: original, values, self).apply(to: object.dataSet)
     addPseudonyms(of: original, to: &clean)
     pixels.add(to: &clean, from: object.dataSet)
     // The output of deflate depends on the version of zlib, and the image id must not.
@@ -32,33 +33,26 @@ public struct Pseudonymiser: Sendable {
     var syntax = isDeflated ? TransferSyntax.explicitLittleEndian : object.transferSyntax
     if clean.isBigEndian { syntax = TransferSyntax.explicitBigEndian }
     let output = clean.file(transferSyntax: syntax)
-    guard
-      let remainder = Remainder.make(
-        of: file, shared: isDeflated ? [] : pixels.unchanged, movedBy: output.count - pixels.end)
-    else { throw .unparsable(.tooLarge) }
+    guard !pixels.contain(values), !values.occur(in: ArraySlice(syntax.utf8), as: .ui),
+      !values.occur(in: ArraySlice(original.classUID.utf8), as: .ui)
+    else { throw .namesPatient }
+    let shared = pixels.unchanged.map { ($0, $0.lowerBound + output.count - pixels.end) }
+    guard let remainder = Remainder.make(of: file, shared: isDeflated ? [] : shared) else {
+      throw .unparsable(.tooLarge)
+    }
     let summary = DicomSummary(clean, transferSyntax: syntax)
     return Pseudonymised(file: output, remainder: remainder, summary: summary)
-  }
-
-  /// Rebuilds the original file, and checks its digest.
-  public static func restore(_ file: [UInt8], remainder: [UInt8]) throws(DicomError) -> [UInt8] {
-    guard let original = Remainder.apply(remainder, to: file) else { throw .wrongRemainder }
-    return original
   }
 
   /// Shifts a date like all dates of this patient. The result is empty if the date is not valid.
   public func shifted(date: String, of original: DicomSummary) -> String {
     // A placeholder such as 19000101 or 19700101 would reveal the shift.
     guard let day = CalendarDay(date), day.number > 0 else { return "" }
-    let days = 1 + hash("days", patient(original))[..<4].unsigned(bigEndian: true) % 730
+    let days = 1 + hash("days", original.patient.name)[..<4].unsigned(bigEndian: true) % 730
     return CalendarDay(number: day.number - days).text
   }
 
   func keyed(uid: String) -> String { DicomUID.derived(from: hash("uid", [uid])) }
-
-  private func patient(_ original: DicomSummary) -> [String] {
-    original.patientID.isEmpty ? [original.studyUID] : [original.patientID, original.issuer]
-  }
 
   private func hash(_ purpose: String, _ texts: [String]) -> [UInt8] {
     var message = Array("SFMedIR/pseudonym/\(purpose)/1".utf8)
@@ -70,7 +64,7 @@ public struct Pseudonymiser: Sendable {
   }
 
   private func addPseudonyms(of original: DicomSummary, to set: inout DataSet) {
-    let pseudonym = Array(hash("patient", patient(original))[..<12]).hex.uppercased()
+    let pseudonym = Array(hash("patient", original.patient.name)[..<12]).hex.uppercased()
     set.set(.patientID, pseudonym)
     set.set(.patientName, "PSEUDONYM^\(pseudonym.prefix(8))")
     set.set(.sex, ["F", "M", "O"].contains(original.sex) ? original.sex : "")

@@ -30,18 +30,27 @@ extension DicomObject {
     return RejectionNote(reason: reason, instanceUIDs: uids)
   }
 
-  /// The first 16 KiB of the text of a structured report or an encapsulated PDF.
+  /// The first 16 KiB of the text of a structured report.
   public var reportText: String? {
     let classUID = dataSet.string(.classUID) ?? ""
-    // Key images and records of the radiation dose contain no findings.
-    let others = [59, 67, 68, 73, 76].map { "\(DicomUID.storage)88.\($0)" }
+    // Detections by software, key images and records of doses are no findings.
+    let others = [50, 59, 65, 67, 68, 69, 73, 74, 75, 76].map { "\(DicomUID.storage)88.\($0)" }
+    guard DicomUID.storageFamily(of: classUID) == DicomUID.reportFamily, !others.contains(classUID),
+      !dataSet.isAnnotations
+    else { return nil }
     var text = ""
-    switch DicomUID.storageFamily(of: classUID) {
-    case DicomUID.reportFamily where !others.contains(classUID): dataSet.appendContent(to: &text)
-    case DicomUID.documentFamily: text = PDFText.read(dataSet.bytes(.document) ?? [])
-    default: break
-    }
-    text = text.printable(limit: Self.maximumTextBytes)
+    dataSet.appendContent(to: &text)
+    return Self.report(from: text)
+  }
+
+  /// The file in an encapsulated PDF.
+  package var pdf: ArraySlice<UInt8>? {
+    dataSet.bytes(.document).flatMap { $0.prefix(1024).contains("%PDF-".utf8) ? $0 : nil }
+  }
+
+  /// The first 16 KiB of a text, without control characters. Nil if nothing is left.
+  package static func report(from text: String) -> String? {
+    let text = text.printable(limit: maximumTextBytes)
     return text.isEmpty ? nil : text
   }
 }
@@ -50,6 +59,7 @@ extension DicomTag {
   static let referencedSeries = DicomTag(0x0008, 0x1115, .sq)
   static let units = DicomTag(0x0040, 0x08EA, .sq)
   static let relationship = DicomTag(0x0040, 0xA010, .cs)
+  static let valueType = DicomTag(0x0040, 0xA040, .cs)
   static let conceptName = DicomTag(0x0040, 0xA043, .sq)
   static let textValue = DicomTag(0x0040, 0xA160, .ut)
   static let conceptCode = DicomTag(0x0040, 0xA168, .sq)
@@ -61,6 +71,30 @@ extension DicomTag {
 }
 
 extension DataSet {
+  /// Whether a viewer has saved its drawings or its state as a structured report.
+  fileprivate var isAnnotations: Bool {
+    // The titles of a measurement report (PS3.16, CID 7021), and of a record of doses.
+    let titles = ["126000", "126001", "126002", "126003", "125007", "113701"]
+    let title = items(.conceptName).first
+    if titles.contains(title?.string(.codeValue) ?? "") { return true }
+    let names = "\(title?.string(.codeMeaning) ?? "") \(string(.seriesDescription) ?? "")"
+    if Vocabulary.words(in: names).contains(where: { $0.hasPrefix("ANNOTATION") }) { return true }
+    let all = contentItems
+    let isDrawn = all.contains { $0.string(.valueType)?.hasPrefix("SCOORD") == true }
+    let hasSentence = all.contains { $0.prose?.split(separator: " ").count ?? 0 > 2 }
+    return !hasSentence && (isDrawn || all.contains { $0[.textValue] != nil && $0.prose == nil })
+  }
+
+  private var contentItems: [DataSet] { items(.content).flatMap { [$0] + $0.contentItems } }
+
+  /// The text of an item, unless it is JSON or XML.
+  private var prose: String? {
+    string(.textValue).flatMap { text in
+      ["{}", "[]", "<>"].contains("\(text.prefix(1))\(text.suffix(1))") || text.hasPrefix("{\"")
+        ? nil : text
+    }
+  }
+
   fileprivate func appendContent(to text: inout String) {
     for item in items(.content) where item.string(.relationship) != "HAS OBS CONTEXT" {
       guard text.utf8.count < DicomObject.maximumTextBytes else { return }
@@ -68,7 +102,7 @@ extension DataSet {
         "\($0.string(.numericValue) ?? "") \($0.items(.units).first?.string(.codeValue) ?? "")"
       }
       let code = item.items(.conceptCode).first?.string(.codeMeaning)
-      let value = item.string(.textValue) ?? code ?? measured
+      let value = item.prose ?? code ?? measured
       if value != nil || !item.items(.content).isEmpty {
         let name = item.items(.conceptName).first?.string(.codeMeaning)
         text += [name, value].compactMap { $0 }.joined(separator: ": ") + "\n"

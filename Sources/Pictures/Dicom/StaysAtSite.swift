@@ -6,6 +6,8 @@ public enum StaysAtSite: Error, Equatable, Sendable, CustomStringConvertible {
   case document
   case derived
   case unknownEncoding
+  case namesPatient
+  case cannotBeRebuilt
   case burnedIn(BurnedInRisk)
 
   public var description: String {
@@ -17,6 +19,8 @@ public enum StaysAtSite: Error, Equatable, Sendable, CustomStringConvertible {
     case .derived:
       "a segmentation, parametric map or radiotherapy object is useless without its own attributes"
     case .unknownEncoding: "the compressed pixels cannot be checked for comments"
+    case .namesPatient: "the patient's name, id or birth date is in a part that would be shared"
+    case .cannotBeRebuilt: "the original cannot be rebuilt from the pseudonymised file"
     case .burnedIn(let risk): "the pixels may show text (\(risk.rawValue))"
     }
   }
@@ -43,15 +47,65 @@ public enum BurnedInRisk: String, CaseIterable, Sendable {
     case .ultrasound:
       return family == 3 || family == 6 || ["US", "IVUS"].contains(summary.modality)
     case .secondaryCapture:
-      let type = Vocabulary.words(in: set.string(.imageType) ?? "")
-      let conversion = set.string(DicomTag(0x0008, 0x0064, .cs))?.uppercased() ?? ""
-      if ["DF", "SD", "SI", "DV"].contains(conversion) { return true }
-      return family == nil || family == 7 || family == 77
-        || type.contains { $0.hasPrefix("SCREEN") || $0 == "DOSE" || $0 == "PROT" }
+      return family == nil || family == 7 || family == 77 || Self.isCaptured(set, summary)
     case .annotation:
       let overlayBits = (0..<UInt16(16)).map { DicomTag(0x6000 + 2 * $0, 0x0100, .us) }
       return set.string(.burnedInAnnotation)?.uppercased() ?? "NO" != "NO"
         || overlayBits.contains { set.integer($0) ?? 1 > 1 }
     }
+  }
+
+  /// Conversion Type, and the attributes of a capture device (PS3.3 C.8.6).
+  private static let captureTags =
+    [DicomTag(0x0008, 0x0064, .cs)]
+    + [0x1010, 0x1012, 0x1014, 0x1016, 0x1018, 0x1019, 0x1022, 0x1023].map {
+      DicomTag(0x0018, $0, .lo)
+    }
+  /// Series description, derivation description, protocol name and image comments.
+  private static let descriptions: [DicomTag] = [
+    .imageType, .seriesDescription, DicomTag(0x0008, 0x2111, .st), DicomTag(0x0018, 0x1030, .lo),
+    DicomTag(0x0020, 0x4000, .lt),
+  ]
+  /// Parts of descriptions without their spaces.
+  private static let phrases = Vocabulary.words(
+    in: """
+      SCREENSAVE SCREENSHOT SCREENCAP SCREENDUMP SAVESCREEN SAVEDSCREEN SNAPSHOT CAPTURE BILDSCHIRM
+      DOSEREP DOSEINFO DOSERECORD DOSESHEET DOSESUMM DOSEPAGE DOSEPROT DOSISBERICHT DOSISPROT
+      PATIENTPROT PATIENTENPROT PATIENTINFO EXAMSUMM KEYIMAGE SCANNEDDOC PAPERWORK BURNEDIN BURNTIN
+      """)
+  /// These also occur in the descriptions of original scans.
+  private static let derivedWords = Set(
+    Vocabulary.words(
+      in: """
+        SCREEN SAVE SC REPORT REPORTS PROTOCOL PROT PROTOKOLL SUMMARY RESULT RESULTS STATISTICS
+        TABLE DOCUMENT SCANNED FORM EVIDENCE BEFUND BERICHT ANNOTATED MEASUREMENTS FILM PRINT
+        RPT RAPPORT INFORME REFERTO ОТЧЕТ
+        """))
+
+  private static let doseWords: Set = [
+    "DOSE", "DOSIS", "DOSIMETRY", "DAWKI", "ДОЗА", "ДОЗЕ", "ДОЗЫ",
+  ]
+
+  /// Whether a scanner has stored a screen or a page under its own class.
+  private static func isCaptured(_ set: DataSet, _ summary: DicomSummary) -> Bool {
+    if captureTags.contains(where: { set.string($0) != nil }) { return true }
+    if ["OT", "SC", "DOC", "XC", "ES", "GM", "HC"].contains(summary.modality) { return true }
+    let texts = descriptions.map { Vocabulary.words(in: set.string($0) ?? "") }
+    let letters = ArraySlice(texts.map { $0.joined() }.joined(separator: " ").utf8)
+    if phrases.contains(where: { letters.firstOffset(of: Array($0.utf8)) != nil }) { return true }
+    let (type, description) = (texts[0], texts[1])
+    if type.contains(where: { $0.hasPrefix("SCREEN") || $0 == "DOSE" || $0 == "PROT" }) {
+      return true
+    }
+    // No scanner measures colours.
+    let isColour = set.integer(.samplesPerPixel) == 3
+    if isColour, ["CT", "MR", "PT", "NM", "CR", "DX", "MG"].contains(summary.modality) {
+      return true
+    }
+    guard type.first != "ORIGINAL" || type.contains("SECONDARY") else { return false }
+    let isDose = zip(description, [""] + description).contains { word, before in
+      doseWords.contains(word) && !["LOW", "ULTRALOW", "FULL", "HALF", "STANDARD"].contains(before)
+    }
+    return isDose || !derivedWords.isDisjoint(with: type + description)
   }
 }

@@ -16,7 +16,7 @@ package struct StoredPixels: Sendable {
   package let frames: Int
   /// In capitals, with at most 16 characters.
   package let photometric: String
-  let element: DataSet.Element
+  package let element: DataSet.Element
 
   /// Nil if the object has no pixel data, or if their size is missing or invalid.
   package init?(_ set: DataSet) {

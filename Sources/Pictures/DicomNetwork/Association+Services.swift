@@ -4,8 +4,12 @@ import Transport
 // MARK: both sides
 
 extension Association {
-  package func receiveCommand(within limit: Duration? = nil) async throws -> Command {
-    guard case .command(let command) = try await next(within: limit) else { throw Self.disorder }
+  /// - Parameter releasesIfIdle: a timeout between two messages ends with a release, not an abort.
+  package func receiveCommand(within limit: Duration? = nil, releasesIfIdle: Bool = false)
+    async throws -> Command
+  {
+    guard case .command(let command) = try await next(within: limit, releasesIfIdle: releasesIfIdle)
+    else { throw Self.disorder }
     return command
   }
 
@@ -21,6 +25,7 @@ extension Association {
   }
 
   package func receiveDataSet(of command: Command, maximumBytes: Int) async throws -> DataSet {
+    guard command.hasData else { return DataSet() }
     var bytes: [UInt8] = []
     try await receiveData(of: command) { piece in
       guard bytes.count + piece.count <= maximumBytes else {
@@ -118,13 +123,14 @@ extension Association {
   }
 
   /// Sends a request with its data set, and waits like ``finish(_:within:match:)``.
+  @discardableResult
   package func call(
     _ request: Command, _ data: DataSet, within limit: Duration? = nil,
     match: (DataSet) throws -> Void = { _ in }
-  ) async throws {
+  ) async throws -> Command {
     try await send(request)
     try await send(data: data.encoded(transferSyntax: request.syntax.transferSyntax))
-    try await finish(request, within: limit, match: match)
+    return try await finish(request, within: limit, match: match)
   }
 
   /// Waits for the last response to a request, and throws unless it reports success.
@@ -132,14 +138,15 @@ extension Association {
   /// - Parameters:
   ///   - limit: the timeout for each response.
   ///   - match: gets each result of a C-FIND.
+  @discardableResult
   package func finish(
     _ request: Command, within limit: Duration? = nil, match: (DataSet) throws -> Void = { _ in }
-  ) async throws {
+  ) async throws -> Command {
     while true {
       let response = try await receiveCommand(within: limit)
       guard let status = response.status(answering: request) else { throw Self.disorder }
       let data = try await receiveDataSet(of: response, maximumBytes: 1 << 20)
-      if status == .success || status.isWarning && request.operation == .store { return }
+      if status == .success || status.isWarning && request.operation == .store { return response }
       guard status.isPending, request.operation == .find || request.operation == .move else {
         throw AssociationError.status(status)
       }

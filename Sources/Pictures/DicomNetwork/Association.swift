@@ -10,7 +10,7 @@ package final class Association: TransportOwner, @unchecked Sendable {
 
   private struct Waiter {
     let goal: Goal
-    let timer: TimerID
+    var timer: TimerID
     let continuation: CheckedContinuation<UpperLayer.Indication?, any Error>
   }
 
@@ -62,19 +62,31 @@ package final class Association: TransportOwner, @unchecked Sendable {
     _ = try await wait(for: .room, after: event)
   }
 
-  func next(within limit: Duration? = nil) async throws -> UpperLayer.Indication? {
-    try await wait(for: .indication, within: limit)
+  /// Whether the peer has accepted this class in this syntax.
+  package func accepts(_ syntax: Syntax) async -> Bool {
+    await withCheckedContinuation { continuation in
+      loop.execute { [self] in continuation.resume(returning: machine.accepts(syntax)) }
+    }
+  }
+
+  func next(within limit: Duration? = nil, releasesIfIdle: Bool = false) async throws
+    -> UpperLayer.Indication?
+  {
+    try await wait(for: .indication, within: limit, releasesIfIdle: releasesIfIdle)
   }
 
   private func wait(
-    for goal: Goal, after event: UpperLayer.Event? = nil, within limit: Duration? = nil
+    for goal: Goal, after event: UpperLayer.Event? = nil, within limit: Duration? = nil,
+    releasesIfIdle: Bool = false
   ) async throws -> UpperLayer.Indication? {
     try await withTaskCancellationHandler {
       try await withCheckedThrowingContinuation { continuation in
         loop.execute { [self] in
           precondition(waiter == nil, "two tasks use one association")
           let deadline = loop.nowNanoseconds() + (limit ?? timeout).wholeNanoseconds
-          let timer = loop.schedule(atNanoseconds: deadline) { self.perform(.abort(.timeout)) }
+          let timer = loop.schedule(atNanoseconds: deadline) {
+            self.timeOut(releasing: releasesIfIdle)
+          }
           waiter = Waiter(goal: goal, timer: timer, continuation: continuation)
           if let event { perform(event) }
           advance()
@@ -83,6 +95,13 @@ package final class Association: TransportOwner, @unchecked Sendable {
     } onCancel: {
       abort()
     }
+  }
+
+  private func timeOut(releasing: Bool) {
+    guard releasing, machine.isBetweenMessages else { return perform(.abort(.timeout)) }
+    let deadline = loop.nowNanoseconds() + min(timeout, .seconds(5)).wholeNanoseconds
+    waiter?.timer = loop.schedule(atNanoseconds: deadline) { self.timeOut(releasing: false) }
+    perform(.release)
   }
 
   private func advance() {

@@ -71,10 +71,12 @@ package struct Status: Sendable, Equatable, CustomStringConvertible {
   package static let noSuchInstance = Status(code: 0x0112)
   package static let invalidArgument = Status(code: 0x0115)
   package static let invalidInstance = Status(code: 0x0117)
+  package static let otherClass = Status(code: 0x0119)
   package static let unknownOperation = Status(code: 0x0211)
   package static let resourceLimitation = Status(code: 0x0213)
   package static let outOfResources = Status(code: 0xA700)
   package static let unknownDestination = Status(code: 0xA801)
+  package static let otherDataSet = Status(code: 0xA900)
   package static let cannotUnderstand = Status(code: 0xC000)
   package static let pending = Status(code: 0xFF00)
 
@@ -98,6 +100,7 @@ extension DicomTag {
   package static let affectedInstance = DicomTag(0, 0x1000, .ui)
   static let requestedInstance = DicomTag(0, 0x1001, .ui)
   package static let eventType = DicomTag(0, 0x1002, .us)
+  package static let completedOperations = DicomTag(0, 0x1021, .us)
   package static let moveOriginator = DicomTag(0, 0x1030, .ae)
   package static let moveOriginatorID = DicomTag(0, 0x1031, .us)
 }

@@ -46,6 +46,16 @@ struct UpperLayer {
   /// If true, the input holds a whole PDU, and the caller must stop reading.
   var isFull: Bool { input.count >= PDU.maximumBytes + PDU.headerBytes }
 
+  var isBetweenMessages: Bool {
+    guard case .established(let messages) = state else { return false }
+    return input.isEmpty && messages.isIdle
+  }
+
+  func accepts(_ syntax: Syntax) -> Bool {
+    guard case .established(let messages) = state else { return false }
+    return messages.accepted.values.contains(syntax)
+  }
+
   mutating func receive(_ bytes: some Sequence<UInt8>) {
     // A slice would keep the bytes that were parsed.
     if input.startIndex > 0 { input = Array(input)[...] }
@@ -137,7 +147,7 @@ private struct Messages {
   }
 
   var unread: ArraySlice<PDU.Fragment> = []
-  private var accepted: [UInt8: Syntax] = [:]
+  private(set) var accepted: [UInt8: Syntax] = [:]
   private let fragmentBytes: Int
   private var expected = Expected.command(received: [])
   private var sendingContext: UInt8 = 0
@@ -155,6 +165,10 @@ private struct Messages {
       else { continue }
       accepted[result.id] = Syntax(proposal.classUID, syntax)
     }
+  }
+
+  var isIdle: Bool {
+    if case .command(let received) = expected { received.isEmpty && unread.isEmpty } else { false }
   }
 
   mutating func next() throws(AssociationError) -> UpperLayer.Indication? {

@@ -84,7 +84,7 @@ struct DicomRendering: Sendable {
   }
 
   /// PS3.3 C.7.6.3.1.2, in units of 1/65536.
-  private static func convertFromYBR(_ samples: inout [UInt16], white: Int) {
+  static func convertFromYBR(_ samples: inout [UInt16], white: Int) {
     func level(_ sum: Int) -> UInt16 { UInt16(truncatingIfNeeded: min(max(sum >> 16, 0), white)) }
     let middle = (white + 1) / 2
     samples.withUnsafeMutableBufferPointer { samples in

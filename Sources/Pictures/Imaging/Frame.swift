@@ -1,3 +1,5 @@
+import Dicom
+
 /// One decoded picture of a file, upright and with square pixels.
 ///
 /// docs/formats/descriptor.md describes how each format becomes a picture.

@@ -1,3 +1,4 @@
+import Dicom
 import Glibc
 
 /// The measured values of a grey picture, and how they are displayed (PS3.4 N.2).

@@ -1,3 +1,5 @@
+import Dicom
+
 /// A file of any format in ``ImageFormat``. Frames are decoded when they are requested.
 ///
 /// Harmless defects are accepted: a missing end marker, damaged metadata, padding between parts. A
@@ -21,6 +23,26 @@ public struct PictureFile: Sendable {
   /// Reads a DICOM file that has the pixels of one frame only. Ask for no other frame.
   public init(excerpt bytes: [UInt8]) throws(ImageError) {
     (format, source) = (.dicom, try DicomFile(bytes, isExcerpt: true))
+  }
+
+  /// The samples of DICOM frames: pixel by pixel, little endian, and colour as RGB.
+  public static func samples(of file: [UInt8], frames: [Int]) throws(ImageError) -> [UInt8] {
+    let source = try DicomFile(file).samples
+    guard source.stored.bitsAllocated >= 8 else { throw .unsupported("single bits") }
+    var bytes: [UInt8] = []
+    for index in frames {
+      guard (0..<source.stored.frames).contains(index) else { throw .noSuchFrame(index) }
+      let frame = try source.decode(index)
+      guard frame.isYBR else {
+        bytes += frame.bytes
+        continue
+      }
+      guard source.format.bytes == 1 else { throw .unsupported("YBR with more than 8 bits") }
+      var rgb = frame.bytes.map(UInt16.init)
+      DicomRendering.convertFromYBR(&rgb, white: 1 << source.bitsStored - 1)
+      bytes += rgb.lazy.map(UInt8.init(truncatingIfNeeded:))
+    }
+    return bytes
   }
 
   /// The frames of DICOM, the pages of TIFF, or the slices of the first NIfTI volume. At least 1.

@@ -1,3 +1,5 @@
+import Dicom
+
 /// Pixels that are ready for a screen: those of PNG and JPEG, and all colour pictures.
 struct RasterPixels: Sendable {
   var width: Int

@@ -1,3 +1,4 @@
+import Dicom
 import ImageEncoder
 import Imaging
 import Messages
@@ -8,6 +9,7 @@ package struct PictureReader {
   /// By version.
   private var models: [String: HashModel] = [:]
   private var encoder: VisionTransformer?
+  private var textOfPDF: (ArraySlice<UInt8>) -> String = { _ in "" }
 
   static let maximumIndexed = 64
   static let canvasBytes = ModelInput.canvasSide * ModelInput.canvasSide
@@ -20,11 +22,16 @@ package struct PictureReader {
 
   /// Answers requests until the daemon closes the socket.
   ///
-  /// - Parameter failure: why the process is not confined. It reads no request then.
-  package static func serve(on descriptor: Int32, failure: String?) throws {
+  /// - Parameters:
+  ///   - failure: why the process is not confined. It reads no request then.
+  ///   - textOfPDF: only the reader's program links the library for it.
+  package static func serve(
+    on descriptor: Int32, failure: String?, textOfPDF: @escaping (ArraySlice<UInt8>) -> String
+  ) throws {
     let socket = ReaderSocket(descriptor: descriptor)
     try socket.send(ReaderReply(failure: failure ?? ""))
     var reader = PictureReader()
+    reader.textOfPDF = textOfPDF
     while failure == nil {
       let (request, bulk): (ReaderRequest, [UInt8]) = try socket.receive(maximumBulkBytes: .max)
       let (reply, result) = reader.answer(request, bulk: bulk)
@@ -46,7 +53,18 @@ package struct PictureReader {
   {
     var answer = Answer(request: request, models: request.models.compactMap { models[$0] })
     switch request.choice {
-    case .indexed, .middle, .listed: answer.read(bulk)
+    case .indexed, .middle, .listed:
+      answer.read(bulk)
+      if request.choice == .indexed, answer.reply.hasNoPicture, let pdf = try? DicomObject(bulk).pdf
+      {
+        answer.reply.documentText = textOfPDF(pdf)
+      }
+    case .samples:
+      do throws(ImageError) {
+        return (
+          answer.reply, try PictureFile.samples(of: bulk, frames: request.frames.map { Int($0) })
+        )
+      } catch { answer.recordFailure(error) }
     case .encoderInput:
       return (answer.reply, encoder?.tokens(of: bulk).withUnsafeBytes { Array($0) } ?? [])
     case _ where !request.encoder.isEmpty:
@@ -97,7 +115,11 @@ private struct Answer {
     }
   }
 
-  private mutating func recordFailure(_ error: ImageError) {
+  mutating func recordFailure(_ error: ImageError) {
+    switch error {
+    case .truncated, .corrupt: reply.isDamaged = true
+    default: break
+    }
     guard reply.failure.isEmpty else { return }
     (reply.failure, reply.hasNoPicture) = ("\(error)", error == .noPixels)
   }

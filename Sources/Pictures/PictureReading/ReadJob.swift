@@ -7,6 +7,8 @@ public struct ReadJob: Sendable {
   private(set) var request: ReaderRequest
   let models: [HashModel]
   let encoder: EncoderModel?
+  /// The size of the samples that it asks for.
+  private var sampleBytes = 0
 
   /// - Parameters:
   ///   - frames: for the choices that list frames.
@@ -20,6 +22,12 @@ public struct ReadJob: Sendable {
       choice: choice, frames: Set(frames).sorted(), models: models.map(\.version),
       previewSide: UInt32(clamping: previewSide), withEncoderInputs: withEncoderInputs,
       withValues: withValues)
+  }
+
+  /// Asks for the decompressed samples of DICOM frames, which have this size together.
+  public init(samplesOf frames: [UInt32], sizeBytes: Int) {
+    self.init(.samples, frames: frames)
+    sampleBytes = sizeBytes
   }
 
   init(_ encoder: EncoderModel) {
@@ -56,6 +64,7 @@ public struct ReadJob: Sendable {
 
   var maximumBulkBytes: Int {
     if let sizes = encoder?.configuration { return 4 * sizes.tokenCount * sizes.width }
+    if request.choice == .samples { return sampleBytes }
     // A preview has three channels of 16 bits.
     return maximumFrames * encoderInputBytes + 6 * Int(request.previewSide)
       * Int(request.previewSide)

@@ -1,3 +1,4 @@
+import Dicom
 import Imaging
 import Messages
 import RPC
@@ -34,10 +35,16 @@ public struct Reading: Sendable {
   public private(set) var display = FrameDisplay()
   /// 0 if it is not known.
   public private(set) var frameSpacingMicrometres: UInt32 = 0
+  /// The file is cut off, violates its format, or crashes the decoder.
+  public private(set) var isDamaged = false
+  /// The text of a PDF in a DICOM file.
+  public private(set) var documentText: String?
+  /// The only result of a job for samples.
+  public private(set) var samples: [UInt8] = []
   /// The only result of a job for the encoder.
   private(set) var tokens: [Float] = []
 
-  public init(_ failure: Unreadable) { self.failure = failure }
+  public init(_ failure: Unreadable) { (self.failure, isDamaged) = (failure, failure == .crashed) }
 
   init(ofUnknown file: [UInt8]) {
     failure =
@@ -55,8 +62,9 @@ public struct Reading: Sendable {
     let listed = job.request.choice == .middle ? [count / 2] : job.request.frames.map { Int($0) }
     for frame in isIndexed ? PictureReader.indexed(of: count) : listed {
       let one = try await read(frame, job.excerpt(ofFrame: frame))
-      let earlier = (pictures: pictures, failure: failure)
+      let earlier = (pictures: pictures, failure: failure, isDamaged: isDamaged)
       if pictures.isEmpty { self = one }
+      isDamaged = earlier.isDamaged || one.isDamaged
       (pictures, failure) = (earlier.pictures + one.pictures, earlier.failure ?? one.failure)
       if isIndexed, exclusion != nil { break }
       // Each further frame could take as long.
@@ -98,6 +106,11 @@ public struct Reading: Sendable {
       tokens = bulk.withUnsafeBytes { Array($0.bindMemory(to: Float.self)) }
       return
     }
+    if job.request.choice == .samples, reply.failure.isEmpty {
+      try require(bulk.count == job.maximumBulkBytes)
+      samples = bulk
+      return
+    }
     let (request, indices) = (job.request, reply.frames.map(\.index))
     try require(indices.count <= job.maximumFrames && Set(indices).sorted() == indices)
     try require(
@@ -118,6 +131,7 @@ public struct Reading: Sendable {
     if !reply.failure.isEmpty {
       failure = reply.hasNoPicture ? .noPicture(reply.failureText) : .damaged(reply.failureText)
     }
+    (isDamaged, documentText) = (reply.isDamaged, DicomObject.report(from: reply.documentText))
     try require(failure != nil || !pictures.isEmpty)
     guard request.previewSide > 0, !pictures.isEmpty else { return }
     preview = try ShownImage(

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Base
+import CPoppler
 import CSandbox
 import CSystem
 import Glibc
@@ -23,6 +24,7 @@ struct Reader: ParsableCommand {
     guard isatty(STDIN_FILENO) == 0 else { throw CleanExit.helpRequest() }
     // Keep freed memory for the next file: new pages cost as much as decoding a small picture.
     sfm_sandbox_keep_freed_memory()
+    sfmedir_pdf_prepare()
     // These two only add to the others, and containers may forbid them.
     _ = (sfm_sandbox_raise_oom_score(), sfm_sandbox_limit_files(nil, nil))
     let missing = [
@@ -33,6 +35,13 @@ struct Reader: ParsableCommand {
     ].first { $1 != 0 }
     try? PictureReader.serve(
       on: STDIN_FILENO,
-      failure: missing.map { "it cannot confine itself (\($0): \(String(cString: strerror($1))))" })
+      failure: missing.map { "it cannot confine itself (\($0): \(String(cString: strerror($1))))" },
+      textOfPDF: Self.text)
+  }
+
+  private static func text(ofPDF file: ArraySlice<UInt8>) -> String {
+    var units = [UInt16](repeating: 0, count: 32 << 10)
+    let count = sfmedir_pdf_text(Array(file), file.count, &units, units.count)
+    return String(decoding: units[..<count], as: UTF16.self)
   }
 }

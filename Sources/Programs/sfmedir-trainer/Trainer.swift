@@ -2,6 +2,7 @@ import ArgumentParser
 import Base
 import CSandbox
 import Campaigns
+import Dicom
 import Glibc
 import HashTraining
 
@@ -63,6 +64,8 @@ struct Trainer: ParsableCommand {
 
   /// Returns the protections that are not available.
   private static func confine(to setup: TrainerSetup) -> [String] {
+    // The check for withheld patients needs their ids in any character set.
+    TextEncoding.load()
     let memoryMiB = setup.memoryMiB + reservedMiBPerCore * setup.cores
     return [
       ("parent-death signal", sfm_sandbox_follow_parent()),

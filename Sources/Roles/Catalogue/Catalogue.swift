@@ -102,7 +102,7 @@ struct CatalogueFile {
   /// Owner and patient are part of the name, so equal UIDs cannot join the files of two of them.
   var studyName: [String] {
     guard let dicom = tags.dicom, !dicom.studyUid.isEmpty else { return [id.description] }
-    return [image.owner, dicom.patientID, dicom.studyUid]
+    return [image.owner, tags.patient.id, dicom.studyUid]
   }
 
   /// A file without a Series Instance UID is a series of its own.
@@ -116,6 +116,8 @@ struct CatalogueFile {
 struct SeriesTerms {
   var facets: Set<Facet> = []
   private(set) var texts: [String]
+  /// What a viewer's search with wildcards can name, in lower case.
+  let names: String
   private(set) var collections: Set<String> = []
   /// Each pair once, as far as they fit into an entry.
   private(set) var labels: [Label] = []
@@ -125,6 +127,10 @@ struct SeriesTerms {
 
   init(_ central: OwnImage) {
     let tags = central.tags ?? ImageTags()
+    let names = tags.dicom.map {
+      [$0.patientName, $0.patientID, $0.accession, $0.studyDescription, $0.seriesDescription]
+    }
+    self.names = names?.joined(separator: "\n").lowercased() ?? ""
     texts =
       tags.dicom.map {
         [$0.modality, $0.plane, $0.bodyPart, $0.studyDescription, $0.seriesDescription]

@@ -11,6 +11,8 @@ package struct Condition: Sendable {
   private(set) var groups: [[Facet]] = []
   /// Each must occur in the descriptions, labels or reports. None has a special meaning.
   private(set) var words: [String] = []
+  /// In lower case. Each must be a part of the names of a series.
+  private(set) var fragments: [String] = []
   /// Study dates as YYYYMMDD. Nil also admits series without a date.
   private(set) var dates: ClosedRange<UInt32>?
   /// A series can have slices in several planes, so a ranking checks each. Nil admits all.
@@ -56,6 +58,7 @@ package struct Condition: Sendable {
       try require(filter.since <= last, "the range of dates is empty")
       dates = max(1, filter.since)...last
     }
+    fragments = filter.fragments.map { $0.lowercased() }
     words = filter.text.split { $0.isWhitespace || $0 == "\0" }
       .filter { $0.contains { $0.isLetter || $0.isNumber } }.map(String.init)
     try require(!words.isEmpty || filter.text.isEmpty, "the text has no letter and no digit")
@@ -75,7 +78,7 @@ package struct Condition: Sendable {
     return condition
   }
 
-  var admitsAll: Bool { groups.isEmpty && words.isEmpty && dates == nil }
+  var admitsAll: Bool { groups.isEmpty && words.isEmpty && fragments.isEmpty && dates == nil }
 
   /// 0 if the plane is unknown.
   static func number(ofPlane name: String) -> UInt8 {

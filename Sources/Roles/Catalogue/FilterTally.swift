@@ -21,6 +21,7 @@ struct FilterTally {
   /// These name one case, or only describe its diagnosis.
   private static let omittedKeys = [
     Label.patient, Label.study, Label.report, Label.system, Label.source, Label.date, Label.words,
+    Label.withdrawn,
   ]
 
   /// The values of a series, as the filter that has all of them.

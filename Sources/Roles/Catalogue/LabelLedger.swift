@@ -22,6 +22,7 @@ package struct LabelLedger: Sendable {
   /// These name or describe, but are no classes.
   private static let ignored: Set = [
     Label.patient, Label.study, Label.report, Label.system, Label.source, Label.date, Label.words,
+    Label.withdrawn,
   ]
 
   /// Replaces all labels of an image.

@@ -26,11 +26,11 @@ final class SQLiteCatalogue: Catalogue {
     try database.execute(
       """
       -- name and study are hashes. facets, words and reports are what `search` has indexed.
-      -- counted is the SeriesFilter of FilterTally.
+      -- counted is the SeriesFilter of FilterTally. names is what fragments are compared with.
       CREATE TABLE series (
         number INTEGER PRIMARY KEY, name INTEGER NOT NULL UNIQUE, study INTEGER NOT NULL,
         position INTEGER, central BLOB, entry BLOB, facets TEXT, words TEXT, reports TEXT,
-        counted BLOB);
+        counted BLOB, names TEXT);
       CREATE INDEX series_by_study ON series (study);
       -- Files of a series with the same variant have the same facets and labels. A pack is one
       -- row, with the number of its visible files and the record of CataloguePack.
@@ -229,14 +229,15 @@ final class SQLiteCatalogue: Catalogue {
     try database.query(
       """
       UPDATE series SET position = ?, central = ?, entry = ?, facets = ?, words = ?, reports = ?,
-        counted = ?
+        counted = ?, names = ?
       WHERE number = ?
       """,
       [
         .integer(position), .blob(first.imageID), .blob(entry.encoded()),
         .text(terms.facets.map(Self.token).joined(separator: " ")),
         .text(terms.texts.joined(separator: "\n")), .text(reports.joined(separator: " ")),
-        .blob(FilterTally.values(of: first, labels: terms.labels).encoded()), key,
+        .blob(FilterTally.values(of: first, labels: terms.labels).encoded()), .text(terms.names),
+        key,
       ])
     return position
   }
@@ -377,7 +378,11 @@ final class SQLiteCatalogue: Catalogue {
   }
 
   private static let matching = """
-    SELECT rowid AS place FROM search WHERE search MATCH ? AND rowid BETWEEN ? AND ? ORDER BY rowid
+    SELECT rowid AS place FROM search WHERE search MATCH ?1 AND rowid BETWEEN ?2 AND ?3
+    AND (?4 = '[]' OR NOT EXISTS (
+      SELECT 1 FROM series, json_each(?4)
+      WHERE number = ~search.rowid & \(UInt32.max) AND NOT instr(names, value)))
+    ORDER BY rowid
     """
 
   /// For ``matching``.
@@ -393,6 +398,7 @@ final class SQLiteCatalogue: Catalogue {
       .text(terms.joined(separator: " AND ")),
       .integer(max(position + 1, Self.positions(on: dates.upperBound).lowerBound)),
       .integer(Self.positions(on: dates.lowerBound).upperBound),
+      .text(JSONValue(condition.fragments).text),
     ]
   }
 

@@ -4,6 +4,8 @@ import Messages
 import RPC
 
 /// Finds the instances of one day in a PACS, and asks it to send the missing ones.
+///
+/// A PACS may cut any list, with or without a status that says so.
 struct CatchUp {
   let context: GatewayContext
   let forwarder: Forwarder
@@ -11,80 +13,111 @@ struct CatchUp {
   let request: SyncDayRequest
 
   private static let batch = 200
-  private static let maximumMatches = 100_000
 
   func run(_ report: (SyncedInstances) async throws -> Void) async throws {
     guard request.date.utf8.count == 8, UInt32(request.date) != nil else {
       throw RPCError(.invalidArgument, "the date must be YYYYMMDD")
     }
     let syntaxes = [Syntax(SOPClass.find), Syntax(SOPClass.move)]
-    let studies = try await context.call(archive, proposing: syntaxes) {
-      try await find(.studyUID, [.level: "STUDY", .studyDate: request.date], $0)
+    var day = StudiesOfDay(date: request.date)
+    try await context.call(archive, proposing: syntaxes) { try await day.find(over: $0) }
+    if day.isCut {
+      try await report(
+        SyncedInstances(
+          problem: "the PACS may have more studies than it lists; raise its limit for C-FIND",
+          isCut: true))
     }
-    for study in studies {
+    for (study, match) in day.studies.sorted(by: { $0.key < $1.key }) {
       // Leave half of the spool to new studies.
       while !request.compare, context.spool.usedBytes > context.spool.quotaBytes / 2,
         !forwarder.isIdle
       {
         try await Task.sleep(for: .seconds(1))
       }
-      try await context.call(archive, proposing: syntaxes) { association in
-        for series in try await find(
-          .seriesUID, [.level: "SERIES", .studyUID: study, .seriesDescription: ""], association)
-        {
-          let instances = try await find(
-            .instanceUID, [.level: "IMAGE", .studyUID: study, .seriesUID: series], association)
-          for start in stride(from: 0, to: instances.count, by: Self.batch) {
-            let some = Array(instances[start...].prefix(Self.batch))
-            try await report(fetch(some, study: study, series: series, association))
-          }
+      try await context.call(archive, proposing: syntaxes) { peer in
+        let keys = DataSet([
+          .level: "SERIES", .studyUID: study, .seriesDescription: "", .relatedInstances: "",
+        ])
+        let list = try await Matches(of: .seriesUID, keys, over: peer)
+        let isCut = list.isCut(of: match.integer(.relatedSeries), limit: day.limit)
+        if isCut { try await report(fetchAll(study, series: nil, listed: [], peer)) }
+        // Answers are never stored, so they would be missing every time.
+        for (series, match) in list.found.sorted(by: { $0.key < $1.key })
+        where match.string(.seriesDescription) != DataSet.answerDescription {
+          try await fetch(study, series, match.integer(.relatedInstances), day.limit, peer, report)
         }
       }
     }
   }
 
-  private func find(
-    _ tag: DicomTag, _ keys: KeyValuePairs<DicomTag, String>, _ association: Association
-  ) async throws -> [String] {
-    var (query, found) = (DataSet(keys), Set<String>())
-    query.set(tag, "")
-    try await association.call(Command(.find, Syntax(SOPClass.find)), query) { match in
-      guard found.count < Self.maximumMatches else {
-        throw AssociationError.violation("more than \(Self.maximumMatches) matches")
-      }
-      // Answers are never stored, so they would be missing every time.
-      guard let uid = match.string(tag), DicomUID.isUsable(uid),
-        match.string(.seriesDescription) != DataSet.answerDescription
-      else { return }
-      found.insert(uid)
+  /// - Parameter count: the number of its instances, if the PACS states it.
+  private func fetch(
+    _ study: String, _ series: String, _ count: Int?, _ limit: Int?, _ peer: Association,
+    _ report: (SyncedInstances) async throws -> Void
+  ) async throws {
+    let keys = DataSet([.level: "IMAGE", .studyUID: study, .seriesUID: series])
+    let list = try await Matches(of: .instanceUID, keys, over: peer)
+    let instances = list.found.keys.sorted()
+    // Without a stated number, any list may be cut. Moving a new series whole costs nothing more.
+    var isNew = count == nil && !request.compare
+    if isNew { isNew = try await missing(among: instances).count == instances.count }
+    if isNew || list.isCut(of: count, limit: limit) {
+      return try await report(fetchAll(study, series: series, listed: instances, peer))
     }
-    return found.sorted()
+    for start in stride(from: 0, to: instances.count, by: Self.batch) {
+      let some = Array(instances[start...].prefix(Self.batch))
+      let wanted = try await missing(among: some)
+      var result = SyncedInstances(
+        studyUid: study, instances: UInt32(some.count), missing: UInt32(wanted.count),
+        instanceUids: request.compare ? some : [])
+      if !request.compare, !wanted.isEmpty {
+        _ = try await move(wanted, study, series, peer, noting: &result)
+        result.fetched = UInt32(wanted.count - (try await missing(among: wanted)).count)
+      }
+      try await report(result)
+    }
   }
 
-  private func fetch(
-    _ instances: [String], study: String, series: String, _ association: Association
-  ) async throws -> SyncedInstances {
-    let wanted = try await missing(among: instances)
+  /// Moves a whole study or series whose list is cut. Unlisted instances count as missing.
+  private func fetchAll(_ study: String, series: String?, listed: [String], _ peer: Association)
+    async throws -> SyncedInstances
+  {
+    let wanted = try await missing(among: listed)
     var result = SyncedInstances(
-      studyUid: study, instances: UInt32(instances.count), missing: UInt32(wanted.count),
-      instanceUids: request.compare ? instances : [])
-    if request.compare || wanted.isEmpty { return result }
+      studyUid: study, instances: UInt32(listed.count), missing: UInt32(wanted.count))
+    guard !request.compare else {
+      (result.problem, result.isCut) = ("the PACS has cut a list of this study", true)
+      return result
+    }
+    let moved = try await move([], study, series, peer, noting: &result)
+    let unlisted = series == nil ? 0 : UInt32(max(0, moved - listed.count))
+    (result.instances, result.missing) = (result.instances + unlisted, result.missing + unlisted)
+    result.fetched = result.missing - UInt32(try await missing(among: wanted).count)
+    result.isCut = !result.problem.isEmpty
+    return result
+  }
+
+  /// Returns the number of instances that the PACS has sent.
+  private func move(
+    _ instances: [String], _ study: String, _ series: String?, _ peer: Association,
+    noting result: inout SyncedInstances
+  ) async throws -> Int {
     do {
-      try await association.move(wanted, study: study, series: series, to: context.settings.title)
+      return try await peer.move(
+        instances, study: study, series: series, to: context.settings.title)
     } catch {
       guard case AssociationError.status(let status) = error, status != .unknownDestination
       else { throw error }
       result.problem = "\(error)"
+      return 0
     }
-    result.fetched = UInt32(wanted.count - (try await missing(among: wanted)).count)
-    return result
   }
 
   private func missing(among instances: [String]) async throws -> [String] {
     // The spool comes first, because objects move from there to the masters.
     let rest = instances.filter { !forwarder.isSpooled($0) }
-    let stored = try await context.site.stored(among: rest)
-    return rest.filter { !stored.contains($0) }
+    let states = try await context.site.states(of: rest)
+    return rest.filter { states[$0]?.intact != true }
   }
 }
 
@@ -92,15 +125,19 @@ extension Association {
   /// A PACS may read from slow storage, and need not report its progress.
   private static let moveTimeout = Duration.seconds(600)
 
+  /// Moves instances, or without any the series, or without that the study. Returns their number.
+  @discardableResult
   func move(
-    _ instances: [String], study: String, series: String, to title: String, id: Int = 1
-  ) async throws {
-    let keys = DataSet([
-      .level: "IMAGE", .studyUID: study, .seriesUID: series,
-      .instanceUID: instances.joined(separator: "\\"),
+    _ instances: [String], study: String, series: String?, to title: String, id: Int = 1
+  ) async throws -> Int {
+    var keys = DataSet([
+      .level: series == nil ? "STUDY" : instances.isEmpty ? "SERIES" : "IMAGE", .studyUID: study,
     ])
+    if let series { keys.set(.seriesUID, series) }
+    if !instances.isEmpty { keys.set(.instanceUID, instances.joined(separator: "\\")) }
     let request = Command(.move, Syntax(SOPClass.move), id: id, [.moveDestination: title])
-    try await call(request, keys, within: Self.moveTimeout)
+    return try await call(request, keys, within: Self.moveTimeout).fields
+      .integer(.completedOperations) ?? 0
   }
 }
 
@@ -110,8 +147,4 @@ extension DicomUID {
     (1...64).contains(uid.utf8.count)
       && uid.utf8.allSatisfy { (0x21..<0x7F).contains($0) && !"\\*?".utf8.contains($0) }
   }
-}
-
-extension DicomTag {
-  static let level = DicomTag(0x0008, 0x0052, .cs)
 }

@@ -2,7 +2,7 @@ import Base
 import Dicom
 import DicomNetwork
 
-/// Storage commitment (PS3.4, annex J): tells a PACS which objects the masters have committed.
+/// Storage commitment (PS3.4, annex J): tells a PACS which objects are stored intact.
 final class Commitments: Sendable {
   private struct Reference {
     let classUID: String
@@ -68,7 +68,7 @@ final class Commitments: Sendable {
       var request = Command(
         .eventReport, Syntax(SOPClass.commitment), [.affectedInstance: SOPClass.commitment + ".1"])
       request.fields.set(.eventType, report.items(.failedInstances).isEmpty ? 1 : 2)
-      try await context.call(
+      _ = try await context.call(
         archive, proposing: [request.syntax], providing: [SOPClass.commitment]
       ) { try await $0.call(request, report) }
       return report.items(.referencedInstances).count
@@ -83,16 +83,22 @@ final class Commitments: Sendable {
   private func examine(_ references: [Reference]) async -> DataSet {
     // If a copy is in the spool, the masters have an older one at most.
     let asked = Set(references.map(\.instanceUID).filter { !forwarder.isSpooled($0) })
-    let stored = try? await context.site.stored(among: Array(asked))
+    let states = try? await context.site.states(of: Array(asked))
     var (committed, failed) = ([DataSet](), [DataSet]())
     for reference in references {
       let uid = reference.instanceUID
       var item = DataSet([.referencedClassUID: reference.classUID, .referencedInstanceUID: uid])
-      if stored?.contains(uid) == true {
+      let status: Status =
+        switch states?[uid] {
+        case let state? where !state.stored: .noSuchInstance
+        case let state? where state.intact:
+          state.classUid == reference.classUID ? .success : .otherClass
+        default: .processingFailure
+        }
+      if status == .success {
         committed.append(item)
       } else {
-        let isAbsent = stored != nil && asked.contains(uid)
-        item.set(.failureReason, (isAbsent ? Status.noSuchInstance : .processingFailure).code)
+        item.set(.failureReason, status.code)
         failed.append(item)
       }
     }
@@ -105,6 +111,4 @@ final class Commitments: Sendable {
 
 extension DicomTag {
   static let transactionUID = DicomTag(0x0008, 0x1195, .ui)
-  static let failureReason = DicomTag(0x0008, 0x1197, .us)
-  static let failedInstances = DicomTag(0x0008, 0x1198, .sq)
 }

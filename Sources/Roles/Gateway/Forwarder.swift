@@ -8,6 +8,8 @@ final class Forwarder: Sendable {
   private let backlog = Locked(Backlog())
   /// The last error of each running object.
   private let problems = Locked<[UInt64: String]>([:])
+  /// The latest objects that have arrived damaged, and have no intact copy yet.
+  private let damaged = Locked<[(entry: SpoolEntry, problem: String)]>([])
 
   /// The task of each running object. It changes only under the lock of `backlog`.
   private let tasks = Locked<[UInt64: Task<Void, Never>]>([:])
@@ -136,6 +138,8 @@ final class Forwarder: Sendable {
     status.refusedObjects = UInt64(refused.count)
     status.refused = refused.sorted { $0.number < $1.number }.prefix(100).map(described)
     status.waiting = pending.map(described)
+    status.problems += damaged.withLock { $0 }.filter { $0.entry.ageSeconds < 7 * 86_400 }.map(
+      \.problem)
     status.problems += problems.withLock { Set($0.values) }.sorted().map { "storing: \($0)" }
   }
 
@@ -162,8 +166,11 @@ final class Forwarder: Sendable {
       try await retrying(entry) { [context] in
         let file = try await offload { try context.spool.open(original) }
         let name = "\(original.instance).dcm"
-        let isStored = try await context.site.store(file, named: name, from: original.title)
-        context.counters.withLock { if isStored { $0.stored += 1 } else { $0.dropped += 1 } }
+        let reply = try await context.site.store(file, named: name, from: original.title)
+        context.counters.withLock {
+          if reply.dropped.isEmpty { $0.stored += 1 } else { $0.dropped += 1 }
+        }
+        note(reply, for: original)
       }
     } catch {
       try Task.checkCancellation()
@@ -173,6 +180,21 @@ final class Forwarder: Sendable {
         ["object": "\(entry.number)", "title": "\(entry.title)", "reason": "\(error)"])
     }
     try await finish([entry])
+  }
+
+  private func note(_ reply: StoreImageReply, for entry: SpoolEntry) {
+    guard let damage = reply.tags?.damage, !damage.isEmpty else {
+      return damaged.withLock { $0.removeAll { $0.entry.instance == entry.instance } }
+    }
+    let image = reply.imageID.hex
+    context.warn(
+      "damaged object stored; it gets no commitment",
+      ["image": "\(image)", "title": "\(entry.title)", "reason": "\(damage)"])
+    let problem =
+      "image \(image.prefix(12)) from \(entry.title) is damaged (\(damage)); send it again"
+    damaged.withLock {
+      $0 = $0.filter { $0.entry.instance != entry.instance }.suffix(19) + [(entry, problem)]
+    }
   }
 
   /// The objects that the owner does not take into a pack go alone.

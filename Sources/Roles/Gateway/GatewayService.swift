@@ -34,7 +34,7 @@ package final class GatewayService: NodeService {
     var objects: [(SpoolEntry, String?)] = []
     for entry in try context.spool.recover() {
       if entry.kind == .query {
-        services.queries.add(entry, (try? context.spool.open(entry).head().dataSet) ?? DataSet())
+        services.queries.add(entry, try? context.spool.open(entry).head())
       } else {
         let head = try? context.spool.open(entry).head(bytes: 16 << 10)
         objects.append((entry, head?.dataSet.string(.seriesUID)))

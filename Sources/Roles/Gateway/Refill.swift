@@ -14,7 +14,7 @@ final class Refill: Sendable {
   }
 
   private enum Copy {
-    case awaited
+    case awaited(transferSyntax: String)
     case arrived(Spool.Draft)
   }
 
@@ -28,6 +28,13 @@ final class Refill: Sendable {
   private static let maximumComparedBytes: UInt64 = 448 << 20
 
   init(_ context: GatewayContext) { self.context = context }
+
+  /// The transfer syntaxes in which the objects were sent that this PACS is about to return.
+  func awaitedSyntaxes(from title: String) -> [String] {
+    copies.withLock { $0 }.compactMap { key, copy in
+      if key.title == title, case .awaited(let syntax) = copy { syntax } else { nil }
+    }.sorted(by: >)
+  }
 
   /// Takes a received object if it is such a copy.
   func claims(_ draft: Spool.Draft, _ command: Command, from title: String) -> Bool {
@@ -53,17 +60,11 @@ final class Refill: Sendable {
     let key = Key(title: archive.title, instanceUID: uids[2])
     try copies.withLock {
       guard $0[key] == nil else { throw RPCError(.aborted, "this instance is being sent already") }
-      $0[key] = .awaited
+      $0[key] = .awaited(transferSyntax: object.transferSyntax)
     }
     defer { _ = copies.withLock { $0.removeValue(forKey: key) } }
-    let request = Command(storing: object)
-    try await context.call(archive, proposing: [request.syntax, Syntax(SOPClass.move)]) { peer in
-      try await peer.send(request)
-      try await file.forEachPiece(from: object.dataSetOffset) { piece, isLast in
-        // A deflated data set may have an odd length, which fragments must not have.
-        try await peer.send(data: piece.count % 2 == 1 ? piece + [0] : piece, isLast: isLast)
-      }
-      try await peer.finish(request)
+    try await context.call(archive, proposing: object.syntaxes + [Syntax(SOPClass.move)]) { peer in
+      try await store(file, object, over: peer)
       try await peer.move(
         [uids[2]], study: uids[0], series: uids[1], to: context.settings.title, id: Self.moveID)
     }
@@ -74,15 +75,78 @@ final class Refill: Sendable {
     if try await offload({ try file.hasSameBytes(as: copy.content) }) {
       return SendInstanceReply(sameBytes: true)
     }
-    guard file.sizeBytes <= Self.maximumComparedBytes else {
-      throw RPCError(.pacsDiffers, "the PACS returns other bytes, too many to compare their values")
-    }
-    let isSame = try await comparing.run(for: nil) {
-      try await offload { try file.hasSameValues(as: copy.content) }
-    }
-    guard isSame else {
-      throw RPCError(.pacsDiffers, "the PACS returns this instance with other content")
+    try await withMemory(for: [file, copy.content]) { objects in
+      let (own, returned) = (objects[0].transferSyntax, objects[1].transferSyntax)
+      guard let difference = objects[0].dataSet.difference(in: objects[1].dataSet) else { return }
+      guard difference == .changed(.pixelData), own != returned,
+        ![own, returned].allSatisfy(TransferSyntax.isNative)
+      else { throw RPCError(.pacsDiffers, "in the copy that the PACS returns, \(difference)") }
+      throw RPCError(
+        .pacsNeedsPlain,
+        "the PACS returns the transfer syntax \(returned), so the pixels cannot be compared")
     }
     return SendInstanceReply()
+  }
+
+  private func store(_ file: SpoolFile, _ head: DicomObject, over peer: Association) async throws {
+    let request = Command(storing: head, in: head.syntaxes[0])
+    guard await peer.accepts(request.syntax) else {
+      guard TransferSyntax.isNative(head.transferSyntax) else {
+        throw RPCError(
+          .pacsNeedsPlain, "the PACS does not accept this class in \(head.transferSyntax)")
+      }
+      return try await withMemory(for: [file]) { try await peer.store($0[0]) }
+    }
+    try await peer.send(request)
+    try await file.forEachPiece(from: head.dataSetOffset) { piece, isLast in
+      // A deflated data set may have an odd length, which fragments must not have.
+      try await peer.send(data: piece.count % 2 == 1 ? piece + [0] : piece, isLast: isLast)
+    }
+    try await peer.finish(request)
+  }
+
+  /// Reads files into memory, for one caller at a time.
+  private func withMemory(for files: [SpoolFile], _ body: ([DicomObject]) async throws -> Void)
+    async throws
+  {
+    guard files.allSatisfy({ $0.sizeBytes <= Self.maximumComparedBytes }) else {
+      throw RPCError(
+        .aborted, "the PACS encodes this instance anew, and it is too large to be compared",
+        reason: .pacsFailed)
+    }
+    try await comparing.run(for: nil) {
+      try await body(
+        offload {
+          try files.map { try DicomObject($0.file.read(at: 0, count: Int($0.sizeBytes))) }
+        })
+    }
+  }
+}
+
+extension DicomObject {
+  /// Its own syntax, and those to which the gateway can convert it. Each PACS takes the last one.
+  var syntaxes: [Syntax] {
+    let (explicit, implicit) = (
+      TransferSyntax.explicitLittleEndian, TransferSyntax.implicitLittleEndian
+    )
+    let converts = TransferSyntax.isNative(transferSyntax) && transferSyntax != implicit
+    let others = converts ? [explicit, implicit].filter { $0 != transferSyntax } : []
+    return ([transferSyntax] + others).map { Syntax(dataSet.string(.classUID) ?? "", $0) }
+  }
+}
+
+extension Association {
+  /// Stores an uncompressed object in the first syntax in little endian that the peer accepts.
+  func store(_ object: DicomObject) async throws {
+    var chosen = object.syntaxes[object.syntaxes.count - 1]
+    let explicit = Syntax(chosen.classUID, TransferSyntax.explicitLittleEndian)
+    if await accepts(explicit) { chosen = explicit }
+    try await call(Command(storing: object, in: chosen), object.dataSet.littleEndian())
+  }
+}
+
+extension Command {
+  fileprivate init(storing object: DicomObject, in syntax: Syntax) {
+    self.init(.store, syntax, [.affectedInstance: object.dataSet.string(.instanceUID) ?? ""])
   }
 }

@@ -34,10 +34,11 @@ struct Session: Sendable {
   /// Returns the number of acknowledged objects.
   func run() async -> Int {
     var objects = 0
+    defer { services.queries.release(association) }
     do {
       try await association.accept { select($0, among: $1) }
       while true {
-        if try await serve(association.receiveCommand()) { objects += 1 }
+        if try await serve(association.receiveCommand(releasesIfIdle: true)) { objects += 1 }
       }
     } catch {
       if error as? AssociationError != .released, !Task.isCancelled {
@@ -57,8 +58,17 @@ struct Session: Sendable {
         .first(where: syntaxes.contains)
     }
     guard classUID == SOPClass.verification || SOPClass.isStorage(classUID) else { return nil }
+    // A copy can be compared only if its pixels are encoded as before, or not at all.
+    let awaited = services.refill.awaitedSyntaxes(from: title)
+    let preferred = awaited.isEmpty ? [] : awaited + TransferSyntax.plain
+    if let syntax = preferred.first(where: syntaxes.contains) { return syntax }
     // Senders name the syntax of their file first. Many offer the retired one without using it.
-    return syntaxes.first { $0 != TransferSyntax.explicitBigEndian } ?? syntaxes.first
+    func rank(_ syntax: String) -> Int {
+      guard TransferSyntax.isReadable(syntax) else { return 3 }
+      return TransferSyntax.mayBeLossy(syntax)
+        ? 2 : syntax == TransferSyntax.explicitBigEndian ? 1 : 0
+    }
+    return syntaxes.min { rank($0) < rank($1) }
   }
 
   /// Returns whether an object was acknowledged.
@@ -132,21 +142,29 @@ struct Session: Sendable {
 
   /// Blocks on the disk.
   private func commit(_ draft: Spool.Draft, _ command: Command, _ uid: String) throws -> Status {
-    let head = try? (isQuery ? draft.content.head() : draft.content.head(bytes: 16 << 10)).dataSet
+    let object = try? isQuery ? draft.content.head() : draft.content.head(bytes: 16 << 10)
+    let head = object?.dataSet
     // The PACS forwards our answers too. A refusal would stay in its queue as an error.
     if head?.isAnswer == true { return .success }
     if isQuery {
-      guard let head, head.string(.studyUID) != nil else { return .cannotUnderstand }
+      guard let object, let head, head.string(.studyUID) != nil else { return .cannotUnderstand }
       // A study also has reports, which cannot be searched for.
       guard head.integer(.rows) != nil else { return .success }
       guard services.queries.hasRoom else { return .outOfResources }
-      services.queries.add(try draft.commit(.query, title: title, instanceUID: uid), head)
+      services.queries.add(
+        try draft.commit(.query, title: title, instanceUID: uid), object, over: association)
     } else if !services.refill.claims(draft, command, from: title) {
+      // The PACS would ask for a commitment under one name, and the object would have another.
+      guard head?.string(.instanceUID) ?? uid == uid,
+        head?.string(.classUID) ?? command.syntax.classUID == command.syntax.classUID
+      else {
+        context.warn(
+          "object turned away: its request names another class or instance", ["title": "\(title)"])
+        return .otherDataSet
+      }
       try services.forwarder.checkRoom(for: draft.content.sizeBytes, from: title)
       let isNote = command.syntax.classUID == SOPClass.keyObjectSelection
-      // The owner goes by the UID in the data set.
-      let entry = try draft.commit(
-        isNote ? .note : .object, title: title, instanceUID: head?.string(.instanceUID) ?? uid)
+      let entry = try draft.commit(isNote ? .note : .object, title: title, instanceUID: uid)
       services.forwarder.add([(entry, head?.string(.seriesUID))])
     }
     return .success

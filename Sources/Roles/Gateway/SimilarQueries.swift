@@ -15,6 +15,18 @@ final class SimilarQueries: Sendable {
     let entry: SpoolEntry
     let series: String
     let number: Int
+    let frames: Int
+    /// 0: a localizer, a map or a mask. 1: it may be a screen. 2: a scan.
+    let worth: Int
+
+    init(_ entry: SpoolEntry, _ head: DicomObject?) {
+      let set = head?.dataSet ?? DataSet()
+      (self.entry, series) = (entry, set.string(.seriesUID) ?? "")
+      (number, frames) = (
+        set.integer(.instanceNumber) ?? 0, max(1, set.integer(.numberOfFrames) ?? 1)
+      )
+      worth = head.map { Exclusion($0) != nil ? 0 : $0.mayShowText ? 1 : 2 } ?? 0
+    }
   }
 
   private struct State {
@@ -22,6 +34,8 @@ final class SimilarQueries: Sendable {
     var open: [Key: (pictures: [Picture], lastArrival: ContinuousClock.Instant)] = [:]
     /// The calling title of each object that is on its way.
     var arriving: [String] = []
+    /// The studies that each open association has sent.
+    var senders: [ObjectIdentifier: Set<Key>] = [:]
     /// False while the spool is read, so that no study is answered in parts.
     var isStarted = false
     var studies = 0
@@ -35,6 +49,9 @@ final class SimilarQueries: Sendable {
   private let answering = AdmissionGate(name: "answers", places: 4, bytes: 1, queueLimit: 4096)
 
   private static let maximumStudies = 256
+  /// Some senders keep their association open after a study.
+  private static let longestPause = Duration.seconds(30)
+  private static let maximumAttempts = 8
   /// The gateway stops retrying a query after this time.
   private static let patienceSeconds: UInt64 = 3600
 
@@ -55,12 +72,16 @@ final class SimilarQueries: Sendable {
     return try await body()
   }
 
-  func add(_ entry: SpoolEntry, _ head: DataSet) {
-    let key = Key(title: entry.title, study: head.string(.studyUID) ?? "")
-    let picture = Picture(
-      entry: entry, series: head.string(.seriesUID) ?? "",
-      number: head.integer(.instanceNumber) ?? 0)
+  /// The association has ended, so its studies need not wait for it.
+  func release(_ association: Association) {
+    state.withLock { $0.senders[ObjectIdentifier(association)] = nil }
+  }
+
+  func add(_ entry: SpoolEntry, _ head: DicomObject?, over association: Association? = nil) {
+    let key = Key(title: entry.title, study: head?.dataSet.string(.studyUID) ?? "")
+    let picture = Picture(entry, head)
     let isNew = state.withLock { state in
+      if let association { state.senders[ObjectIdentifier(association), default: []].insert(key) }
       let isNew = state.open[key] == nil
       state.open[key, default: ([], .now)].pictures.append(picture)
       state.open[key]?.lastArrival = .now
@@ -82,7 +103,7 @@ final class SimilarQueries: Sendable {
   private func serve(_ key: Key) async throws {
     let pictures = try await complete(key)
     do {
-      try await answering.run(for: nil) { try await answer(Self.representative(of: pictures)) }
+      try await answering.run(for: nil) { try await answer(Self.candidates(among: pictures)) }
       state.withLock { $0.problem = nil }
     } catch {
       try Task.checkCancellation()
@@ -105,39 +126,53 @@ final class SimilarQueries: Sendable {
         guard let last = $0.open[key]?.lastArrival, last + context.settings.quietTime <= .now,
           $0.isStarted, !$0.arriving.contains(key.title)
         else { return nil }
+        let isSending = $0.senders.values.contains { $0.contains(key) }
+        guard !isSending || last + Self.longestPause <= .now else { return nil }
+        for sender in $0.senders.keys { $0.senders[sender]?.remove(key) }
         return $0.open.removeValue(forKey: key)?.pictures
       }
       if let pictures { return pictures }
     }
   }
 
-  /// The middle slice of the largest series. Localizers and outer slices show little.
-  private static func representative(of pictures: [Picture]) -> SpoolEntry {
-    let largest = Dictionary(grouping: pictures, by: \.series)
-      .max { ($0.value.count, $0.key) < ($1.value.count, $1.key) }
-    let slices = (largest?.value ?? pictures).sorted { $0.number < $1.number }
-    return slices[slices.count / 2].entry
+  /// The middle slices of the best series, then those of the next ones. Outer slices show little.
+  private static func candidates(among pictures: [Picture]) -> [SpoolEntry] {
+    let ranked = Dictionary(grouping: pictures) { "\($0.worth) \($0.series)" }.map { name, slices in
+      (rank: (slices[0].worth, slices.reduce(0) { $0 + $1.frames }, name), slices: slices)
+    }.sorted { $0.rank > $1.rank }
+    let entries = ranked.flatMap { series in
+      let slices = series.slices.sorted { $0.number < $1.number }
+      let most = slices.map(\.frames).max()
+      let largest = slices.filter { $0.frames == most }
+      let middle = largest.count / 2
+      return [middle, middle - 1, middle + 1].filter(largest.indices.contains).map {
+        largest[$0].entry
+      }
+    }
+    return Array(entries.prefix(maximumAttempts))
   }
 
-  private func answer(_ query: SpoolEntry) async throws {
-    let settings = context.settings
+  private func answer(_ candidates: [SpoolEntry]) async throws {
+    let (settings, query) = (context.settings, candidates[0])
     guard let purpose = settings.purpose,
       let archive = settings.archive(titled: query.title) ?? settings.archives.first
     else { throw RPCError(.failedPrecondition, "the configuration has no purpose") }
-    let file = try await retrying(query, peer: "the user's daemon") {
-      try await context.site.similar(
-        to: offload { [context] in try context.spool.open(query) },
-        purpose: "\(purpose), asked by \(query.title)")
+    var file: [UInt8] = []
+    for candidate in candidates where file.isEmpty {
+      do {
+        file = try await retrying(candidate, peer: "the user's daemon") {
+          try await context.site.similar(
+            to: offload { [context] in try context.spool.open(candidate) },
+            purpose: "\(purpose), asked by \(query.title)")
+        }
+      } catch  where RPCError(answering: error).refusesObject && candidate != candidates.last {
+        continue
+      }
     }
-    let answer = try DicomObject(prefix: file)
-    let request = Command(storing: answer)
+    let answer = try DicomObject(file)
     // Every retry sends the same instance, so the PACS keeps one.
     try await retrying(query, peer: "\(archive.title) at \(archive.address)") {
-      try await context.call(archive, proposing: [request.syntax]) {
-        try await $0.send(request)
-        try await $0.send(data: Array(file[answer.dataSetOffset...]))
-        try await $0.finish(request)
-      }
+      try await context.call(archive, proposing: answer.syntaxes) { try await $0.store(answer) }
     }
     context.counters.withLock { $0.answers += 1 }
     await context.record(
@@ -155,13 +190,5 @@ final class SimilarQueries: Sendable {
         "query not answered; retrying", ["title": "\(query.title)", "reason": "\(peer): \(error)"])
       return true
     }
-  }
-}
-
-extension Command {
-  init(storing object: DicomObject) {
-    self.init(
-      .store, Syntax(object.dataSet.string(.classUID) ?? "", object.transferSyntax),
-      [.affectedInstance: object.dataSet.string(.instanceUID) ?? ""])
   }
 }

@@ -3,14 +3,14 @@ import RPC
 
 /// All that the gateway may ask of its site.
 protocol Site: Sendable {
-  /// Returns true when the masters have committed the object, and false if the owner drops it.
-  func store(_ file: SpoolFile, named name: String, from title: String) async throws -> Bool
+  /// Returns when the masters have committed the object, or when the owner drops it.
+  func store(_ file: SpoolFile, named name: String, from title: String) async throws
+    -> StoreImageReply
   /// Stores objects of one series together. Returns the places of those that are committed.
   func store(series files: [(file: SpoolFile, name: String)], from title: String) async throws
     -> Set<Int>
 
-  /// The instances among these that the masters have committed.
-  func stored(among instanceUIDs: [String]) async throws -> Set<String>
+  func states(of instanceUIDs: [String]) async throws -> [String: InstanceState]
   /// Returns the DICOM file of the answer.
   func similar(to file: SpoolFile, purpose: String) async throws -> [UInt8]
 }
@@ -23,10 +23,12 @@ struct SiteDaemons: Site {
   private static let checkedAtOnce = 1000
   private static let maximumAnswerBytes = 16 << 20
 
-  func store(_ file: SpoolFile, named name: String, from title: String) async throws -> Bool {
+  func store(_ file: SpoolFile, named name: String, from title: String) async throws
+    -> StoreImageReply
+  {
     let header = StoreImageHeader(fileName: name, fileBytes: file.sizeBytes)
     return try await send([file], header, ImageOwnerMethods.storeImage, owner, "sent by \(title)")
-      .receiveOnly().dropped.isEmpty
+      .receiveOnly()
   }
 
   func store(series files: [(file: SpoolFile, name: String)], from title: String) async throws
@@ -41,16 +43,16 @@ struct SiteDaemons: Site {
     return stored
   }
 
-  func stored(among instanceUIDs: [String]) async throws -> Set<String> {
-    var stored: Set<String> = []
+  func states(of instanceUIDs: [String]) async throws -> [String: InstanceState] {
+    var states: [String: InstanceState] = [:]
     for start in stride(from: 0, to: instanceUIDs.count, by: Self.checkedAtOnce) {
       let batch = Array(instanceUIDs[start...].prefix(Self.checkedAtOnce))
       let reply = try await owner.unary(
         ImageOwnerMethods.checkInstances, CheckInstancesRequest(instanceUids: batch),
-        CallOptions(timeout: .seconds(10)))
-      stored.formUnion(zip(batch, reply.stored).filter(\.1).map(\.0))
+        CallOptions(timeout: .seconds(60)))
+      states.merge(zip(batch, reply.instances)) { $1 }
     }
-    return stored
+    return states
   }
 
   func similar(to file: SpoolFile, purpose: String) async throws -> [UInt8] {

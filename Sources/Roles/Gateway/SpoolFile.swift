@@ -41,13 +41,4 @@ struct SpoolFile: Sendable {
         == other.file.read(at: UInt64(otherStart + $0), count: Self.pieceBytes)
     }
   }
-
-  /// Reads both files into memory. Blocks on the disk.
-  func hasSameValues(as other: SpoolFile) throws -> Bool {
-    guard other.sizeBytes <= sizeBytes + (16 << 20) else { return false }
-    let sets = try [self, other].map {
-      try DicomObject($0.file.read(at: 0, count: Int($0.sizeBytes))).dataSet
-    }
-    return sets[0].hasSameValues(as: sets[1])
-  }
 }

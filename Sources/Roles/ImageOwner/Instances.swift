@@ -13,7 +13,30 @@ extension ImageOwner {
     }
     let naming = try naming
     let tokens = request.instanceUids.map { naming.token(.instance, $0) }
-    return CheckInstancesReply(stored: try await areStored(tokens, as: \.instanceTokens, context))
+    let stored = try await areStored(tokens, as: \.instanceTokens, context)
+    var (reply, known) = (CheckInstancesReply(), [String: ImageTags]())
+    for (at, uid) in request.instanceUids.enumerated() {
+      if stored[at], known[uid] == nil {
+        for tags in try await descriptions(near: tokens[at], context) {
+          known[tags.dicom?.instanceUid ?? ""] = tags
+        }
+      }
+      let tags = stored[at] ? known[uid] : nil
+      reply.instances.append(
+        InstanceState(
+          stored: stored[at], intact: tags?.damage == "", classUid: tags?.dicom?.classUid ?? ""))
+    }
+    return reply
+  }
+
+  /// The tags of an instance and of the others in its pack, as far as they can be read.
+  private func descriptions(near token: [UInt8], _ context: CallContext) async throws -> [ImageTags]
+  {
+    guard let record = try await instance(token, context) else { return [] }
+    guard record.packedFile != nil else {
+      return [try? await opened(record).tags].compactMap { $0 }
+    }
+    return try await listing.files(ofPack: record.packID, context).compactMap(\.tags)
   }
 
   /// The copy of an instance that is not removed.
@@ -44,18 +67,13 @@ extension ImageOwner {
     if new.contentDigest == old.contentDigest { return isCorrected }
     // Only the key slices of a pack have pictures.
     let isSlice = stored.packedFile != nil && old.tags?.noCase == ""
-    let isWorse =
-      (new.lossy && !old.lossy)
-      || (record.pictures.isEmpty && (!stored.pictures.isEmpty || isSlice))
-    let (before, after) = (old.tags?.dicom, new.tags?.dicom)
-    // The content of a report includes its patient id, so a correction changes both.
-    let isSameDocument =
-      old.tags?.width == 0 && !old.lossy && before?.studyUid == after?.studyUid
-    guard isWorse || isSameDocument || before?.patientID == after?.patientID else {
+    let isLesser = (new.lossy && !old.lossy) || (new.isDamaged && !old.isDamaged)
+    let isWorse = isLesser || (record.pictures.isEmpty && (!stored.pictures.isEmpty || isSlice))
+    if let difference = new.conflict(with: old, isLesser: isLesser) {
       throw RPCError(
         .instanceConflict,
-        "image \(stored.imageID.hex) has the same instance UID, but other pixels and another"
-          + " patient; correct the UID, or remove that image first")
+        "image \(stored.imageID.hex) has the same instance UID, but \(difference);"
+          + " correct the UID, or remove that image first")
     }
     guard isWorse, isCorrected else { return !isWorse }
     // Either choice would lose something, so a person must decide.
@@ -84,5 +102,33 @@ extension ImageOwner {
       }
     }
     return ids
+  }
+}
+
+extension ImageIdentity {
+  fileprivate var isDamaged: Bool { tags?.damage != "" }
+
+  /// Why a copy with other content may be another object. Nil if it is a better or a worse copy of
+  /// the same picture, or a new version of a document.
+  fileprivate func conflict(with old: ImageIdentity, isLesser: Bool) -> String? {
+    let (before, after) = (old.tags?.dicom ?? DicomTags(), tags?.dicom ?? DicomTags())
+    func differs(_ value: KeyPath<DicomTags, String>) -> Bool {
+      // A damaged copy may have lost the value.
+      let values = [before[keyPath: value], after[keyPath: value]]
+      return values[0] != values[1] && !((isDamaged || old.isDamaged) && values.contains(""))
+    }
+    if differs(\.studyUid) { return "other content in another study" }
+    if differs(\.classUid) { return "another class" }
+    if differs(\.seriesUid) { return "other content in another series" }
+    if !lossy, !old.lossy, tags?.width == 0, old.tags?.width == 0 { return nil }
+    // A lesser copy never replaces the stored one.
+    if differs(\.patientID), !isLesser { return "other pixels and another patient" }
+    if isDamaged || old.isDamaged { return nil }
+    let shapes = [self, old].map { identity in
+      identity.tags.map {
+        [$0.width, $0.height, $0.frames, $0.slicePosition, $0.dicom?.instanceNumber]
+      }
+    }
+    return shapes[0] == shapes[1] && lossy != old.lossy ? nil : "other pixels"
   }
 }

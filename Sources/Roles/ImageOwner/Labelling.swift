@@ -1,4 +1,5 @@
 import Base
+import Dicom
 import ImagePipeline
 import Messages
 import RPC
@@ -18,19 +19,32 @@ struct Labelling: Sendable {
     let attribute: ImageNaming.Attribute
     let value: String
     /// Not nil: only the images of this patient.
-    var patient: String?
+    var patient: Patient?
 
     var isStudy: Bool { attribute == .study || attribute == .accession }
 
     /// Checks the sealed tags, because a master could list any record.
-    func contains(_ dicom: DicomTags) -> Bool {
-      guard patient == nil || patient == dicom.patientID else { return false }
+    func contains(_ tags: ImageTags) -> Bool {
+      guard let dicom = tags.dicom, patient == nil || patient == tags.patient else { return false }
       return switch attribute {
       case .study: dicom.studyUid == value
       case .series: dicom.seriesUid == value
       case .instance: dicom.instanceUid == value
       case .accession: dicom.accession == value
       }
+    }
+  }
+
+  /// What the images of a group say about their patient.
+  private struct Subject: Hashable {
+    let ids: [String]
+    let study: String
+
+    /// An image without an id belongs to the patient of its study.
+    static func patients(among subjects: Set<Subject>) -> Int {
+      let named = subjects.filter { !$0.ids.isEmpty }
+      let unnamed = Set(subjects.map(\.study)).subtracting(named.map(\.study))
+      return Set(named.map(\.ids[0])).count + unnamed.count
     }
   }
 
@@ -60,11 +74,12 @@ struct Labelling: Sendable {
     case .imageID(let id): return try await label(image: id, request.labels)
     case .seriesOf(let id):
       guard let record = try await visibleRecord(id) else { return LabelImagesReply() }
-      guard let dicom = try await owner.opened(record).tags.dicom, !dicom.seriesUid.isEmpty else {
+      let tags = try await owner.opened(record).tags
+      guard let dicom = tags.dicom, !dicom.seriesUid.isEmpty else {
         return try await label(image: id, request.labels)
       }
       return try await label(
-        [Group(attribute: .series, value: dicom.seriesUid, patient: dicom.patientID)], request)
+        [Group(attribute: .series, value: dicom.seriesUid, patient: tags.patient)], request)
     case .fileDigest(let digest) where digest.count == 32:
       return try await label(image: owner.naming.imageID(fileDigest: digest).bytes, request.labels)
     case .uid(let uid) where !uid.isEmpty:
@@ -105,26 +120,33 @@ struct Labelling: Sendable {
   {
     for group in groups {
       let token = try owner.naming.token(group.attribute, group.value)
-      let (found, packed) = (Locked(Set<String>()), Locked<[UInt8]?>(nil))
+      let (found, packed) = (Locked(Set<Subject>()), Locked<[UInt8]?>(nil))
       _ = try await owner.updateAll(.token(token), within: context) { record in
-        if record.removedAtMilliseconds == 0, let dicom = try await owner.opened(record).tags.dicom,
-          group.contains(dicom)
+        if record.removedAtMilliseconds == 0, case let tags = try await owner.opened(record).tags,
+          group.contains(tags)
         {
-          found.withLock { _ = $0.insert(dicom.patientID) }
+          found.withLock { _ = $0.insert(Subject(ids: tags.patientIDs, study: tags.study)) }
           if record.packedFile != nil { packed.withLock { $0 = record.imageID } }
         }
         return nil
       }
-      let patients = found.withLock { $0 }
-      guard let patient = patients.first else { continue }
-      guard patients.count == 1 else {
+      let subjects = found.withLock { $0 }
+      guard !subjects.isEmpty else { continue }
+      let patients = Subject.patients(among: subjects)
+      guard patients == 1 else {
         let name = group.attribute == .accession ? "accession number" : "UID"
-        throw RPCError(.severalPatients, "\(patients.count) patients have this \(name)")
+        throw RPCError(
+          .severalPatients, "\(patients) patients have this \(name)")
       }
-      guard request.patientIDs.isEmpty || request.patientIDs.contains(patient) else { break }
+      let ids = Set(subjects.flatMap(\.ids))
+      guard request.patientIDs.isEmpty || request.patientIDs.contains(where: ids.contains) else {
+        break
+      }
       if let id = packed.withLock({ $0 }) { return try await label(image: id, request.labels) }
       return try await spread(request.labels.marked(ofStudy: group.isStudy), over: token) {
-        group.contains($0) && $0.patientID == patient
+        group.contains($0)
+          && (!ids.isDisjoint(with: $0.patientIDs)
+            || subjects.contains(Subject(ids: $0.patientIDs, study: $0.study)))
       }
     }
     return LabelImagesReply()
@@ -133,15 +155,14 @@ struct Labelling: Sendable {
   /// Repeats until a pass changes nothing. An upload commits before that pass and is listed, or it
   /// finds the labels in the other images of its study.
   private func spread(
-    _ labels: [Label], over token: [UInt8], where matches: @escaping @Sendable (DicomTags) -> Bool
+    _ labels: [Label], over token: [UInt8], where matches: @escaping @Sendable (ImageTags) -> Bool
   ) async throws -> LabelImagesReply {
     let tally = Locked(Tally())
     for _ in 0..<Self.maximumPasses {
       owner.labelPasses.withLock { $0 += 1 }
       let before = tally.withLock { $0.changed }
       _ = try await owner.updateAll(.token(token), within: context) { record in
-        guard !before.contains(record.imageID),
-          let dicom = try await owner.opened(record).tags.dicom, matches(dicom)
+        guard !before.contains(record.imageID), matches(try await owner.opened(record).tags)
         else { return nil }
         return try await changed(record, by: labels, tally)
       }
@@ -166,7 +187,10 @@ struct Labelling: Sendable {
     tally.withLock { tally in
       tally.visible[id] = file == nil ? record.visibleFiles : 1
       if tags != before { tally.changed.insert(id) }
-      if let wanted = changes[Label.diagnosis], wanted != labels[Label.diagnosis] ?? "" {
+      let isWithdrawal = changes[Label.withdrawn] != nil
+      if let wanted = isWithdrawal ? "" : changes[Label.diagnosis],
+        wanted != labels[Label.diagnosis] ?? ""
+      {
         tally.outranked.insert(id)
       }
     }
@@ -178,20 +202,27 @@ struct Labelling: Sendable {
 
   // MARK: Uploads
 
-  /// The record with the labels of its study, or nil if it lacks none. Its own labels stay.
+  /// The record with what it takes from its study, or nil if it lacks nothing: the labels, the
+  /// patient if it names none, and a withholding. Its own labels stay.
   func inheriting(_ record: ImageRecord, tags own: ImageTags) async throws -> ImageRecord? {
     guard let study = record.tokens?.study, !study.isEmpty else { return nil }
     let request = ListRecordsRequest(
       selection: .token(study), limit: Self.imagesAsked, abridged: true)
-    var inherited: [Label] = []
+    var (inherited, new) = ([Label](), record)
     for other in try await owner.ask(MasterCloudMethods.listRecords, request, context).records {
       guard other.imageID != record.imageID, let tags = try? await owner.opened(other).tags,
-        tags.dicom?.studyUid == own.dicom?.studyUid, tags.dicom?.patientID == own.dicom?.patientID
+        tags.study == own.study
       else { continue }
+      if other.withheld, other.removedAtMilliseconds == 0 { new.withheld = true }
+      guard own.mayHavePatient(of: tags) else { continue }
       inherited = inherited.changed(by: tags.labels.filter(\.ofStudy))
+      if own.patientIDs.isEmpty, let id = tags.patientIDs.first {
+        inherited = inherited.changed(by: [Label(key: Label.patient, value: id, ofStudy: true)])
+      }
     }
-    if inherited.isEmpty { return nil }
-    return try await adding(inherited, to: record)
+    if !inherited.isEmpty, let labelled = try await adding(inherited, to: new) { return labelled }
+    return new.withheld == record.withheld
+      ? nil : try await owner.resealed(new, into: new.collection)
   }
 
   /// Adds the labels that its study got during its upload. A pack gets them with its own upload.
@@ -204,7 +235,7 @@ struct Labelling: Sendable {
   /// A new upload with the labels of the copy that it replaces or restores, for one patient.
   func keepingLabels(of replaced: ImageRecord, in record: ImageRecord) async throws -> ImageRecord {
     guard let old = try? await owner.opened(replaced).tags,
-      try await owner.opened(record).tags.dicom?.patientID == old.dicom?.patientID
+      try await owner.opened(record).tags.mayHavePatient(of: old)
     else { return record }
     // The text of a report must disappear with the report.
     let kept = old.labels.filter { $0.key != Label.report || !old.isDocument }
@@ -223,5 +254,13 @@ struct Labelling: Sendable {
 extension [Label] {
   fileprivate func marked(ofStudy: Bool) -> [Label] {
     map { Label(key: $0.key, value: $0.value, ofStudy: ofStudy) }
+  }
+}
+
+extension ImageTags {
+  /// False if both name patients, and different ones.
+  fileprivate func mayHavePatient(of other: ImageTags) -> Bool {
+    patientIDs.isEmpty || other.patientIDs.isEmpty
+      || patientIDs.contains(where: other.patientIDs.contains)
   }
 }

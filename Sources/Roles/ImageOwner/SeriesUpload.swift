@@ -149,7 +149,9 @@ struct SeriesUpload: Sendable {
       } catch let refusal as RPCError {
         switch refusal.reason {
         case .keyClosed: try await owner.keys.refresh()
-        case .patientWithheld: pack.record.withheld = true
+        case .patientWithheld:
+          pack.record.withheld = true
+          try await owner.withholdStudy(of: pack.record, context)
         case .instanceExists, .imageRemoved: return nil
         default: throw refusal
         }

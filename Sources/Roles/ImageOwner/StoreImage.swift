@@ -29,7 +29,7 @@ extension ImageOwner {
     defer { pass.leave() }
     let reply: StoreImageReply
     do {
-      reply = try await store(file, into: header.collection, call.context)
+      reply = try await store(file, as: header, call.context)
     } catch {
       // A PACS would keep a refused object in its queue for ever.
       let refusal = RPCError(answering: error)
@@ -67,12 +67,15 @@ extension ImageOwner {
     }
   }
 
-  /// - Parameter requested: a collection. If it is empty, the rules decide.
-  private func store(_ file: PlainImage, into requested: String, _ context: CallContext)
+  private func store(_ file: PlainImage, as header: StoreImageHeader, _ context: CallContext)
     async throws -> StoreImageReply
   {
+    let requested = header.collection
     var image = try await sealed(
       file, into: requested.isEmpty ? CollectionName.defaultName : requested, for: context.caller)
+    guard !header.onlyIntact || image.tags.damage.isEmpty else {
+      throw RPCError(.damagedObject, "the object is damaged: \(image.tags.damage)")
+    }
     context.audit(images: [image.record.imageID])
     let chosen = requested.isEmpty ? rules.collection(for: image.tags) : requested
     let objection = rules.objection(to: image.tags, in: chosen)
@@ -93,6 +96,8 @@ extension ImageOwner {
       try await labelling.inherit(reply.imageID, tags: image.tags)
     }
     reply.removedIDs += removed
+    // Also a sender who repeats a damaged file must learn of it.
+    if reply.imageID == image.record.imageID, !image.tags.damage.isEmpty { reply.tags = image.tags }
     if !reply.existed { reply.staysAtSite = objection ?? "" }
     return reply
   }
@@ -141,7 +146,9 @@ extension ImageOwner {
         var collection = image.record.collection
         switch refusal.reason {
         case .keyClosed: try await keys.refresh()
-        case .patientWithheld: image.record.withheld = true
+        case .patientWithheld:
+          image.record.withheld = true
+          try await withholdStudy(of: image.record, context)
         // An upload that names itself overrides an erasure.
         case .instanceErased where !context.isFromGateway: replaced = image.record.imageID
         case .instanceExists:

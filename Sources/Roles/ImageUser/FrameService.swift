@@ -32,7 +32,7 @@ struct FrameService {
     defer { memory.leave() }
     place.leave()
     let bytes = try await offload {
-      guard request.withValues else { return JpegEncoder.encode(image, quality: Self.jpegQuality) }
+      guard request.withValues else { return Self.file(of: image, reading.display, request) }
       return image.bitsPerSample == 8
         ? image.eightBitSamples : image.samples.withUnsafeBytes { [UInt8]($0) }
     }
@@ -46,11 +46,43 @@ struct FrameService {
     try await call.send(bulk: bytes)
   }
 
+  private static func file(
+    of picture: ShownImage, _ display: FrameDisplay, _ request: GetFrameRequest
+  ) -> [UInt8] {
+    var image = picture
+    if request.windowWidth != 0, image.channels == 1 {
+      let (slope, intercept) = (
+        Double(bitPattern: display.slope), Double(bitPattern: display.intercept)
+      )
+      let (center, width) = (
+        Double(bitPattern: request.windowCenter), Double(bitPattern: request.windowWidth)
+      )
+      let samples = image.samples.map { sample in
+        let share = (Double(sample) * slope + intercept - center) / width + 0.5
+        let level = UInt16(share > 0 ? min(share, 1) * 255 + 0.5 : 0)
+        return display.inverted ? 255 - level : level
+      }
+      image = ShownImage(
+        width: image.width, height: image.height, channels: 1, bitsPerSample: 8, samples: samples)
+    }
+    guard request.asPng else {
+      let quality = request.quality == 0 ? jpegQuality : min(100, Int(request.quality))
+      return JpegEncoder.encode(image, quality: quality)
+    }
+    guard image.channels == 1 else {
+      return PngEncoder.encode(rgb: image.eightBitSamples, width: image.width, height: image.height)
+    }
+    return PngEncoder.encode(
+      GrayImage(
+        width: image.width, height: image.height, bitsPerSample: 8,
+        samples: image.eightBitSamples.map(UInt16.init)))
+  }
+
   private func read(_ request: GetFrameRequest, _ context: CallContext) async throws -> Reading {
     let job = ReadJob(
       request.frameNumber == 0 ? .middle : .listed,
       frames: request.frameNumber == 0 ? [] : [request.frameNumber - 1],
-      previewSide: Int(request.side), withValues: request.withValues)
+      previewSide: Int(request.side), withValues: request.withValues || request.windowWidth != 0)
     switch request.picture {
     case .queryID(let id):
       return try await user.withKeptQuery(id, context) {
@@ -67,7 +99,8 @@ struct FrameService {
     throw RPCError(.invalidArgument, "name an image by its 16 bytes, or a kept query")
   }
 
-  private func open(_ id: ImageID, _ context: CallContext) async throws -> ImageUser.Opened {
+  /// Refuses withheld patients and false records.
+  func open(_ id: ImageID, _ context: CallContext) async throws -> ImageUser.Opened {
     let recent = user.recentFiles.withLock { $0.file(id) }
     // The masters check grants and consent for each frame, also if the file is here.
     let isHere = if case .whole = recent { true } else { false }

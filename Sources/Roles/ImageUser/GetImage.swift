@@ -1,4 +1,5 @@
 import Base
+import Dicom
 import ImagePipeline
 import Messages
 import RPC
@@ -40,13 +41,27 @@ extension ImageUser {
       }
       defer { batch.memory?.leave() }
       for (record, image) in zip(batch.records, batch.images) {
-        let opened: Opened
-        do { opened = try await open(record, image) } catch  where rest.startIndex > 0 { return }
+        var opened: Opened
+        var tags: ImageTags
+        do {
+          opened = try await open(record, image)
+          tags = opened.record.tags
+          if request.uncompressed, tags.dicom?.transferSyntax != TransferSyntax.explicitLittleEndian
+          {
+            let (file, memory) = try await InstanceService(user: self, context: call.context)
+              .uncompressed(opened)
+            (opened.file, opened.memory) = (.whole(file), memory)
+            (tags.fileBytes, tags.fileDigest) = (
+              UInt64(file.count), try await offload { sha256(file) }
+            )
+          }
+        } catch  where rest.startIndex > 0 { return }
+        defer { opened.memory?.leave() }
         if rest.startIndex > 0 { call.context.audit(images: [record.imageID]) }
         rest.removeFirst()
         try await call.send(
           GetImageHeader(
-            imageID: record.imageID, owner: opened.record.owner, tags: opened.record.tags,
+            imageID: record.imageID, owner: opened.record.owner, tags: tags,
             fileBytes: UInt64(opened.file.byteCount)))
         try await opened.file.forEachPiece { try await call.send(bulk: $0) }
       }

@@ -30,6 +30,9 @@ public final class ImageUser: Sendable {
   let decoding: AdmissionGate
   /// Limits the images of all calls in memory.
   let imagesInMemory: AdmissionGate
+  /// Limits the decompressed pixels of DICOM files.
+  let conversions = AdmissionGate(
+    name: "conversions", places: 16, bytes: 768 << 20, queueLimit: 256)
   let index: PictureIndex
   let checks: RecordChecks
   private let audit: (any AuditTrail)?
@@ -162,6 +165,12 @@ public final class ImageUser: Sendable {
     router.streaming(ImageUserMethods.similar) { [self] in try await similar($0) }
     router.streaming(ImageUserMethods.getFrame) { [self] in
       try await FrameService(user: self).serve($0)
+    }
+    router.streaming(ImageUserMethods.getHeads) { [self] in
+      try await InstanceService(user: self, context: $0.context).heads($0)
+    }
+    router.streaming(ImageUserMethods.getPixels) { [self] in
+      try await InstanceService(user: self, context: $0.context).pixels($0)
     }
     router.streaming(ImageUserMethods.queryImages) { [self] in try await queryImages($0) }
     router.streaming(ImageUserMethods.getImage) { [self] in try await getImage($0) }

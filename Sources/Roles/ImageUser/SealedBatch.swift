@@ -22,12 +22,14 @@ struct SealedBatch: Sendable {
 extension SealedBatch {
   /// Fetches as many of the images as one call returns. An error is about the first one.
   init(
-    _ ids: [ImageID], _ maximumAgeMilliseconds: UInt64, withFiles: Bool, for user: ImageUser,
+    _ ids: [ImageID], _ maximumAgeMilliseconds: UInt64, withFiles: Bool,
+    withRemainders: Bool = false, for user: ImageUser,
     _ context: CallContext
   ) async throws {
     let request = FetchImageRequest(
       imageIDs: ids.prefix(FetchBatch.maximumImages).map(\.bytes),
-      maximumAgeMilliseconds: maximumAgeMilliseconds, withoutImage: !withFiles)
+      maximumAgeMilliseconds: maximumAgeMilliseconds, withoutImage: !withFiles,
+      withRemainder: withRemainders)
     self = try await user.reads.ask(maximumAgeMilliseconds: maximumAgeMilliseconds, within: context)
     { master in
       let call = try await master.open(MasterCloudMethods.fetchImage, CallOptions(within: context))

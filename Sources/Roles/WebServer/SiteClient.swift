@@ -156,6 +156,13 @@ extension ClientCall {
   /// Passes on exactly `count` raw bytes, and ends the call.
   func relay(count: UInt64, to write: ([UInt8]) async throws -> Void) async throws {
     defer { cancel() }
+    try await copy(count: count, to: write)
+    // Otherwise the audit would record a cancelled call.
+    _ = try? await receive()
+  }
+
+  /// Passes on exactly `count` raw bytes.
+  func copy(count: UInt64, to write: ([UInt8]) async throws -> Void) async throws {
     var left = count
     while left > 0 {
       guard case .bulk(let piece) = try await receive(), piece.count <= left else {
@@ -164,7 +171,5 @@ extension ClientCall {
       left -= UInt64(piece.count)
       try await write(piece)
     }
-    // Otherwise the audit would record a cancelled call.
-    _ = try? await receive()
   }
 }

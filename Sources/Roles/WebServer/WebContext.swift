@@ -17,6 +17,10 @@ final class WebContext: Sendable {
   let running = Locked<[String: Int]>([:])
   /// Limits the memory for JSON bodies.
   let bodies = AdmissionGate(name: "request bodies", places: 64, bytes: 32 << 20, queueLimit: 256)
+  /// Limits the memory for DICOM objects and their attributes.
+  let files = AdmissionGate(name: "DICOM objects", places: 64, bytes: 512 << 20, queueLimit: 256)
+  let instances = Locked(RecentInstances())
+  let stateDirectory: String
   let downloads = Locked(DownloadTickets())
 
   /// Blocks on the disk.
@@ -26,7 +30,7 @@ final class WebContext: Sendable {
     fetch: @escaping ProviderClient.Fetch = ProviderClient.curl
   ) throws {
     (self.settings, self.identity, self.site) = (settings, identity, site)
-    (self.audit, self.logger) = (audit, logger)
+    (self.audit, self.logger, self.stateDirectory) = (audit, logger, stateDirectory)
     logins = try LoginStore(
       path: stateDirectory + "/logins", idleMilliseconds: settings.idleMilliseconds, clock: clock)
     provider = ProviderClient(

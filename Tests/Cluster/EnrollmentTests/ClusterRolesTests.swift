@@ -42,7 +42,7 @@ import Testing
     mcs witness operator auditor: ConsensusStatus
     mcs operator: ListStateMarks ListBadShadows StartScrub SlaveStatus GetShadow FindShadows
     mu: SearchImages StreamChanges FetchRegions ReportResults
-    web reader: QueryImages GetImage KeepQuery GetFrame GetLists ChangeList
+    web reader: QueryImages GetImage KeepQuery GetFrame GetHeads GetPixels GetLists ChangeList
     reader: ImageUser/CompleteID
     web reader uploader: ListSeries
     reader uploader: MakeLink

@@ -25,6 +25,15 @@ import Testing
     #expect((gaps.max() ?? 0) - (gaps.min() ?? 0) <= 1)
   }
 
+  @Test(arguments: [20, 24, 36]) func eachKeySliceOfAPackGetsAnEmbedding(count: Int) {
+    let slices = (0..<count).map { Self.slice(at: 150 * Double($0) / Double(count)).tags }
+    let numbers = KeySlices.described(at: slices.map(\.position))
+    let pack = KeySlices.File(
+      ImageRecord(pictures: numbers.map { SearchablePicture(frame: $0) }),
+      tags: ImageTags(slicePositions: slices.map(\.slicePosition)))
+    #expect(numbers.count == 10 && KeySlices.frames(of: [pack], encoder: 7) == [numbers])
+  }
+
   @Test func picturesWithoutPositionsAreAllKeySlices() {
     #expect(Self.keys([nil, .nan, 1e30, 4].map { Self.slice(at: $0) }) == [0, 1, 2, 3])
   }

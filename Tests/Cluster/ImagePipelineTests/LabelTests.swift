@@ -50,12 +50,12 @@ import Testing
         == .init(["a": "1", "c": "4", "d": "5"]))
   }
 
-  @Test func weakerOrOlderEvidenceDoesNotReplaceADiagnosisButAPersonDoes() {
+  @Test func olderOrWeakerEvidenceDoesNotReplaceADiagnosisButAPersonDoes() {
     func result(_ code: String, _ source: String, _ date: String) -> [Label] {
       .init(["diagnosis": code, "diagnosis_date": date, "diagnosis_source": source, "report": code])
     }
     let present = result("C71", "pathology", "20200304")
-    #expect(present.changed(by: result("D33", "report", "20210101")) == present)
+    #expect(present.changed(by: result("D33", "report", "20200304")) == present)
     #expect(present.changed(by: result("D33", "pathology", "20200303")) == present)
     let later = result("D33", "pathology", "20200305")
     #expect(present.changed(by: later) == later)

@@ -16,11 +16,10 @@ import Testing
   ])
 
   private static func subject(
-    _ patient: String = "", issuer: String = "", study: String = ""
+    _ patient: String = "", born: String = "", study: String = ""
   ) -> ImageIdentity {
     ImageIdentity(
-      tags: ImageTags(dicom: DicomTags(patientID: patient, studyUid: study)),
-      patientIssuer: Array(issuer.utf8))
+      tags: ImageTags(dicom: DicomTags(patientID: patient, studyUid: study, birthDate: born)))
   }
 
   /// Tokens for a new image each time.
@@ -31,47 +30,38 @@ import Testing
     var identity = subject
     identity.tags?.labels = labels.map { Label(key: $0, value: $1) }
     return SubjectTokens(
-      of: RecordContents(shared: ImageTags(), identity: identity), owner: owner,
+      of: try #require(identity.tags),
       imageID: try #require(ImageID([UInt8](repeating: image, count: 16))),
       naming: try ImageNaming(owner: owner, keys: keys))
   }
 
   /// The reference was computed with Python's hmac and hashlib.
   @Test func tokensMatchTheSpecification() throws {
-    let tokens = try Self.tokens(Self.subject("4711", issuer: "CITY", study: "1.2.3"), image: 1)
-    #expect(tokens.patient.hex == "9ca4beefc98e3ef3")
+    let tokens = try Self.tokens(Self.subject("4711", born: "19500102", study: "1.2.3"), image: 1)
+    #expect(tokens.patient.hex == "29e9b1c2e85302ce")
     #expect(tokens.study.hex == "fb2a5f0a8f32d153")
     #expect(tokens.withholding.hex == "ba087e3a000c931dc99eb4d80f4d3d27")
   }
 
-  @Test func withholdingIgnoresTheIssuerAndTheSourceOfTheID() throws {
-    let token = try Self.tokens(Self.subject("7", issuer: "A"), image: 1).withholding
+  @Test func withholdingIgnoresTheBirthDateAndTheSourceOfTheID() throws {
+    let token = try Self.tokens(Self.subject("7", born: "19500102"), image: 1).withholding
     #expect(try Self.tokens(Self.subject("7"), image: 2).withholding == token)
     #expect(try Self.tokens(labels: ["patient": "7"], image: 3).withholding == token)
     #expect(try Self.tokens(Self.subject("8"), image: 4).withholding != token)
     #expect(try Self.tokens(Self.subject(study: "7"), image: 5).withholding == [])
   }
 
-  @Test func patientsWithAnIssuerAreLinkedOnlyWithinAnOwner() throws {
-    let here = try Self.tokens(Self.subject("7", issuer: "A", study: "1"), image: 1)
+  @Test func aPatientIsAnIDAndABirthDateAtOneOwner() throws {
+    let here = try Self.tokens(Self.subject("7", born: "19500102", study: "1"), image: 1)
     let there = try Self.tokens(
-      Self.subject("7", issuer: "A", study: "2"), labels: ["patient": "x"], image: 2)
+      Self.subject("7", born: "19500102", study: "2"), labels: ["patient": "x"], image: 2)
     let foreign = try Self.tokens(
-      Self.subject("7", issuer: "A", study: "1"), owner: "mo-2", image: 1)
+      Self.subject("7", born: "19500102", study: "1"), owner: "mo-2", image: 1)
     #expect(foreign.patient != here.patient && foreign.study != here.study)
     #expect(here.patient == there.patient && here.study != there.study)
-    let other = try Self.tokens(Self.subject("7", issuer: "B"), image: 3)
-    #expect(other.patient != here.patient)
-    // The border between two texts is part of the hash.
-    let shifted = try Self.tokens(Self.subject("A7", issuer: ""), image: 4)
-    #expect(shifted.patient != here.patient)
-  }
-
-  @Test func patientsWithoutAnIssuerBelongToOneOwner() throws {
-    let first = try Self.tokens(Self.subject("7"), image: 1)
-    #expect(try Self.tokens(Self.subject("7"), image: 2).patient == first.patient)
-    #expect(try Self.tokens(Self.subject("7"), owner: "mo-2", image: 3).patient != first.patient)
-    #expect(try Self.tokens(Self.subject("7", issuer: "A"), image: 4).patient != first.patient)
+    #expect(try Self.tokens(Self.subject("7", born: "19600102"), image: 3).patient != here.patient)
+    let nobody = try Self.tokens(Self.subject("ANONYMOUS", study: "1"), image: 4)
+    #expect(nobody.patient == here.study && nobody.withholding == [])
   }
 
   @Test func labelsReplaceMissingAttributes() throws {
@@ -80,8 +70,7 @@ import Testing
     #expect(patient.patient == again.patient && patient.study != again.study)
     #expect(
       try Self.tokens(labels: ["patient": "7"], owner: "mo-2", image: 3).patient != patient.patient)
-    // A label never equals a patient ID, even with the same text.
-    #expect(try Self.tokens(Self.subject("7"), image: 4).patient != patient.patient)
+    #expect(try Self.tokens(Self.subject("7"), image: 4).patient == patient.patient)
     let study = try Self.tokens(labels: ["study": "s"], image: 5)
     #expect(study.patient == study.study)
     #expect(try Self.tokens(labels: ["study": "s"], image: 6) == study)

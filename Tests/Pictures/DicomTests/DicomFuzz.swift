@@ -7,17 +7,15 @@ enum DicomFuzz {
     _ = DicomObject.recognizes(file)
     _ = try? DicomObject(prefix: file).summary
     locateFrames(in: file)
-    _ = try? Pseudonymiser.restore(original, remainder: file)
+    _ = Remainder.apply(file, to: original)
     if (try? HL7Result.read(file[...]))?.isEmpty == false { return true }
-    // Without a DICOM object around it, a PDF file can change its length.
-    if file.starts(with: "%PDF".utf8) { return !PDFText.read(file[...]).isEmpty }
     guard let object = try? DicomObject(file, inflatedLimit: 1 << 20) else { return false }
     _ = (object.reportText, object.rejectionNote, object.mayShowText, object.dataSet.isAnswer)
     _ = lenient.shifted(date: object.summary.studyDate, of: object.summary)
-    _ = object.dataSet.hasSameValues(as: object.dataSet)
+    _ = (object.damage, object.dataSet.difference(in: object.dataSet.littleEndian()))
     _ = object.dataSet.encoded(transferSyntax: TransferSyntax.explicitLittleEndian)
     guard let result = try? lenient.pseudonymise(file) else { return true }
-    let restored = try? Pseudonymiser.restore(result.file, remainder: result.remainder)
+    let restored = Remainder.apply(result.remainder, to: result.file)
     precondition(restored == file, "the remainder does not restore the original")
     precondition((try? DicomObject(result.file)) != nil, "the pseudonymised file is damaged")
     return true
@@ -27,6 +25,7 @@ enum DicomFuzz {
   private static func locateFrames(in file: [UInt8]) {
     Task(executorPreference: CallingThread.shared) {
       let read: FrameLocator.Read = { Array(file[$0]) }
+      _ = try await DicomObject.damage(fileBytes: file.count, read: read)
       guard var locator = try await FrameLocator(fileBytes: file.count, read: read) else { return }
       for frame in [locator.frameCount - 1, 0] {
         _ = try await locator.excerpt(ofFrame: frame, read: read)
@@ -46,11 +45,9 @@ enum DicomFuzz {
   private static let original = slice()
 
   static var seeds: [[UInt8]] {
-    let content = #"BT /F1 9 Tf (a\344\(b\)) Tj T* [(n) -300 <6d61>] TJ ET"#
-    let document = "%PDF-1.4\n1 0 obj<</Subtype/Type1>>stream\n\(content)\nendstream"
     let pictures = frames(name).sorted { $0.key < $1.key }.map { compressed($0, [$1[...]]) }
     return syntaxes.map { slice($0) } + pictures + ["88.22", "88.59"].map(report)
-      + [pdf(), Array(hl7.utf8), Array(document.utf8)]
+      + [Array(hl7.utf8)]
   }
 
   private static func report(_ classEnding: String) -> [UInt8] {

@@ -7,7 +7,7 @@ import Testing
 @Suite(.computes) struct DicomPseudonymTests {
   private func checked(_ file: [UInt8]) throws -> DicomObject {
     let result = try pseudonymiser.pseudonymise(file)
-    #expect(try Pseudonymiser.restore(result.file, remainder: result.remainder) == file)
+    #expect(Remainder.apply(result.remainder, to: result.file) == file)
     for secret in ["MILLER", "1.2.777", "20240301", "19600302"] {
       #expect(result.file.firstRange(of: Array(secret.utf8)) == nil)
     }
@@ -25,10 +25,10 @@ import Testing
   /// Python has computed these from docs/formats/pseudonym.md.
   @Test func pseudonymsFollowTheFormat() throws {
     let summary = try checked(slice()).summary
-    #expect(summary.patientID == "FEC402D16811FEB990AC4A29")
+    #expect(summary.patientID == "5D0C6D9341744A993F148192")
     #expect(summary.studyUID == "2.25.300457126524518222781930979968163526867")
-    #expect(summary.studyDate == "20230527")
-    #expect(try checked(slice { $0.set(.issuer, "B") }).summary.patientID != summary.patientID)
+    #expect(summary.studyDate == "20240113")
+    #expect(try checked(slice { $0.set(.issuer, "B") }).summary.patientID == summary.patientID)
   }
 
   @Test func highAgesNamesAndPlaceholderDatesRevealNothing() throws {
@@ -58,7 +58,7 @@ import Testing
     let ofClass = { (number: String) in slice { $0.set(.classUID, DicomUID.storage + number) } }
     let cases: [(StaysAtSite, [UInt8])] = [
       (.unparsable(.notDicom), name), (.noPicture, slice { $0[.pixelData] = nil }),
-      (.report, ofClass("88.11")), (.document, pdf()), (.derived, ofClass("66.4")),
+      (.report, ofClass("88.11")), (.document, ofClass("104.1")), (.derived, ofClass("66.4")),
       (.derived, ofClass("481.2")), (.derived, ofClass("30")),
       (.derived, slice { $0.set(.modality, "SEG") }),
       (.unknownEncoding, compressed(102, [name[...]])), (.burnedIn(.ultrasound), ofClass("6.1")),
@@ -90,9 +90,7 @@ import Testing
         var wrong = steps
         wrong[index] ^= byte
         let remainder = Array(result.remainder[..<33]) + Deflate.compress(wrong)
-        #expect(throws: DicomError.wrongRemainder) {
-          try Pseudonymiser.restore(result.file, remainder: remainder)
-        }
+        #expect(Remainder.apply(remainder, to: result.file) == nil)
       }
     }
   }

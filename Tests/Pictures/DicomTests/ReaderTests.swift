@@ -74,7 +74,7 @@ import Testing
   }
 
   @Test func mutatedFilesAreRefusedOrRestoredExactly() throws {
-    var seeds = syntaxes.map { slice($0) } + [pdf(), Array(hl7.utf8)]
+    var seeds = syntaxes.map { slice($0) } + [Array(hl7.utf8)]
     seeds += frames(name).sorted { $0.key < $1.key }.map { compressed($0.key, [$0.value[...]]) }
     seeds.append(Array("accession,text,date\nA,\"b\"\"c\",2024-01-02\n".utf8))
     var (random, restored) = (SplitMix64(seed: 1), 0)
@@ -93,7 +93,7 @@ import Testing
       _ = try? HL7Result.read(file[...])
       _ = try? DicomObject(prefix: file).reportText
       guard let result = try? pseudonymiser.pseudonymise(file) else { continue }
-      try #require(Pseudonymiser.restore(result.file, remainder: result.remainder) == file)
+      try #require(Remainder.apply(result.remainder, to: result.file) == file)
       try #require(DicomObject(result.file).summary.hasPixels)
       restored += 1
     }

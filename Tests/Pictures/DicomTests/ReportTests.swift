@@ -16,9 +16,16 @@ import Testing
     #expect(try DicomObject(report.file()).reportText == "Finding: No mass\n4 mm")
   }
 
-  @Test func aPDFHasTextOnlyIfAllItsFontsAreReadable() throws {
-    #expect(try DicomObject(pdf()).reportText == "Läsion (left)\nno mass\nEnd")
-    #expect(try DicomObject(pdf(font: "/Type0")).reportText == nil)
+  @Test func theDrawingsOfAViewerAreNoReport() throws {
+    var measured = DataSet([.classUID: DicomUID.storage + "88.34"])
+    measured.set(.conceptName, items: [DataSet([.codeValue: "126000"])])
+    measured.set(.content, items: [DataSet([.textValue: "A lesion in the liver"])])
+    var (drawn, dumped) = (measured, measured)
+    drawn.set(.conceptName, items: [])
+    drawn.set(.content, items: [DataSet([.valueType: "SCOORD"]), DataSet([.textValue: "Length"])])
+    dumped.set(.conceptName, items: [])
+    dumped.set(.content, items: [DataSet([.textValue: #"{"tool": "Length", "x": 1}"#])])
+    for set in [measured, drawn, dumped] { #expect(try DicomObject(set.file()).reportText == nil) }
   }
 
   @Test func keyImagesAreNoRejection() throws {
@@ -32,13 +39,17 @@ import Testing
     }
   }
 
-  @Test(arguments: ["\r", "\n", "\r\n"]) func onlyFinalResultsAreRead(end: String) throws {
+  @Test(arguments: ["\r", "\n", "\r\n"]) func eachResultIsReadOrSkippedWithAReason(end: String)
+    throws
+  {
     let expected = [
       HL7Result(
         accession: "A1", code: "C71.1", system: "ICD-10", meaning: "Glioma", isPathology: true,
-        date: "20240305",
+        date: "20240305120000",
         text: "Glioma\nH&E stain\nGrade 4\nDone", patientIDs: ["7", "8"]),
+      HL7Result(accession: "A2", patientIDs: ["7", "8"], skipped: "the result is not final"),
       HL7Result(accession: "A3", text: "Normal", patientIDs: ["7", "8"]),
+      HL7Result(skipped: "the message is no result"),
     ]
     var results = try HL7Result.read(Array(hl7.replacing("\n", with: end).utf8)[...])
     for index in results.indices { results[index].line = 0 }

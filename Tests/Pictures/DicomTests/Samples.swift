@@ -50,17 +50,6 @@ func compressed(_ codec: Int, _ fragments: [ArraySlice<UInt8>]) -> [UInt8] {
   slice("1.2.840.10008.1.2.4.\(codec)") { $0[.pixelData] = .fragments([name[...]] + fragments) }
 }
 
-func pdf(font: String = "/Type1") -> [UInt8] {
-  let content = #"BT /F1 9 Tf (L\344sion \(left\)) Tj T* [(n) -20 (o) -300 <6d617373>] TJ ET"#
-  var file = Array("%PDF-1.4\n1 0 obj<</Subtype\(font)>>endobj\n".utf8)
-  file += "2 0 obj<</Filter/FlateDecode>>stream\r\n".utf8
-  file += [0x78, 0x9C] + Deflate.compress(Array(content.utf8))
-  file += "\nendstream endobj\n3 0 obj<<>>stream\nBT (End) Tj ET\nendstream".utf8
-  var set = DataSet([.classUID: DicomUID.storage + "104.1"])
-  set.set(.document, bytes: file)
-  return set.file()
-}
-
 let hl7 = #"""
   MSH|^~\&|LAB||||20240305||ORU^R01|1|P|2.5
   PID|||7^^^A~8

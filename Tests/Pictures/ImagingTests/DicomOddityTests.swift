@@ -133,7 +133,7 @@ import Testing
   private func expectSamePictureAtOtherSites(_ file: [UInt8]) throws {
     let shared = try Pseudonymiser(secret: [1], allowing: [.secondaryCapture]).pseudonymise(file)
     #expect(try ImageDecoder.decode(shared.file) == ImageDecoder.decode(file))
-    #expect(try Pseudonymiser.restore(shared.file, remainder: shared.remainder) == file)
+    #expect(Remainder.apply(shared.remainder, to: shared.file) == file)
   }
 
   @Test func numbersOfTheWrongTypeGiveOtherSitesTheSamePicture() throws {

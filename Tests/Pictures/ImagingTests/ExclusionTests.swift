@@ -1,3 +1,4 @@
+import Dicom
 import TestScheduling
 import Testing
 

@@ -157,17 +157,7 @@ import Testing
     try await Hospital.run { hospital in
       /// The failure reasons of instances 1 to 3.
       func ask(as title: String = "PACS") async throws -> [Int] {
-        var request = DataSet([.transactionUID: "7"])
-        let items = (1...3).map {
-          DataSet([.referencedClassUID: privateClass, .referencedInstanceUID: "3.\($0)"])
-        }
-        request.set(.referencedInstances, items: items)
-        hospital.change { ($0.reports, $0.rejections) = ([], 1) }
-        try await hospital.call(from: title, SOPClass.commitment) {
-          try await $0.call(Command(.action, Syntax(SOPClass.commitment)), request)
-        }
-        await eventually { !hospital.state.reports.isEmpty }
-        return hospital.state.reports[0].items(.failedInstances).map { $0.integer(.failureReason)! }
+        try await hospital.commitment(of: [1, 2, 3], as: title)
       }
       try await hospital.send((1...3).map { slice($0) })
       #expect(try await ask() == [])
@@ -204,14 +194,11 @@ import Testing
         $0.archived = ["3.1": slice(1), "3.2": slice(2), "3.3": slice(3)]
         $0.stored = ["3.2": []]
       }
-      let services = hospital.gateway.services
       var counts: [[UInt32]] = []
       for compare in [true, false, false] {
-        try await CatchUp(
-          context: services.context, forwarder: services.forwarder,
-          archive: services.context.settings.archives[0],
-          request: SyncDayRequest(date: "20260101", compare: compare)
-        ).run { counts.append([$0.instances, $0.missing, $0.fetched]) }
+        counts += try await hospital.catchUp(compare: compare).map {
+          [$0.instances, $0.missing, $0.fetched]
+        }
       }
       #expect(counts == [[3, 2, 0], [3, 2, 2], [3, 0, 0]])
     }
@@ -230,9 +217,11 @@ import Testing
       #expect(try await send(slice(1), TransferSyntax.implicitLittleEndian))
       let isSame = try await send(slice(2), TransferSyntax.explicitLittleEndian)
       #expect(!isSame)
+      hospital.change { $0.archived["3.1"]?.set(.issuer, "added") }
+      #expect(try await !send(slice(1), TransferSyntax.implicitLittleEndian))
       hospital.change { $0.archived["3.1"]?.set(.pixelData, bytes: [0, 0x20]) }
       let error = await rpcError { try await send(slice(1), TransferSyntax.implicitLittleEndian) }
-      #expect(error?.reason == .pacsDiffers)
+      #expect(error?.reason == .pacsDiffers && error?.message.contains("the pixels") == true)
       await eventually { hospital.gateway.status.spoolBytes == 0 }
       #expect(hospital.state.stored.isEmpty)
     }

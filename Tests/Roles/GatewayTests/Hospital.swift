@@ -1,6 +1,7 @@
 import Base
 import DaemonSupport
 import Dicom
+import Messages
 import RPC
 import Simulator
 import TestSupport
@@ -12,6 +13,7 @@ import TestSupport
 final class Hospital: Site, AuditTrail, ListenerOwner, @unchecked Sendable {
   struct State {
     var erased: Set<String> = []
+    var damaged: Set<String> = []
     var siteError: RPCError?
     var stored: [String: [UInt8]] = [:]
     /// The number of objects in each call for a series.
@@ -22,6 +24,8 @@ final class Hospital: Site, AuditTrail, ListenerOwner, @unchecked Sendable {
     var reports: [DataSet] = []
     /// The PACS rejects so many associations.
     var rejections = 0
+    /// It cuts longer lists, and then ends with this status.
+    var limit = (matches: 1000, ending: Status.success)
   }
 
   let log = CapturedLog()
@@ -93,17 +97,50 @@ final class Hospital: Site, AuditTrail, ListenerOwner, @unchecked Sendable {
     }
   }
 
+  /// The reasons why these instances get no commitment.
+  func commitment(
+    of numbers: [Int], class classUID: String = privateClass, as title: String = "PACS"
+  )
+    async throws -> [Int]
+  {
+    var request = DataSet([.transactionUID: "7"])
+    let items = numbers.map {
+      DataSet([.referencedClassUID: classUID, .referencedInstanceUID: "3.\($0)"])
+    }
+    request.set(.referencedInstances, items: items)
+    change { ($0.reports, $0.rejections) = ([], 1) }
+    try await call(from: title, SOPClass.commitment) {
+      try await $0.call(Command(.action, Syntax(SOPClass.commitment)), request)
+    }
+    await eventually { !self.state.reports.isEmpty }
+    return state.reports[0].items(.failedInstances).map { $0.integer(.failureReason)! }
+  }
+
+  func catchUp(compare: Bool = false) async throws -> [SyncedInstances] {
+    let services = gateway.services
+    var parts: [SyncedInstances] = []
+    try await CatchUp(
+      context: services.context, forwarder: services.forwarder,
+      archive: services.context.settings.archives[0],
+      request: SyncDayRequest(date: "20260101", compare: compare)
+    ).run { parts.append($0) }
+    return parts
+  }
+
   // MARK: the site
 
   func record(_ event: AuditEvent) { change { $0.audit.append("\(event.action) \(event.detail)") } }
 
-  func store(_ file: SpoolFile, named name: String, from title: String) throws -> Bool {
+  func store(_ file: SpoolFile, named name: String, from title: String) throws -> StoreImageReply {
     if let error = state.siteError { throw error }
     let head = try file.head()
-    if state.erased.contains(head.dataSet.string(.instanceUID)!) { return false }
+    if state.erased.contains(head.dataSet.string(.instanceUID)!) {
+      return StoreImageReply(dropped: "erased")
+    }
     let bytes = try file.file.read(at: UInt64(head.dataSetOffset), count: Int(file.sizeBytes))
     change { $0.stored[head.dataSet.string(.instanceUID)!] = bytes }
-    return true
+    let isDamaged = state.damaged.contains(head.dataSet.string(.instanceUID)!)
+    return StoreImageReply(tags: ImageTags(damage: isDamaged ? "pixels are missing" : ""))
   }
 
   /// It leaves the last one to be sent alone.
@@ -114,14 +151,20 @@ final class Hospital: Site, AuditTrail, ListenerOwner, @unchecked Sendable {
     return Set(files.indices.dropLast())
   }
 
-  func stored(among instanceUIDs: [String]) throws -> Set<String> {
+  func states(of instanceUIDs: [String]) throws -> [String: InstanceState] {
     if let error = state.siteError, !error.refusesObject { throw error }
-    return Set(state.stored.keys).intersection(instanceUIDs)
+    let states = instanceUIDs.map { [state] uid in
+      let isStored = state.stored[uid] != nil
+      return InstanceState(
+        stored: isStored, intact: isStored && !state.damaged.contains(uid), classUid: privateClass)
+    }
+    return Dictionary(zip(instanceUIDs, states)) { $1 }
   }
 
   func similar(to file: SpoolFile, purpose: String) throws -> [UInt8] {
     let query = try file.head().dataSet
     change { $0.queries.append("\(query.string(.instanceUID)!) \(purpose)") }
+    if state.damaged.contains(query.string(.instanceUID)!) { throw RPCError(.undecodableImage, "") }
     return DataSet.answer(
       to: query, pixels: [0, 0], width: 2, height: 1, seriesUID: "9",
       instanceUID: DicomUID.random(),
@@ -145,15 +188,32 @@ final class Hospital: Site, AuditTrail, ListenerOwner, @unchecked Sendable {
     }
   }
 
+  private func matches(_ keys: DataSet) -> [DataSet] {
+    let times = keys.string(.studyTime)?.split(separator: "-").map(String.init) ?? ["", "9"]
+    return state.archived.values.filter { object in
+      (times[0]...times[1]).contains(object.string(.studyTime) ?? "")
+        && [DicomTag.studyUID, .seriesUID, .instanceUID].allSatisfy { tag in
+          keys.string(tag)?.split(separator: "\\").contains { $0 == object.string(tag)! } ?? true
+        }
+    }
+  }
+
   private func serve(_ command: Command, _ peer: Association) async throws {
     let data = try await peer.receiveDataSet(of: command, maximumBytes: 1 << 20)
     let uid = data.string(.instanceUID) ?? ""
+    var status = Status.success
     switch command.operation {
     // Like Orthanc, it keeps the first copy of an instance.
     case .store: change { $0.archived[uid] = $0.archived[uid] ?? data }
-    case .move: try await send(uid.split(separator: "\\").compactMap { state.archived[String($0)] })
+    case .move: try await send(matches(data))
     case .find:
-      for object in state.archived.values {
+      let tag =
+        ["STUDY": DicomTag.studyUID, "SERIES": .seriesUID][data.string(.level)] ?? .instanceUID
+      let found = Dictionary(matches(data).map { ($0.string(tag)!, $0) }) { $1 }.sorted {
+        $0.key < $1.key
+      }
+      if found.count > state.limit.matches { status = state.limit.ending }
+      for (_, object) in found.prefix(state.limit.matches) {
         var response = command.response(.pending)
         response.fields.set(.dataSetType, 0)
         try await peer.send(response)
@@ -161,7 +221,7 @@ final class Hospital: Site, AuditTrail, ListenerOwner, @unchecked Sendable {
       }
     default: change { $0.reports.append(data) }
     }
-    try await peer.send(command.response(.success))
+    try await peer.send(command.response(status))
   }
 }
 

@@ -95,7 +95,10 @@ import Testing
     #expect(try await listed(removed: true).map(\.imageID) == [ids[3]])
     #expect(try await listed().count == 39)
     let asked = CheckInstancesRequest(instanceUids: ["1.4.1.3", "1.4.1.4"])
-    #expect(try await fixture.ask(ImageOwnerMethods.checkInstances, asked).stored == [false, true])
+    #expect(
+      try await fixture.ask(ImageOwnerMethods.checkInstances, asked).instances.map(\.intact) == [
+        false, true,
+      ])
     #expect(try await fixture.store(files[3]).imageID == ids[3])
     #expect(try await listed().count == 40)
 

@@ -14,7 +14,7 @@ import Testing
 
 /// DICOM objects with a real master.
 @Suite(.calls) struct StudyTests {
-  private let fixture: OwnerFixture
+  let fixture: OwnerFixture
   private static let storage = "1.2.840.10008.5.1.4.1.1."
   private static let grants = [Grant(collection: "mo-1:research", site: "north")]
   private let options = CallOptions(timeout: .seconds(300))
@@ -39,7 +39,7 @@ import Testing
     ])
   }
 
-  private func slice(
+  func slice(
     _ number: Int = 1, shade: Int = 1, frames: Int = 1, _ changes: [DicomTag: String] = [:]
   ) -> DataSet {
     var set = object(number, kind: "4")
@@ -61,11 +61,11 @@ import Testing
   }
 
   @discardableResult
-  private func store(_ set: DataSet, into collection: String = "") async throws -> StoreImageReply {
+  func store(_ set: DataSet, into collection: String = "") async throws -> StoreImageReply {
     try await fixture.store(set.file(), name: "MILLER.dcm", into: collection)
   }
 
-  private func listed(_ request: ListOwnImagesRequest = .init(studyUid: "1.2.1")) async throws
+  func listed(_ request: ListOwnImagesRequest = .init(studyUid: "1.2.1")) async throws
     -> [OwnImage]
   {
     try await fixture.ask(ImageOwnerMethods.listOwnImages, request).images
@@ -75,7 +75,7 @@ import Testing
     #expect(try await fixture.ask(ImageOwnerMethods.restoreImage, .init(imageID: id)).existed)
   }
 
-  private func fetch(_ id: [UInt8], as user: String = "mu-1", keys: KeyRing = TestImages.keys())
+  func fetch(_ id: [UInt8], as user: String = "mu-1", keys: KeyRing = TestImages.keys())
     async throws
     -> (record: ImageRecord, tags: ImageTags, file: [UInt8])
   {
@@ -85,7 +85,7 @@ import Testing
     return (stored.record, opened.tags, try opener.file(from: stored.sealed, of: opened))
   }
 
-  private func fetchElsewhere(_ id: [UInt8]) async throws -> (
+  func fetchElsewhere(_ id: [UInt8]) async throws -> (
     record: ImageRecord, tags: ImageTags, file: [UInt8]
   ) {
     try await fixture.network.publish(TestImages.keys(grants: Self.grants))
@@ -184,7 +184,7 @@ import Testing
     try await withThrowingDiscardingTaskGroup { group in
       for copy in 1...4 {
         group.addTask { try await store(slice(1, [.manufacturer: "\(copy)"])) }
-        group.addTask { try await store(slice(2, shade: copy)) }
+        group.addTask { try await store(slice(2, [.patientName: "\(copy)"])) }
       }
     }
     #expect(try await listed().count == 2)
@@ -226,8 +226,10 @@ import Testing
     #expect(await forward(slice(), into: "research")?.code == .permissionDenied)
     #expect(
       await forward(slice(), labels: [.init(key: "a", value: "b")])?.code == .permissionDenied)
-    for shade in 1...2 { #expect(await forward(slice(shade: shade)) == nil) }
-    for set in [slice(shade: 3), note] { #expect(await forward(set)?.reason == .tooManyRemovals) }
+    for sex in ["F", "M"] { #expect(await forward(slice(1, [.sex: sex])) == nil) }
+    for set in [slice(1, [.sex: "O"]), note] {
+      #expect(await forward(set)?.reason == .tooManyRemovals)
+    }
     #expect(fixture.network.audit.alarms.count == 1)
     let tomorrow = ContinuousClock.now + .seconds(86_400)
     #expect(fixture.owner.gatewayRemovals.withLock { $0.admit([1], limit: 1, at: tomorrow) })
@@ -292,7 +294,7 @@ import Testing
     }
     let question = CheckInstancesRequest(instanceUids: ["1.2.3.1", "1.2.3.9", "1.6", ""])
     #expect(
-      try await fixture.ask(ImageOwnerMethods.checkInstances, question).stored == [
+      try await fixture.ask(ImageOwnerMethods.checkInstances, question).instances.map(\.stored) == [
         false, true, false, false,
       ])
     try await undo(id)
@@ -319,10 +321,9 @@ import Testing
   }
 
   @Test func objectsThatMayNameThePatientStayAtTheSite() async throws {
-    var large = slice(2)
-    large.set(DicomTag(0x0029, 0x1010, .ob), bytes: SystemEntropy().bytes(70_000))
+    let named = slice(2, [.imageType: "MILLER"])
     let damaged = Array(slice(4).file().dropLast(100))
-    for file in [report("text").file(), large.file(), slice(3, [.modality: "US"]).file(), damaged] {
+    for file in [report("text").file(), named.file(), slice(3, [.modality: "US"]).file(), damaged] {
       let reply = try await fixture.store(file, into: "research")
       let stored = try await fetch(reply.imageID)
       #expect(

@@ -38,14 +38,14 @@ extension UserFixture {
 
   /// The patients of the series in a list, in order.
   fileprivate func patients(_ filter: SeriesFilter) async throws -> [String] {
-    try await series(filter).map { $0.central?.tags?.patient ?? "" }
+    try await series(filter).map { $0.central?.tags?.shownPatient ?? "" }
   }
 
   fileprivate func found(_ header: QueryImagesHeader, file: [UInt8] = []) async throws -> [String] {
     try await search(file) { [size = file.count] in
       $0 = header
       ($0.count, $0.fileBytes) = (max(header.count, 1), UInt64(size))
-    }.results.map { $0.tags?.patient ?? "" }
+    }.results.map { $0.tags?.shownPatient ?? "" }
   }
 }
 
@@ -203,8 +203,8 @@ extension UserFixture {
     noise.set(.pixelData, bytes: SeededEntropy(seed: 1).bytes(64 * 64 * 2))
     try await fixture.store(noise.file())
     let results = try await fixture.search(scan(0, patient: 1), count: 20).results
-    let place = try #require(results.firstIndex { $0.tags?.patient == "ID-2" })
-    #expect(results.first?.tags?.patient == "copy" && results.count == 11 && place < 10)
+    let place = try #require(results.firstIndex { $0.tags?.shownPatient == "ID-2" })
+    #expect(results.first?.tags?.shownPatient == "copy" && results.count == 11 && place < 10)
     #expect(results[..<place].allSatisfy { $0.likeness != .hardlyAlike })
     #expect(results[(place + 1)...].contains { $0.similarity > results[place].similarity })
     await fixture.stop()

@@ -36,6 +36,26 @@ import Testing
     await site.stop()
   }
 
+  @Test func dicomWebTakesTokensFromAnyOriginAndNamesItsRefusals() async throws {
+    let site = try WebFixture()
+    var fields = await site.token(try await site.logIn(by: site.link())).bearer
+    fields["sec-fetch-site"] = "cross-site"
+    for (line, status) in [
+      ("GET /dicomweb/studies?PatientName=a*&00080020=20260101-", 204),
+      ("OPTIONS /dicomweb/studies", 204),
+      ("GET /dicomweb/studies?PatientNom=a", 400), ("GET /dicomweb/series?StudyDate=2026", 400),
+      ("GET /dicomweb/studies/1.2/metadata", 404),
+      ("GET /dicomweb/studies/1.2?accept=text/html", 406),
+      ("POST /dicomweb/studies", 415),
+    ] {
+      let answer = await site.ask(line, fields)
+      #expect(
+        answer.status == status && answer.fields["Access-Control-Allow-Origin"] == "*", "\(line)")
+    }
+    #expect(await site.ask("GET /api/cases", fields).status == 403)
+    await site.stop()
+  }
+
   @Test func theDaemonsApplyTheRolesOfThePerson() async throws {
     let site = try WebFixture()
     let body = #"{"digests":["\#(String(repeating: "0", count: 64))"]}"#

@@ -15,6 +15,7 @@ package enum ImageLine {
     line["file_sha256"] = .string(tags.fileDigest.hex)
     addCase(tags, labels: tags.labels, to: &line)
     if let dicom = tags.dicom { line["dicom"] = .object(JSONObject(of: dicom)) }
+    if !tags.damage.isEmpty { line["damage"] = .string(tags.damage) }
     if tags.pseudonymised { line["pseudonymised"] = .bool(true) }
     if !tags.staysAtSite.isEmpty { line["stays_at_site"] = .string(tags.staysAtSite) }
     if !tags.noCase.isEmpty { line["no_case"] = .string(tags.noCase) }
@@ -44,7 +45,7 @@ package enum ImageLine {
   private static func addCase(_ tags: ImageTags, labels: [Label], to line: inout JSONObject) {
     line["modality"] = .string(tags.dicom?.modality ?? "")
     line["plane"] = .string(tags.dicom?.plane ?? "")
-    line["patient"] = .string(tags.patient)
+    line["patient"] = .string(tags.shownPatient)
     line["labels"] = .object(object(labels))
   }
 
@@ -65,7 +66,7 @@ package enum ImageLine {
 
   /// "4711, 54 y F"
   package static func patient(_ tags: ImageTags) -> String {
-    [cutAtEnd(tags.patient, to: 64), tags.dicom?.ageAndSex ?? ""].filter { !$0.isEmpty }
+    [cutAtEnd(tags.shownPatient, to: 64), tags.dicom?.ageAndSex ?? ""].filter { !$0.isEmpty }
       .joined(separator: ", ")
   }
 

@@ -17,8 +17,17 @@ package struct InstanceSender: Sendable {
 
   /// Returns when the PACS has returned an identical copy.
   package func send(_ id: [UInt8]) async throws -> SendInstanceReply {
+    do { return try await send(GetImageRequest(imageID: id)) } catch let error as RPCError
+      where error.reason == .pacsNeedsPlain
+    {
+      _ = try await send(GetImageRequest(imageID: id, uncompressed: true))
+      return SendInstanceReply(sameBytes: false)
+    }
+  }
+
+  private func send(_ request: GetImageRequest) async throws -> SendInstanceReply {
     var call: ClientCall<SendInstanceHeader, SendInstanceReply>?
-    _ = try await cluster.remote(.imageUser).download(GetImageRequest(imageID: id), to: .nowhere) {
+    _ = try await cluster.remote(.imageUser).download(request, to: .nowhere) {
       header, piece in
       if call == nil {
         guard header.tags?.pseudonymised == false else {
@@ -28,7 +37,7 @@ package struct InstanceSender: Sendable {
           PacsGatewayMethods.sendInstance,
           CallOptions(timeout: timeouts.transfer(sizeBytes: header.fileBytes)))
         try await call?.send(
-          SendInstanceHeader(pacs: pacs, fileBytes: header.fileBytes, imageID: id))
+          SendInstanceHeader(pacs: pacs, fileBytes: header.fileBytes, imageID: request.imageID))
       }
       try await call?.send(bulk: piece)
     }

@@ -30,6 +30,8 @@ package struct LabelRow: Equatable, Sendable {
   package var labels: [Label]
   /// Not empty: the target must belong to a patient with one of these ids.
   package var patientIDs: [String] = []
+  /// Not empty: why the row changes nothing.
+  package var skipped = ""
 
   package init(target: LabelTarget, labels: [Label]) {
     (self.target, self.labels) = (target, labels)
@@ -73,11 +75,15 @@ package struct LabelFile {
       (Label.diagnosis, result.code), (Label.system, isCoded ? result.system : ""),
       (Label.source, result.isPathology ? "pathology" : "report"), (Label.date, result.date),
       (Label.words, result.meaning.shortened(toBytes: 200)),
+      (Label.withdrawn, result.withdraws ? "yes" : ""),
     ]
     let labels = pairs.map { Label(key: $0, value: $1) } + [Label(report: result.text)]
+    // A withdrawal without a new text removes the report.
     var row = LabelRow(
-      target: .accession(result.accession), labels: labels.filter { !$0.value.isEmpty })
+      target: .accession(result.accession),
+      labels: labels.filter { !$0.value.isEmpty || $0.key == Label.report && result.withdraws })
     (row.origin, row.patientIDs) = (origin(line: result.line), result.patientIDs)
+    row.skipped = result.skipped
     return row
   }
 

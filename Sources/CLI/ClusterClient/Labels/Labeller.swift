@@ -58,7 +58,7 @@ package struct Labeller: Sendable {
         !copy.instanceUID.isEmpty
       {
         var row = row
-        row.patientIDs = [copy.patientID]
+        row.patientIDs = [copy.patient.id].filter { !$0.isEmpty }
         reply = try await send(row, to: .uid(copy.instanceUID))
       }
       sum.add(reply)

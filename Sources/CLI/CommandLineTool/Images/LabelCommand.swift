@@ -24,7 +24,8 @@ struct LabelCommand: ClusterCommand {
 
       In a CSV file, one column names the targets: path, id (of one file), uid, study_uid, \
       series_uid, instance_uid or accession. Each other column is a key. An empty cell changes \
-      nothing, and (none) removes the label. HL7 results give the labels diagnosis and report.
+      nothing, and (none) removes the label. HL7 results set, correct and withdraw the labels \
+      diagnosis and report. The latest statement wins.
 
       Labels stay at this site. Only a diagnosis of one word, such as C71.1, goes to the sites \
       that may open the image. docs/formats/labels.md has the details.
@@ -35,8 +36,8 @@ struct LabelCommand: ClusterCommand {
         sfmedir label --import labels.csv
 
       JSON: a line {"type":"label"} for each target with origin, target, status (changed, \
-      unchanged, unmatched, failed), images, changed_images, outranked_images, error, advice, \
-      code, reason; then one {"type":"summary"} with changed, unchanged, unmatched, failed. With \
+      unchanged, skipped, unmatched, failed), images, changed_images, outranked_images, error, \
+      advice, code, reason; then one {"type":"summary"} with the number for each status. With \
       --export only one {"type":"summary"} with path, images, patients.
 
       Exit codes: 0; 1 some targets are unmatched or failed; 65 a file is invalid; 66 the only \
@@ -65,7 +66,7 @@ struct LabelCommand: ClusterCommand {
   @OptionGroup var connection: ConnectionOptions
 
   private enum Status: String, CaseIterable {
-    case changed, unchanged, unmatched, failed
+    case changed, unchanged, skipped, unmatched, failed
   }
 
   /// Throws `ValidationError` if a text is not key=value, or if the owner would refuse the labels.
@@ -120,10 +121,11 @@ struct LabelCommand: ClusterCommand {
         }
       rows.append(LabelRow(target: target, labels: []))
     }
-    for index in rows.indices {
+    for index in rows.indices where rows[index].skipped.isEmpty {
       rows[index].labels = rows[index].labels.filter { given[$0.key] == nil } + given
+      if rows[index].labels.isEmpty { rows[index].skipped = "the row has no label" }
     }
-    return rows.filter { !$0.labels.isEmpty }
+    return rows
   }
 
   /// A word of as many digits as `ls` shows is an image's id if there is such an image. Otherwise
@@ -141,7 +143,11 @@ struct LabelCommand: ClusterCommand {
   func execute(_ output: Output) async throws -> ExitStatus {
     if let export { return try await write(export, output) }
     let rows = try rows()
-    guard !rows.isEmpty else {
+    let skipped = rows.filter { !$0.skipped.isEmpty }
+    for row in skipped.prefix(Self.namedSkips) {
+      output.remark("\(row.origin): skipped, because \(row.skipped)")
+    }
+    guard rows.count > skipped.count else {
       throw CommandFailure(
         .badInput, "\(printable(imported.joined(separator: ", "))): no row has a label",
         advice: "add a column such as diagnosis; HL7 results must be final or corrected")
@@ -155,6 +161,12 @@ struct LabelCommand: ClusterCommand {
         "type": "label", "origin": .string(row.origin), "target": .string(row.target.text),
       ]
       let status: Status
+      guard row.skipped.isEmpty else {
+        (line["status"], line["error"]) = ("skipped", .string(row.skipped))
+        counts[.skipped, default: 0] += 1
+        output.emit(line)
+        continue
+      }
       do {
         let reply = try await labeller.apply(completed(row, complete))
         status = reply.changed == 0 ? .unchanged : .changed
@@ -188,14 +200,17 @@ struct LabelCommand: ClusterCommand {
     output.print(
       "\(Units.count(sum.changed, "file")) changed, "
         + "\(sum.images - min(sum.images, sum.changed)) unchanged"
+        + (skipped.isEmpty ? "" : "; \(skipped.count) of \(Units.count(rows.count, noun)) skipped")
         + (failures.isEmpty ? "" : "; \(failures.count) of \(Units.count(rows.count, noun)) failed")
     )
     return failures.isEmpty ? .success : .someFailed
   }
 
+  private static let namedSkips = 20
+
   private static func remark(onOutranked row: LabelRow) -> String {
     (row.origin.isEmpty ? printable(row.target.text) : row.origin)
-      + ": the stored diagnosis stays, because it is later, better proven or a correction"
+      + ": the stored diagnosis stays, because it is later, another one, or a correction"
   }
 
   private func write(_ path: String, _ output: Output) async throws -> ExitStatus {
@@ -230,10 +245,8 @@ struct LabelSheet {
     let omitted = [Label.patient, Label.study, Label.report, "group", "image_id"]
     let labels = tags.labels.filter { !omitted.contains($0.key) && !tags.namesPatient($0.value) }
     if labels.isEmpty { return }
-    let names = [
-      tags.patient, tags.dicom?.studyUid, tags.labels[Label.study], tags.labels["group"],
-    ]
-    let patient = names.compactMap { $0 }.first { !$0.isEmpty } ?? image.imageID.hex
+    let names = [tags.patient.name.joined(separator: " "), tags.labels["group"] ?? ""]
+    let patient = names.first { !$0.isEmpty } ?? image.imageID.hex
     let group = groups[patient] ?? groups.count + 1
     groups[patient] = group
     rows.append((image.imageID.hex, group, labels))

@@ -27,8 +27,8 @@ struct ListCommand: ClusterCommand {
       {"type":"image"} for each of its files with image_id, owner, file_name, format, width, \
       height, frames, file_bytes, file_sha256, modality, plane, patient, labels, sealed_bytes, \
       stored_at_milliseconds, collection, withheld, removed_at_milliseconds, and error if it \
-      cannot be decrypted; dicom, pseudonymised, stays_at_site and no_case if they apply; at last \
-      one {"type":"summary"} with series, images, bytes.
+      cannot be decrypted; dicom, pseudonymised, stays_at_site, damage and no_case if they apply; \
+      at last one {"type":"summary"} with series, images, bytes.
 
       Exit codes: 0, also if no filter matches; 1 some records cannot be read; 66 an id is unknown.
       """)
@@ -194,7 +194,7 @@ struct ListCommand: ClusterCommand {
     func order(_ entry: SeriesEntry) -> (Int, String, String, String) {
       let tags = entry.central?.tags ?? ImageTags()
       return (
-        -(Int(tags.dicom?.studyDate.prefix(8) ?? "") ?? 0), tags.patient,
+        -(Int(tags.dicom?.studyDate.prefix(8) ?? "") ?? 0), tags.shownPatient,
         tags.dicom?.studyUid ?? "",
         ImageLine.description(tags)
       )

@@ -71,7 +71,9 @@ struct UploadReport {
   private static func note(on reply: StoreImageReply) -> String? {
     var notes: [String] = []
     if !reply.dropped.isEmpty { notes.append("skipped: \(reply.dropped)") }
-    if let tags = reply.tags, !tags.noCase.isEmpty {
+    if let damage = reply.tags?.damage, !damage.isEmpty {
+      notes.append("stored, but it is damaged: \(damage); an intact copy replaces it")
+    } else if let tags = reply.tags, !tags.noCase.isEmpty {
       notes.append("stored, but searches do not find it: \(tags.noCase)")
     }
     if !reply.staysAtSite.isEmpty {

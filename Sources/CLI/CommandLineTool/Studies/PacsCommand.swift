@@ -168,7 +168,7 @@ struct PacsSyncCommand: ClusterCommand {
       in_pacs, missing, fetched, problem, and with --compare not_in_pacs (image ids); then one \
       {"type":"summary"} with in_pacs, missing, fetched, and with --compare not_in_pacs.
 
-      Exit codes: 0; 1 differences remain.
+      Exit codes: 0; 1 differences remain, or the PACS has cut a list.
       """)
 
   @OptionGroup var connection: ConnectionOptions
@@ -181,13 +181,14 @@ struct PacsSyncCommand: ClusterCommand {
 
   private struct Difference {
     var (inPacs, missing, fetched) = (0, 0, 0)
-    var problem = ""
+    var (problem, isCut) = ("", false)
     var notInPacs: [String] = []
 
     mutating func add(_ part: SyncedInstances) {
       inPacs += Int(part.instances)
       missing += Int(part.missing)
       fetched += Int(part.fetched)
+      isCut = isCut || part.isCut
       if !part.problem.isEmpty { problem = part.problem }
     }
   }
@@ -225,24 +226,27 @@ struct PacsSyncCommand: ClusterCommand {
           for uid in part.instanceUids { unseen[uid] = nil }
         }
       }
+      // A cut list does not show that the PACS lacks an instance.
+      unseen = unseen.filter { studies[""] == nil && studies[$1.study]?.isCut != true }
       for (study, id) in unseen.values {
         studies[study, default: Difference()].notInPacs.append(id)
       }
       total.notInPacs += unseen.values.map(\.id)
       for (uid, study) in studies.sorted(by: { $0.key < $1.key })
-      where study.missing > 0 || !study.notInPacs.isEmpty {
+      where study.missing > 0 || study.isCut || !study.notInPacs.isEmpty {
         var line: JSONObject = [
           "type": "study", "study_uid": .string(uid), "study_date": .string(date),
           "problem": .string(study.problem),
         ]
         if compare { line["not_in_pacs"] = .array(study.notInPacs.sorted().map { .string($0) }) }
-        show(study, "\(date) \(uid)", line, output)
+        show(study, uid.isEmpty ? date : "\(date) \(uid)", line, output)
       }
     }
     var line: JSONObject = ["type": "summary"]
     if compare { line["not_in_pacs"] = JSONValue(total.notInPacs.count) }
     show(total, "total", line, output)
-    return total.fetched == total.missing && total.notInPacs.isEmpty ? .success : .someFailed
+    let isEqual = total.fetched == total.missing && total.notInPacs.isEmpty && !total.isCut
+    return isEqual ? .success : .someFailed
   }
 
   private func instances(
@@ -268,6 +272,7 @@ struct PacsSyncCommand: ClusterCommand {
     output.emit(line)
     var text = "\(name): \(found.inPacs) in the PACS, \(found.missing) missing here, "
     text += compare ? "\(found.notInPacs.count) only here" : "\(found.fetched) fetched"
+    if found.isCut, found.inPacs == 0 { text = name }
     output.print(printable(found.problem.isEmpty ? text : "\(text); \(found.problem)"))
   }
 }

@@ -15,6 +15,9 @@ uint32_t sfm_crc32c(uint32_t crc, const void *bytes, size_t count);
 /// Always uses tables. Tests compare both.
 uint32_t sfm_crc32c_portable(uint32_t crc, const void *bytes, size_t count);
 
+/// memmem(3).
+const void *sfm_find_bytes(const void *bytes, size_t count, const void *needle, size_t length);
+
 /// Reserves disk blocks for a range without changing the file's size. Returns 0 or an errno.
 int sfm_fallocate_keep_size(int descriptor, int64_t offset, int64_t length);
 

@@ -102,7 +102,9 @@ struct SiteFolder {
     guard format == .dicom else { return facts }
     // The check for withheld patients needs the attributes.
     guard let attributes = try? DicomObject(bytes).dataSet else { return nil }
-    facts.identity.patients = attributes.string(.patientID).map { [$0] } ?? []
+    facts.identity.patients = [Patient.id(from: attributes.string(.patientID) ?? "")].filter {
+      !$0.isEmpty
+    }
     facts.identity.instance = attributes.string(.instanceUID) ?? ""
     facts.uids = [.instanceUID, .seriesUID, .studyUID].compactMap(attributes.string)
     if case .attribute(let group, let element) = setup.labels {

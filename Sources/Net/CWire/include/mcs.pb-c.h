@@ -271,10 +271,14 @@ struct  Sfmedir__V1__FetchImageRequest
    * returns only its record.
    */
   Sfmedir__V1__ByteRange *range;
+  /*
+   * A record without its image has its remainder too.
+   */
+  protobuf_c_boolean with_remainder;
 };
 #define SFMEDIR__V1__FETCH_IMAGE_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__fetch_image_request__descriptor) \
-    , 0,NULL, 0, 0, NULL }
+    , 0,NULL, 0, 0, NULL, 0 }
 
 
 struct  Sfmedir__V1__FetchImageHeader
@@ -637,10 +641,14 @@ struct  Sfmedir__V1__ListImagesRequest
    * Not empty: only the files of this pack.
    */
   ProtobufCBinaryData pack_id;
+  /*
+   * The files of packs have their remainders.
+   */
+  protobuf_c_boolean with_remainders;
 };
 #define SFMEDIR__V1__LIST_IMAGES_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__list_images_request__descriptor) \
-    , {0,NULL}, 0, 0, 0, {0,NULL}, {0,NULL}, {0,NULL} }
+    , {0,NULL}, 0, 0, 0, {0,NULL}, {0,NULL}, {0,NULL}, 0 }
 
 
 struct  Sfmedir__V1__ListImagesReply

@@ -30,6 +30,7 @@ typedef struct Sfmedir__V1__CheckImagesRequest Sfmedir__V1__CheckImagesRequest;
 typedef struct Sfmedir__V1__CheckImagesReply Sfmedir__V1__CheckImagesReply;
 typedef struct Sfmedir__V1__CheckInstancesRequest Sfmedir__V1__CheckInstancesRequest;
 typedef struct Sfmedir__V1__CheckInstancesReply Sfmedir__V1__CheckInstancesReply;
+typedef struct Sfmedir__V1__InstanceState Sfmedir__V1__InstanceState;
 typedef struct Sfmedir__V1__LabelImagesRequest Sfmedir__V1__LabelImagesRequest;
 typedef struct Sfmedir__V1__LabelImagesReply Sfmedir__V1__LabelImagesReply;
 typedef struct Sfmedir__V1__RemoveImageRequest Sfmedir__V1__RemoveImageRequest;
@@ -100,10 +101,18 @@ struct  Sfmedir__V1__DicomTags
    */
   char *plane;
   char *study_description;
+  /*
+   * YYYYMMDD
+   */
+  char *birth_date;
+  char *study_time;
+  char *study_id;
+  char *referring_physician;
+  char *series_number;
 };
 #define SFMEDIR__V1__DICOM_TAGS__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__dicom_tags__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string }
 
 
 /*
@@ -180,10 +189,22 @@ struct  Sfmedir__V1__ImageTags
   uint32_t *slice_positions;
   size_t n_file_labels;
   Sfmedir__V1__FileLabels **file_labels;
+  /*
+   * Not empty: why the DICOM object is not intact. It stays at its site, and gets no commitment.
+   */
+  char *damage;
+  /*
+   * The size of a large remainder, which follows the file in the shadows.
+   */
+  uint32_t attached_bytes;
+  /*
+   * Only in the sealed description of a file in a pack: the file up to its pixels.
+   */
+  ProtobufCBinaryData head;
 };
 #define SFMEDIR__V1__IMAGE_TAGS__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__image_tags__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, {0,NULL}, 0,NULL, NULL, 0, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, {0,NULL}, 0,NULL, NULL, 0, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string, 0, {0,NULL} }
 
 
 /*
@@ -206,17 +227,13 @@ struct  Sfmedir__V1__ImageIdentity
   ProtobufCBinaryData subject_digest;
   protobuf_c_boolean lossy;
   /*
-   * With the patient id, it selects the shift of dates.
-   */
-  ProtobufCBinaryData patient_issuer;
-  /*
    * For a pack: 32 random bytes, from which the keys of its files' identities are derived.
    */
   ProtobufCBinaryData pack_key;
 };
 #define SFMEDIR__V1__IMAGE_IDENTITY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__image_identity__descriptor) \
-    , NULL, {0,NULL}, {0,NULL}, 0, {0,NULL}, {0,NULL} }
+    , NULL, {0,NULL}, {0,NULL}, 0, {0,NULL} }
 
 
 struct  Sfmedir__V1__StoreImageHeader
@@ -230,10 +247,14 @@ struct  Sfmedir__V1__StoreImageHeader
    * Empty: the owner's rules decide.
    */
   char *collection;
+  /*
+   * Refuse a damaged DICOM object.
+   */
+  protobuf_c_boolean only_intact;
 };
 #define SFMEDIR__V1__STORE_IMAGE_HEADER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__store_image_header__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0,NULL, (char *)protobuf_c_empty_string }
+    , (char *)protobuf_c_empty_string, 0, 0,NULL, (char *)protobuf_c_empty_string, 0 }
 
 
 struct  Sfmedir__V1__StoreImageReply
@@ -358,14 +379,32 @@ struct  Sfmedir__V1__CheckInstancesReply
 {
   ProtobufCMessage base;
   /*
-   * For each UID, in order: the masters have committed the instance, and it is not removed.
+   * For each UID, in order.
    */
-  size_t n_stored;
-  protobuf_c_boolean *stored;
+  size_t n_instances;
+  Sfmedir__V1__InstanceState **instances;
 };
 #define SFMEDIR__V1__CHECK_INSTANCES_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__check_instances_reply__descriptor) \
     , 0,NULL }
+
+
+struct  Sfmedir__V1__InstanceState
+{
+  ProtobufCMessage base;
+  /*
+   * The masters have committed the instance, and it is not removed.
+   */
+  protobuf_c_boolean stored;
+  /*
+   * Its description can be read, and it is not damaged.
+   */
+  protobuf_c_boolean intact;
+  char *class_uid;
+};
+#define SFMEDIR__V1__INSTANCE_STATE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__instance_state__descriptor) \
+    , 0, 0, (char *)protobuf_c_empty_string }
 
 
 typedef enum {
@@ -940,6 +979,25 @@ Sfmedir__V1__CheckInstancesReply *
 void   sfmedir__v1__check_instances_reply__free_unpacked
                      (Sfmedir__V1__CheckInstancesReply *message,
                       ProtobufCAllocator *allocator);
+/* Sfmedir__V1__InstanceState methods */
+void   sfmedir__v1__instance_state__init
+                     (Sfmedir__V1__InstanceState         *message);
+size_t sfmedir__v1__instance_state__get_packed_size
+                     (const Sfmedir__V1__InstanceState   *message);
+size_t sfmedir__v1__instance_state__pack
+                     (const Sfmedir__V1__InstanceState   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__instance_state__pack_to_buffer
+                     (const Sfmedir__V1__InstanceState   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__InstanceState *
+       sfmedir__v1__instance_state__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__instance_state__free_unpacked
+                     (Sfmedir__V1__InstanceState *message,
+                      ProtobufCAllocator *allocator);
 /* Sfmedir__V1__LabelImagesRequest methods */
 void   sfmedir__v1__label_images_request__init
                      (Sfmedir__V1__LabelImagesRequest         *message);
@@ -1231,6 +1289,9 @@ typedef void (*Sfmedir__V1__CheckInstancesRequest_Closure)
 typedef void (*Sfmedir__V1__CheckInstancesReply_Closure)
                  (const Sfmedir__V1__CheckInstancesReply *message,
                   void *closure_data);
+typedef void (*Sfmedir__V1__InstanceState_Closure)
+                 (const Sfmedir__V1__InstanceState *message,
+                  void *closure_data);
 typedef void (*Sfmedir__V1__LabelImagesRequest_Closure)
                  (const Sfmedir__V1__LabelImagesRequest *message,
                   void *closure_data);
@@ -1410,6 +1471,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__check_images_request__descr
 extern const ProtobufCMessageDescriptor sfmedir__v1__check_images_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__check_instances_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__check_instances_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__instance_state__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__label_images_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__label_images_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__remove_image_request__descriptor;

@@ -33,6 +33,9 @@ typedef struct Sfmedir__V1__QuerySummary Sfmedir__V1__QuerySummary;
 typedef struct Sfmedir__V1__QueryReply Sfmedir__V1__QueryReply;
 typedef struct Sfmedir__V1__QueryResult Sfmedir__V1__QueryResult;
 typedef struct Sfmedir__V1__GetImageRequest Sfmedir__V1__GetImageRequest;
+typedef struct Sfmedir__V1__GetHeadsRequest Sfmedir__V1__GetHeadsRequest;
+typedef struct Sfmedir__V1__GetPixelsRequest Sfmedir__V1__GetPixelsRequest;
+typedef struct Sfmedir__V1__PixelsHeader Sfmedir__V1__PixelsHeader;
 typedef struct Sfmedir__V1__GetImageHeader Sfmedir__V1__GetImageHeader;
 typedef struct Sfmedir__V1__SimilarHeader Sfmedir__V1__SimilarHeader;
 typedef struct Sfmedir__V1__KeepQueryHeader Sfmedir__V1__KeepQueryHeader;
@@ -146,10 +149,15 @@ struct  Sfmedir__V1__SeriesFilter
    * Omit series that no search finds, such as reports and localizers.
    */
   protobuf_c_boolean searchable;
+  /*
+   * Each must be a part of the patient's name or id, the accession number, or a description.
+   */
+  size_t n_fragments;
+  char **fragments;
 };
 #define SFMEDIR__V1__SERIES_FILTER__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__series_filter__descriptor) \
-    , 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0, 0, (char *)protobuf_c_empty_string, 0, 0 }
+    , 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0,NULL }
 
 
 /*
@@ -536,10 +544,61 @@ struct  Sfmedir__V1__GetImageRequest
    */
   size_t n_further_ids;
   ProtobufCBinaryData *further_ids;
+  /*
+   * Convert DICOM files to Explicit VR Little Endian. The tags then have their new size and digest.
+   */
+  protobuf_c_boolean uncompressed;
 };
 #define SFMEDIR__V1__GET_IMAGE_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__get_image_request__descriptor) \
-    , {0,NULL}, 0, 0,NULL }
+    , {0,NULL}, 0, 0,NULL, 0 }
+
+
+struct  Sfmedir__V1__GetHeadsRequest
+{
+  ProtobufCMessage base;
+  /*
+   * At most 1000.
+   */
+  size_t n_image_ids;
+  ProtobufCBinaryData *image_ids;
+};
+#define SFMEDIR__V1__GET_HEADS_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__get_heads_request__descriptor) \
+    , 0,NULL }
+
+
+struct  Sfmedir__V1__GetPixelsRequest
+{
+  ProtobufCMessage base;
+  ProtobufCBinaryData image_id;
+  /*
+   * Counted from 1; at most 1000.
+   */
+  size_t n_frame_numbers;
+  uint32_t *frame_numbers;
+  /*
+   * False: compressed frames stay as they are.
+   */
+  protobuf_c_boolean uncompressed;
+};
+#define SFMEDIR__V1__GET_PIXELS_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__get_pixels_request__descriptor) \
+    , {0,NULL}, 0,NULL, 0 }
+
+
+/*
+ * Sent before a frame.
+ */
+struct  Sfmedir__V1__PixelsHeader
+{
+  ProtobufCMessage base;
+  uint64_t size_bytes;
+  char *transfer_syntax;
+};
+#define SFMEDIR__V1__PIXELS_HEADER__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__pixels_header__descriptor) \
+    , 0, (char *)protobuf_c_empty_string }
 
 
 struct  Sfmedir__V1__GetImageHeader
@@ -613,9 +672,22 @@ struct  Sfmedir__V1__GetFrameRequest
    */
   uint32_t side;
   /*
-   * False: a JPEG file with the window of the file.
+   * False: a picture file.
    */
   protobuf_c_boolean with_values;
+  /*
+   * False: JPEG.
+   */
+  protobuf_c_boolean as_png;
+  /*
+   * Of a JPEG file, 1 to 100. 0: the default.
+   */
+  uint32_t quality;
+  /*
+   * The bits of two doubles. 0: the window of the file.
+   */
+  uint64_t window_center;
+  uint64_t window_width;
   Sfmedir__V1__GetFrameRequest__PictureCase picture_case;
   union {
     ProtobufCBinaryData image_id;
@@ -624,7 +696,7 @@ struct  Sfmedir__V1__GetFrameRequest
 };
 #define SFMEDIR__V1__GET_FRAME_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__get_frame_request__descriptor) \
-    , 0, 0, 0, SFMEDIR__V1__GET_FRAME_REQUEST__PICTURE__NOT_SET, {0} }
+    , 0, 0, 0, 0, 0, 0, 0, SFMEDIR__V1__GET_FRAME_REQUEST__PICTURE__NOT_SET, {0} }
 
 
 /*
@@ -1023,6 +1095,63 @@ Sfmedir__V1__GetImageRequest *
 void   sfmedir__v1__get_image_request__free_unpacked
                      (Sfmedir__V1__GetImageRequest *message,
                       ProtobufCAllocator *allocator);
+/* Sfmedir__V1__GetHeadsRequest methods */
+void   sfmedir__v1__get_heads_request__init
+                     (Sfmedir__V1__GetHeadsRequest         *message);
+size_t sfmedir__v1__get_heads_request__get_packed_size
+                     (const Sfmedir__V1__GetHeadsRequest   *message);
+size_t sfmedir__v1__get_heads_request__pack
+                     (const Sfmedir__V1__GetHeadsRequest   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__get_heads_request__pack_to_buffer
+                     (const Sfmedir__V1__GetHeadsRequest   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__GetHeadsRequest *
+       sfmedir__v1__get_heads_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__get_heads_request__free_unpacked
+                     (Sfmedir__V1__GetHeadsRequest *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__GetPixelsRequest methods */
+void   sfmedir__v1__get_pixels_request__init
+                     (Sfmedir__V1__GetPixelsRequest         *message);
+size_t sfmedir__v1__get_pixels_request__get_packed_size
+                     (const Sfmedir__V1__GetPixelsRequest   *message);
+size_t sfmedir__v1__get_pixels_request__pack
+                     (const Sfmedir__V1__GetPixelsRequest   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__get_pixels_request__pack_to_buffer
+                     (const Sfmedir__V1__GetPixelsRequest   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__GetPixelsRequest *
+       sfmedir__v1__get_pixels_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__get_pixels_request__free_unpacked
+                     (Sfmedir__V1__GetPixelsRequest *message,
+                      ProtobufCAllocator *allocator);
+/* Sfmedir__V1__PixelsHeader methods */
+void   sfmedir__v1__pixels_header__init
+                     (Sfmedir__V1__PixelsHeader         *message);
+size_t sfmedir__v1__pixels_header__get_packed_size
+                     (const Sfmedir__V1__PixelsHeader   *message);
+size_t sfmedir__v1__pixels_header__pack
+                     (const Sfmedir__V1__PixelsHeader   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__pixels_header__pack_to_buffer
+                     (const Sfmedir__V1__PixelsHeader   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__PixelsHeader *
+       sfmedir__v1__pixels_header__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__pixels_header__free_unpacked
+                     (Sfmedir__V1__PixelsHeader *message,
+                      ProtobufCAllocator *allocator);
 /* Sfmedir__V1__GetImageHeader methods */
 void   sfmedir__v1__get_image_header__init
                      (Sfmedir__V1__GetImageHeader         *message);
@@ -1260,6 +1389,15 @@ typedef void (*Sfmedir__V1__QueryResult_Closure)
 typedef void (*Sfmedir__V1__GetImageRequest_Closure)
                  (const Sfmedir__V1__GetImageRequest *message,
                   void *closure_data);
+typedef void (*Sfmedir__V1__GetHeadsRequest_Closure)
+                 (const Sfmedir__V1__GetHeadsRequest *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__GetPixelsRequest_Closure)
+                 (const Sfmedir__V1__GetPixelsRequest *message,
+                  void *closure_data);
+typedef void (*Sfmedir__V1__PixelsHeader_Closure)
+                 (const Sfmedir__V1__PixelsHeader *message,
+                  void *closure_data);
 typedef void (*Sfmedir__V1__GetImageHeader_Closure)
                  (const Sfmedir__V1__GetImageHeader *message,
                   void *closure_data);
@@ -1325,6 +1463,14 @@ struct Sfmedir__V1__ImageUser_Service
                     const Sfmedir__V1__GetImageRequest *input,
                     Sfmedir__V1__GetImageHeader_Closure closure,
                     void *closure_data);
+  void (*get_heads)(Sfmedir__V1__ImageUser_Service *service,
+                    const Sfmedir__V1__GetHeadsRequest *input,
+                    Sfmedir__V1__GetImageHeader_Closure closure,
+                    void *closure_data);
+  void (*get_pixels)(Sfmedir__V1__ImageUser_Service *service,
+                     const Sfmedir__V1__GetPixelsRequest *input,
+                     Sfmedir__V1__PixelsHeader_Closure closure,
+                     void *closure_data);
   void (*list_series)(Sfmedir__V1__ImageUser_Service *service,
                       const Sfmedir__V1__ListSeriesRequest *input,
                       Sfmedir__V1__ListSeriesReply_Closure closure,
@@ -1356,6 +1502,8 @@ void sfmedir__v1__image_user__init (Sfmedir__V1__ImageUser_Service *service,
       function_prefix__ ## similar,\
       function_prefix__ ## query_images,\
       function_prefix__ ## get_image,\
+      function_prefix__ ## get_heads,\
+      function_prefix__ ## get_pixels,\
       function_prefix__ ## list_series,\
       function_prefix__ ## complete_id,\
       function_prefix__ ## master_status,\
@@ -1388,6 +1536,14 @@ void sfmedir__v1__image_user__get_image(ProtobufCService *service,
                                         const Sfmedir__V1__GetImageRequest *input,
                                         Sfmedir__V1__GetImageHeader_Closure closure,
                                         void *closure_data);
+void sfmedir__v1__image_user__get_heads(ProtobufCService *service,
+                                        const Sfmedir__V1__GetHeadsRequest *input,
+                                        Sfmedir__V1__GetImageHeader_Closure closure,
+                                        void *closure_data);
+void sfmedir__v1__image_user__get_pixels(ProtobufCService *service,
+                                         const Sfmedir__V1__GetPixelsRequest *input,
+                                         Sfmedir__V1__PixelsHeader_Closure closure,
+                                         void *closure_data);
 void sfmedir__v1__image_user__list_series(ProtobufCService *service,
                                           const Sfmedir__V1__ListSeriesRequest *input,
                                           Sfmedir__V1__ListSeriesReply_Closure closure,
@@ -1423,6 +1579,9 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__query_summary__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__query_reply__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__query_result__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__get_image_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__get_heads_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__get_pixels_request__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__pixels_header__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__get_image_header__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__similar_header__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__keep_query_header__descriptor;

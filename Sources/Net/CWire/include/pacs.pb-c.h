@@ -173,10 +173,14 @@ struct  Sfmedir__V1__SyncedInstances
    * Why some were not fetched.
    */
   char *problem;
+  /*
+   * The PACS may have more than it has listed. Without a study, this holds for the whole day.
+   */
+  protobuf_c_boolean is_cut;
 };
 #define SFMEDIR__V1__SYNCED_INSTANCES__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__synced_instances__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string }
+    , (char *)protobuf_c_empty_string, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, 0 }
 
 
 struct  Sfmedir__V1__SendInstanceHeader
@@ -201,7 +205,7 @@ struct  Sfmedir__V1__SendInstanceReply
 {
   ProtobufCMessage base;
   /*
-   * False: the PACS returns the same attributes and values, but encodes their lengths differently.
+   * False: the PACS returns the same values, but encodes them differently, or adds attributes.
    */
   protobuf_c_boolean same_bytes;
 };

@@ -42,7 +42,12 @@ typedef enum _Sfmedir__V1__FrameChoice {
   /*
    * The bulk is one input of the encoder. That of the reply is its tokens, as float32 values.
    */
-  SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_ENCODER_INPUT = 4
+  SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_ENCODER_INPUT = 4,
+  /*
+   * The reply's bulk is the samples of the listed DICOM frames: pixel by pixel, little endian, and
+   * colour as RGB.
+   */
+  SFMEDIR__V1__FRAME_CHOICE__FRAME_CHOICE_SAMPLES = 5
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(SFMEDIR__V1__FRAME_CHOICE)
 } Sfmedir__V1__FrameChoice;
 
@@ -164,10 +169,18 @@ struct  Sfmedir__V1__ReaderReply
    * 0: unknown.
    */
   uint32_t frame_spacing_micrometres;
+  /*
+   * The failure shows that the file is cut off or violates its format.
+   */
+  protobuf_c_boolean is_damaged;
+  /*
+   * Of a PDF in a DICOM file, with the choice INDEXED.
+   */
+  char *document_text;
 };
 #define SFMEDIR__V1__READER_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__reader_reply__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0, (char *)protobuf_c_empty_string, {0,NULL}, 0,NULL, NULL, 0 }
+    , (char *)protobuf_c_empty_string, 0, 0, (char *)protobuf_c_empty_string, {0,NULL}, 0,NULL, NULL, 0, 0, (char *)protobuf_c_empty_string }
 
 
 /* Sfmedir__V1__ReaderRequest methods */

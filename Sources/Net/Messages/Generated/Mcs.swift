@@ -192,16 +192,18 @@ public struct FetchImageRequest: WireMessage, Equatable {
   public var maximumAgeMilliseconds: UInt64 = 0
   public var withoutImage: Bool = false
   public var range: ByteRange?
+  public var withRemainder: Bool = false
 
   public init() {}
   public init(
     imageIDs: [[UInt8]] = [], maximumAgeMilliseconds: UInt64 = 0, withoutImage: Bool = false,
-    range: ByteRange? = nil
+    range: ByteRange? = nil, withRemainder: Bool = false
   ) {
     self.imageIDs = imageIDs
     self.maximumAgeMilliseconds = maximumAgeMilliseconds
     self.withoutImage = withoutImage
     self.range = range
+    self.withRemainder = withRemainder
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__FetchImageRequest>) { sfmedir__v1__fetch_image_request__init(c) }
@@ -210,6 +212,7 @@ public struct FetchImageRequest: WireMessage, Equatable {
     try a.copy(&maximumAgeMilliseconds, &c.maximum_age_milliseconds)
     try a.copy(&withoutImage, &c.without_image)
     try a.copy(&range, &c.range)
+    try a.copy(&withRemainder, &c.with_remainder)
   }
 }
 
@@ -626,12 +629,13 @@ public struct ListImagesRequest: WireMessage, Equatable {
   public var studyToken: [UInt8] = []
   public var patientToken: [UInt8] = []
   public var packID: [UInt8] = []
+  public var withRemainders: Bool = false
 
   public init() {}
   public init(
     after: [UInt8] = [], limit: UInt32 = 0, maximumAgeMilliseconds: UInt64 = 0,
     removed: Bool = false, studyToken: [UInt8] = [], patientToken: [UInt8] = [],
-    packID: [UInt8] = []
+    packID: [UInt8] = [], withRemainders: Bool = false
   ) {
     self.after = after
     self.limit = limit
@@ -640,6 +644,7 @@ public struct ListImagesRequest: WireMessage, Equatable {
     self.studyToken = studyToken
     self.patientToken = patientToken
     self.packID = packID
+    self.withRemainders = withRemainders
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ListImagesRequest>) { sfmedir__v1__list_images_request__init(c) }
@@ -651,6 +656,7 @@ public struct ListImagesRequest: WireMessage, Equatable {
     try a.copy(&studyToken, &c.study_token)
     try a.copy(&patientToken, &c.patient_token)
     try a.copy(&packID, &c.pack_id)
+    try a.copy(&withRemainders, &c.with_remainders)
   }
 }
 

@@ -42,6 +42,11 @@ public struct DicomTags: WireMessage, Equatable {
   public var instanceNumber: UInt32 = 0
   public var plane: String = ""
   public var studyDescription: String = ""
+  public var birthDate: String = ""
+  public var studyTime: String = ""
+  public var studyID: String = ""
+  public var referringPhysician: String = ""
+  public var seriesNumber: String = ""
 
   public init() {}
   public init(
@@ -49,7 +54,9 @@ public struct DicomTags: WireMessage, Equatable {
     seriesUid: String = "", instanceUid: String = "", classUid: String = "",
     transferSyntax: String = "", modality: String = "", bodyPart: String = "", age: String = "",
     sex: String = "", studyDate: String = "", seriesDescription: String = "",
-    instanceNumber: UInt32 = 0, plane: String = "", studyDescription: String = ""
+    instanceNumber: UInt32 = 0, plane: String = "", studyDescription: String = "",
+    birthDate: String = "", studyTime: String = "", studyID: String = "",
+    referringPhysician: String = "", seriesNumber: String = ""
   ) {
     self.patientID = patientID
     self.patientName = patientName
@@ -68,6 +75,11 @@ public struct DicomTags: WireMessage, Equatable {
     self.instanceNumber = instanceNumber
     self.plane = plane
     self.studyDescription = studyDescription
+    self.birthDate = birthDate
+    self.studyTime = studyTime
+    self.studyID = studyID
+    self.referringPhysician = referringPhysician
+    self.seriesNumber = seriesNumber
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__DicomTags>) { sfmedir__v1__dicom_tags__init(c) }
@@ -89,6 +101,11 @@ public struct DicomTags: WireMessage, Equatable {
     try a.copy(&instanceNumber, &c.instance_number)
     try a.copy(&plane, &c.plane)
     try a.copy(&studyDescription, &c.study_description)
+    try a.copy(&birthDate, &c.birth_date)
+    try a.copy(&studyTime, &c.study_time)
+    try a.copy(&studyID, &c.study_id)
+    try a.copy(&referringPhysician, &c.referring_physician)
+    try a.copy(&seriesNumber, &c.series_number)
   }
 }
 
@@ -131,6 +148,9 @@ public struct ImageTags: WireMessage, Equatable {
   public var instanceNumbers: [UInt32] = []
   public var slicePositions: [UInt32] = []
   public var fileLabels: [FileLabels] = []
+  public var damage: String = ""
+  public var attachedBytes: UInt32 = 0
+  public var head: [UInt8] = []
 
   public init() {}
   public init(
@@ -139,7 +159,8 @@ public struct ImageTags: WireMessage, Equatable {
     dicom: DicomTags? = nil, pseudonymised: Bool = false, staysAtSite: String = "",
     burntInText: Bool = false, noCase: String = "", slicePosition: UInt32 = 0,
     frameSpacingMicrometres: UInt32 = 0, mayShowFace: Bool = false, instanceNumbers: [UInt32] = [],
-    slicePositions: [UInt32] = [], fileLabels: [FileLabels] = []
+    slicePositions: [UInt32] = [], fileLabels: [FileLabels] = [], damage: String = "",
+    attachedBytes: UInt32 = 0, head: [UInt8] = []
   ) {
     self.fileName = fileName
     self.format = format
@@ -160,6 +181,9 @@ public struct ImageTags: WireMessage, Equatable {
     self.instanceNumbers = instanceNumbers
     self.slicePositions = slicePositions
     self.fileLabels = fileLabels
+    self.damage = damage
+    self.attachedBytes = attachedBytes
+    self.head = head
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ImageTags>) { sfmedir__v1__image_tags__init(c) }
@@ -183,6 +207,9 @@ public struct ImageTags: WireMessage, Equatable {
     try a.copy(&instanceNumbers, &c.instance_numbers, &c.n_instance_numbers)
     try a.copy(&slicePositions, &c.slice_positions, &c.n_slice_positions)
     try a.copy(&fileLabels, &c.file_labels, &c.n_file_labels)
+    try a.copy(&damage, &c.damage)
+    try a.copy(&attachedBytes, &c.attached_bytes)
+    try a.copy(&head, &c.head)
   }
 }
 
@@ -191,19 +218,17 @@ public struct ImageIdentity: WireMessage, Equatable {
   public var contentDigest: [UInt8] = []
   public var subjectDigest: [UInt8] = []
   public var lossy: Bool = false
-  public var patientIssuer: [UInt8] = []
   public var packKey: [UInt8] = []
 
   public init() {}
   public init(
     tags: ImageTags? = nil, contentDigest: [UInt8] = [], subjectDigest: [UInt8] = [],
-    lossy: Bool = false, patientIssuer: [UInt8] = [], packKey: [UInt8] = []
+    lossy: Bool = false, packKey: [UInt8] = []
   ) {
     self.tags = tags
     self.contentDigest = contentDigest
     self.subjectDigest = subjectDigest
     self.lossy = lossy
-    self.patientIssuer = patientIssuer
     self.packKey = packKey
   }
 
@@ -213,7 +238,6 @@ public struct ImageIdentity: WireMessage, Equatable {
     try a.copy(&contentDigest, &c.content_digest)
     try a.copy(&subjectDigest, &c.subject_digest)
     try a.copy(&lossy, &c.lossy)
-    try a.copy(&patientIssuer, &c.patient_issuer)
     try a.copy(&packKey, &c.pack_key)
   }
 }
@@ -223,15 +247,18 @@ public struct StoreImageHeader: WireMessage, Equatable {
   public var fileBytes: UInt64 = 0
   public var labels: [Label] = []
   public var collection: String = ""
+  public var onlyIntact: Bool = false
 
   public init() {}
   public init(
-    fileName: String = "", fileBytes: UInt64 = 0, labels: [Label] = [], collection: String = ""
+    fileName: String = "", fileBytes: UInt64 = 0, labels: [Label] = [], collection: String = "",
+    onlyIntact: Bool = false
   ) {
     self.fileName = fileName
     self.fileBytes = fileBytes
     self.labels = labels
     self.collection = collection
+    self.onlyIntact = onlyIntact
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__StoreImageHeader>) { sfmedir__v1__store_image_header__init(c) }
@@ -240,6 +267,7 @@ public struct StoreImageHeader: WireMessage, Equatable {
     try a.copy(&fileBytes, &c.file_bytes)
     try a.copy(&labels, &c.labels, &c.n_labels)
     try a.copy(&collection, &c.collection)
+    try a.copy(&onlyIntact, &c.only_intact)
   }
 }
 
@@ -409,18 +437,40 @@ public struct CheckInstancesRequest: WireMessage, Equatable {
 }
 
 public struct CheckInstancesReply: WireMessage, Equatable {
-  public var stored: [Bool] = []
+  public var instances: [InstanceState] = []
 
   public init() {}
   public init(
-    stored: [Bool] = []
+    instances: [InstanceState] = []
   ) {
-    self.stored = stored
+    self.instances = instances
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__CheckInstancesReply>) { sfmedir__v1__check_instances_reply__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__CheckInstancesReply, _ a: borrowing Arena) throws(WireError) {
-    try a.copy(&stored, &c.stored, &c.n_stored)
+    try a.copy(&instances, &c.instances, &c.n_instances)
+  }
+}
+
+public struct InstanceState: WireMessage, Equatable {
+  public var stored: Bool = false
+  public var intact: Bool = false
+  public var classUid: String = ""
+
+  public init() {}
+  public init(
+    stored: Bool = false, intact: Bool = false, classUid: String = ""
+  ) {
+    self.stored = stored
+    self.intact = intact
+    self.classUid = classUid
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__InstanceState>) { sfmedir__v1__instance_state__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__InstanceState, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&stored, &c.stored)
+    try a.copy(&intact, &c.intact)
+    try a.copy(&classUid, &c.class_uid)
   }
 }
 

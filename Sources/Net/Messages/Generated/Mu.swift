@@ -62,6 +62,7 @@ public struct SeriesFilter: WireMessage, Equatable {
   public var text: String = ""
   public var consented: Bool = false
   public var searchable: Bool = false
+  public var fragments: [String] = []
 
   public init() {}
   public init(
@@ -69,7 +70,7 @@ public struct SeriesFilter: WireMessage, Equatable {
     sexes: [String] = [], owners: [String] = [], collections: [String] = [],
     patients: [String] = [], names: [String] = [], labels: [Label] = [], ages: AgeRange? = nil,
     since: UInt32 = 0, until: UInt32 = 0, text: String = "", consented: Bool = false,
-    searchable: Bool = false
+    searchable: Bool = false, fragments: [String] = []
   ) {
     self.modalities = modalities
     self.planes = planes
@@ -86,6 +87,7 @@ public struct SeriesFilter: WireMessage, Equatable {
     self.text = text
     self.consented = consented
     self.searchable = searchable
+    self.fragments = fragments
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SeriesFilter>) { sfmedir__v1__series_filter__init(c) }
@@ -105,6 +107,7 @@ public struct SeriesFilter: WireMessage, Equatable {
     try a.copy(&text, &c.text)
     try a.copy(&consented, &c.consented)
     try a.copy(&searchable, &c.searchable)
+    try a.copy(&fragments, &c.fragments, &c.n_fragments)
   }
 }
 
@@ -557,14 +560,17 @@ public struct GetImageRequest: WireMessage, Equatable {
   public var imageID: [UInt8] = []
   public var maximumAgeMilliseconds: UInt64 = 0
   public var furtherIDs: [[UInt8]] = []
+  public var uncompressed: Bool = false
 
   public init() {}
   public init(
-    imageID: [UInt8] = [], maximumAgeMilliseconds: UInt64 = 0, furtherIDs: [[UInt8]] = []
+    imageID: [UInt8] = [], maximumAgeMilliseconds: UInt64 = 0, furtherIDs: [[UInt8]] = [],
+    uncompressed: Bool = false
   ) {
     self.imageID = imageID
     self.maximumAgeMilliseconds = maximumAgeMilliseconds
     self.furtherIDs = furtherIDs
+    self.uncompressed = uncompressed
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GetImageRequest>) { sfmedir__v1__get_image_request__init(c) }
@@ -572,6 +578,64 @@ public struct GetImageRequest: WireMessage, Equatable {
     try a.copy(&imageID, &c.image_id)
     try a.copy(&maximumAgeMilliseconds, &c.maximum_age_milliseconds)
     try a.copy(&furtherIDs, &c.further_ids, &c.n_further_ids)
+    try a.copy(&uncompressed, &c.uncompressed)
+  }
+}
+
+public struct GetHeadsRequest: WireMessage, Equatable {
+  public var imageIDs: [[UInt8]] = []
+
+  public init() {}
+  public init(
+    imageIDs: [[UInt8]] = []
+  ) {
+    self.imageIDs = imageIDs
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GetHeadsRequest>) { sfmedir__v1__get_heads_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__GetHeadsRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&imageIDs, &c.image_ids, &c.n_image_ids)
+  }
+}
+
+public struct GetPixelsRequest: WireMessage, Equatable {
+  public var imageID: [UInt8] = []
+  public var frameNumbers: [UInt32] = []
+  public var uncompressed: Bool = false
+
+  public init() {}
+  public init(
+    imageID: [UInt8] = [], frameNumbers: [UInt32] = [], uncompressed: Bool = false
+  ) {
+    self.imageID = imageID
+    self.frameNumbers = frameNumbers
+    self.uncompressed = uncompressed
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GetPixelsRequest>) { sfmedir__v1__get_pixels_request__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__GetPixelsRequest, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&imageID, &c.image_id)
+    try a.copy(&frameNumbers, &c.frame_numbers, &c.n_frame_numbers)
+    try a.copy(&uncompressed, &c.uncompressed)
+  }
+}
+
+public struct PixelsHeader: WireMessage, Equatable {
+  public var sizeBytes: UInt64 = 0
+  public var transferSyntax: String = ""
+
+  public init() {}
+  public init(
+    sizeBytes: UInt64 = 0, transferSyntax: String = ""
+  ) {
+    self.sizeBytes = sizeBytes
+    self.transferSyntax = transferSyntax
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__PixelsHeader>) { sfmedir__v1__pixels_header__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__PixelsHeader, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&sizeBytes, &c.size_bytes)
+    try a.copy(&transferSyntax, &c.transfer_syntax)
   }
 }
 
@@ -658,15 +722,24 @@ public struct GetFrameRequest: WireMessage, Equatable {
   public var frameNumber: UInt32 = 0
   public var side: UInt32 = 0
   public var withValues: Bool = false
+  public var asPng: Bool = false
+  public var quality: UInt32 = 0
+  public var windowCenter: UInt64 = 0
+  public var windowWidth: UInt64 = 0
 
   public init() {}
   public init(
-    picture: Picture? = nil, frameNumber: UInt32 = 0, side: UInt32 = 0, withValues: Bool = false
+    picture: Picture? = nil, frameNumber: UInt32 = 0, side: UInt32 = 0, withValues: Bool = false,
+    asPng: Bool = false, quality: UInt32 = 0, windowCenter: UInt64 = 0, windowWidth: UInt64 = 0
   ) {
     self.picture = picture
     self.frameNumber = frameNumber
     self.side = side
     self.withValues = withValues
+    self.asPng = asPng
+    self.quality = quality
+    self.windowCenter = windowCenter
+    self.windowWidth = windowWidth
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GetFrameRequest>) { sfmedir__v1__get_frame_request__init(c) }
@@ -691,6 +764,10 @@ public struct GetFrameRequest: WireMessage, Equatable {
     try a.copy(&frameNumber, &c.frame_number)
     try a.copy(&side, &c.side)
     try a.copy(&withValues, &c.with_values)
+    try a.copy(&asPng, &c.as_png)
+    try a.copy(&quality, &c.quality)
+    try a.copy(&windowCenter, &c.window_center)
+    try a.copy(&windowWidth, &c.window_width)
   }
 }
 
@@ -857,6 +934,10 @@ public enum ImageUserMethods {
     "sfmedir.v1.ImageUser/QueryImages", clientStreams: true, serverStreams: true, idempotency: .noSideEffects)
   public static let getImage = Method<GetImageRequest, GetImageHeader>(
     "sfmedir.v1.ImageUser/GetImage", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
+  public static let getHeads = Method<GetHeadsRequest, GetImageHeader>(
+    "sfmedir.v1.ImageUser/GetHeads", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
+  public static let getPixels = Method<GetPixelsRequest, PixelsHeader>(
+    "sfmedir.v1.ImageUser/GetPixels", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
   public static let listSeries = Method<ListSeriesRequest, ListSeriesReply>(
     "sfmedir.v1.ImageUser/ListSeries", clientStreams: false, serverStreams: true, idempotency: .noSideEffects)
   public static let completeID = Method<CompletionRequest, CompletionReply>(

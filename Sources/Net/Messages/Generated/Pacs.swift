@@ -157,11 +157,12 @@ public struct SyncedInstances: WireMessage, Equatable {
   public var fetched: UInt32 = 0
   public var instanceUids: [String] = []
   public var problem: String = ""
+  public var isCut: Bool = false
 
   public init() {}
   public init(
     studyUid: String = "", instances: UInt32 = 0, missing: UInt32 = 0, fetched: UInt32 = 0,
-    instanceUids: [String] = [], problem: String = ""
+    instanceUids: [String] = [], problem: String = "", isCut: Bool = false
   ) {
     self.studyUid = studyUid
     self.instances = instances
@@ -169,6 +170,7 @@ public struct SyncedInstances: WireMessage, Equatable {
     self.fetched = fetched
     self.instanceUids = instanceUids
     self.problem = problem
+    self.isCut = isCut
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SyncedInstances>) { sfmedir__v1__synced_instances__init(c) }
@@ -179,6 +181,7 @@ public struct SyncedInstances: WireMessage, Equatable {
     try a.copy(&fetched, &c.fetched)
     try a.copy(&instanceUids, &c.instance_uids, &c.n_instance_uids)
     try a.copy(&problem, &c.problem)
+    try a.copy(&isCut, &c.is_cut)
   }
 }
 

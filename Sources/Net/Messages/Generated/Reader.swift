@@ -11,6 +11,7 @@ public struct FrameChoice: WireEnum {
   public static let middle = FrameChoice(rawValue: 2)
   public static let listed = FrameChoice(rawValue: 3)
   public static let encoderInput = FrameChoice(rawValue: 4)
+  public static let samples = FrameChoice(rawValue: 5)
 }
 
 public struct ReaderRequest: WireMessage, Equatable {
@@ -135,12 +136,15 @@ public struct ReaderReply: WireMessage, Equatable {
   public var frames: [ReaderFrame] = []
   public var preview: ReaderPreview?
   public var frameSpacingMicrometres: UInt32 = 0
+  public var isDamaged: Bool = false
+  public var documentText: String = ""
 
   public init() {}
   public init(
     failure: String = "", hasNoPicture: Bool = false, frameCount: UInt32 = 0,
     exclusion: String = "", pixelDigest: [UInt8] = [], frames: [ReaderFrame] = [],
-    preview: ReaderPreview? = nil, frameSpacingMicrometres: UInt32 = 0
+    preview: ReaderPreview? = nil, frameSpacingMicrometres: UInt32 = 0, isDamaged: Bool = false,
+    documentText: String = ""
   ) {
     self.failure = failure
     self.hasNoPicture = hasNoPicture
@@ -150,6 +154,8 @@ public struct ReaderReply: WireMessage, Equatable {
     self.frames = frames
     self.preview = preview
     self.frameSpacingMicrometres = frameSpacingMicrometres
+    self.isDamaged = isDamaged
+    self.documentText = documentText
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__ReaderReply>) { sfmedir__v1__reader_reply__init(c) }
@@ -162,6 +168,8 @@ public struct ReaderReply: WireMessage, Equatable {
     try a.copy(&frames, &c.frames, &c.n_frames)
     try a.copy(&preview, &c.preview)
     try a.copy(&frameSpacingMicrometres, &c.frame_spacing_micrometres)
+    try a.copy(&isDamaged, &c.is_damaged)
+    try a.copy(&documentText, &c.document_text)
   }
 }
 

@@ -135,12 +135,18 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case ownAnswer = "OwnAnswer"
   /// another copy of this DICOM instance is stored
   case instanceExists = "InstanceExists"
-  /// a stored image has this instance UID, but other pixels and another patient
+  /// a stored image has this instance UID, but other content
   case instanceConflict = "InstanceConflict"
   /// a rejection note names this instance
   case instanceRejected = "InstanceRejected"
   /// officers have erased this instance
   case instanceErased = "InstanceErased"
+  /// the DICOM object is cut off or cannot be decoded
+  case damagedObject = "DamagedObject"
+  /// the pixels cannot be returned without compression
+  case cannotConvert = "CannotConvert"
+  /// this text is a placeholder, and names no patient
+  case placeholderId = "PlaceholderId"
   /// a lossy or damaged copy would change the description of a stored image
   case lossyCorrection = "LossyCorrection"
   /// the gateway removes more images than its limit allows
@@ -149,6 +155,8 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case pacsFailed = "PacsFailed"
   /// the PACS returns an instance with other content
   case pacsDiffers = "PacsDiffers"
+  /// the PACS does not take or return this transfer syntax; send the instance without compression
+  case pacsNeedsPlain = "PacsNeedsPlain"
   /// too few slaves accept shadows
   case notEnoughSlaves = "NotEnoughSlaves"
   /// too few failure domains accept shadows
@@ -504,10 +512,14 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .instanceConflict: .invalidArgument
     case .instanceRejected: .failedPrecondition
     case .instanceErased: .failedPrecondition
+    case .damagedObject: .invalidArgument
+    case .cannotConvert: .failedPrecondition
+    case .placeholderId: .invalidArgument
     case .lossyCorrection: .invalidArgument
     case .tooManyRemovals: .invalidArgument
     case .pacsFailed: .failedPrecondition
     case .pacsDiffers: .dataLoss
+    case .pacsNeedsPlain: .failedPrecondition
     case .notEnoughSlaves: .unavailable
     case .notEnoughDomains: .unavailable
     case .slavesFailed: .unavailable
@@ -687,8 +699,10 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .noSuchHead: "'sfmedir status' lists what the search has learned from labels"
     case .notRemovable: "'sfmedir ls' and 'sfmedir ls --removed' list this owner's images"
     case .storedWithSeries: "name all files of the series; 'sfmedir ls --files' and 'ls --removed' list them"
+    case .placeholderId: "name the study instead, or give it the label 'patient'"
     case .pacsFailed: "see the log of the PACS, and its [[pacs]] in the gateway's pacs.toml"
-    case .pacsDiffers: "delete this instance in the PACS, check that it stores objects unchanged, and retry"
+    case .pacsDiffers: "compare both copies; the original here is unchanged. Many archives keep their first copy of an instance"
+    case .pacsNeedsPlain: "see which transfer syntaxes the PACS accepts"
     case .notEnoughSlaves: "too few slaves accept shadows; 'sfmedir status' shows why. 'spare_slaves' may be too high"
     case .notEnoughDomains: "too few hosts, racks or zones have slaves that accept shadows; see 'sfmedir admin node list'"
     case .notEnoughShadows: "too many slaves are down; 'sfmedir status' lists them. Start them and try again"

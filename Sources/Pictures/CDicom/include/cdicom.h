@@ -51,6 +51,14 @@ SfmedirDicomStatus sfmedir_dicom_decode(
     SfmedirDicomCodec codec, const uint8_t *stream, size_t size,
     SfmedirDicomInformation *information, uint8_t *samples, SfmedirDicomMessage *message);
 
+// DCMTK's dictionary, which it reads from its files at the first use.
+
+/// The two letters of an attribute's type; "xs" if it is US or SS like the pixels; 0 if unknown.
+uint16_t sfmedir_dicom_type(uint32_t tag);
+
+/// Group and element of the attribute with this keyword, or 0.
+uint32_t sfmedir_dicom_tag(const char *keyword);
+
 #ifdef __cplusplus
 }
 #endif

@@ -30,6 +30,9 @@ typedef struct {
     uint32_t has_alpha;
 } SfmedirImageHeader;
 
+/// The orientation (1 to 8) in the TIFF structure of EXIF, or 1 if there is none.
+uint32_t image_exif_orientation(const uint8_t *tiff, size_t size);
+
 /// The destination of decoded pixels.
 typedef struct {
     /// width * height * channels values, row by row, without regard to alpha.

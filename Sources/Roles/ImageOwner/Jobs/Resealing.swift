@@ -44,19 +44,43 @@ extension ImageOwner {
     guard (1...Label.maximumValueBytes).contains(request.patient.utf8.count) else {
       throw RPCError(.invalidArgument, "a patient's id has 1 to \(Label.maximumValueBytes) bytes")
     }
-    let token = try naming.patientToken(Array(request.patient.utf8))
+    let token = try naming.patientToken(typed: request.patient)
     context.audit(detail: "\(request.withheld ? "withheld" : "released") patient \(token.hex)")
     _ = try await ask(
       MasterCloudMethods.setWithheld,
       SetWithheldRequest(patientToken: token, withheld: request.withheld), context)
-    let count = try await updateAll(.token(token), within: context) { [self] stored in
-      context.audit(images: [stored.imageID])
+    let (studies, files) = (Locked(Set<[UInt8]>()), Locked<[[UInt8]: Int]>([:]))
+    @Sendable func set(_ stored: ImageRecord) async throws -> ImageRecord? {
+      if let study = stored.tokens?.study, !study.isEmpty, stored.removedAtMilliseconds == 0 {
+        studies.withLock { _ = $0.insert(study) }
+      }
+      if files.withLock({ $0.updateValue(stored.keptFiles, forKey: stored.imageID) }) == nil {
+        context.audit(images: [stored.imageID])
+      }
       if stored.withheld == request.withheld { return nil }
       var record = stored
       record.withheld = request.withheld
       return try await resealed(record, into: record.collection)
     }
-    return WithholdReply(images: UInt64(count))
+    _ = try await updateAll(.token(token), within: context, set)
+    // One study has one patient, whatever its other objects say. Uploads that run notice the pass.
+    labelPasses.withLock { $0 += 1 }
+    for study in studies.withLock({ $0 }) {
+      _ = try await updateAll(.token(study), within: context, set)
+    }
+    return WithholdReply(images: UInt64(files.withLock { $0.values.reduce(0, +) }))
+  }
+
+  /// Withholds the objects that were stored before their study got a withheld patient.
+  func withholdStudy(of withheld: ImageRecord, _ context: CallContext) async throws {
+    guard withheld.withheld, let study = withheld.tokens?.study, !study.isEmpty else { return }
+    labelPasses.withLock { $0 += 1 }
+    _ = try await updateAll(.token(study), within: context) { [self] stored in
+      if stored.withheld { return nil }
+      var record = stored
+      record.withheld = true
+      return try await resealed(record, into: record.collection)
+    }
   }
 
   /// Goes back to the superseded record if somebody with this owner's key has overwritten the
@@ -165,6 +189,8 @@ extension ImageOwner {
         switch refusal.reason {
         case .keyClosed: try await keys.refresh()
         case .recordChanged: stored = try await record(stored.imageID, context)
+        // It is withheld under another id too.
+        case .patientWithheld where stored.withheld: return
         // The call that withheld the patient was interrupted.
         case .patientWithheld: stored.withheld = true
         default: throw refusal

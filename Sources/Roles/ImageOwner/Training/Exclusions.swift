@@ -48,7 +48,7 @@ extension ImageOwner {
 
 extension ImageNaming {
   fileprivate func names(of picture: PictureIdentity) -> [[UInt8]] {
-    var names = picture.patients.prefix(4).map { patientToken(Array($0.utf8)) }
+    var names = picture.patients.prefix(4).map { patientToken($0) }
     if !picture.instance.isEmpty { names.append(token(.instance, picture.instance)) }
     if let digest = [UInt8](hex: picture.file), digest.count == 32 {
       names.append(imageID(fileDigest: digest).bytes)

@@ -11,9 +11,8 @@ struct CaseChoice {
 
   /// Two cases that share one of these texts are of one patient.
   static func marks(of tags: ImageTags, at site: String) -> Set<String> {
-    let aliases = tags.labels.filter { $0.key == Label.patient }.map(\.value)
-    let (patients, study) = (aliases + [tags.dicom?.patientID ?? ""], tags.dicom?.studyUid ?? "")
-    return Set(patients.filter { !$0.isEmpty }.map { "patient \(site) \($0)" })
+    let study = tags.dicom?.studyUid ?? ""
+    return Set(tags.patientIDs.map { "patient \(site) \($0)" })
       .union(study.isEmpty ? [] : ["study \(study)"])
   }
 

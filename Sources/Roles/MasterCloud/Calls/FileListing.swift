@@ -89,7 +89,7 @@ struct FileListing: Sendable {
     } catch let error as RPCError where ![.cancelled, .deadlineExceeded].contains(error.code) {
       // A lost pack must not hide the others, and a person needs its ids to remove them.
     }
-    for at in files.indices { files[at].sealed?.sealedRemainder = [] }
+    for at in files.indices where !request.withRemainders { files[at].sealed?.sealedRemainder = [] }
     return (files, files.count < all.count)
   }
 }

@@ -118,7 +118,9 @@ struct ReadCalls: Sendable {
       if let number = file.record.packedFile?.number {
         recordBytes += Int(
           file.image.record.partBytes[file.image.parts(ofFile: number).description])
-      } else if !request.withoutImage, caller.site == file.record.collectionName.site {
+      } else if !request.withoutImage || request.withRemainder,
+        caller.site == file.record.collectionName.site
+      {
         file.record.sealedRemainder = try table.imageTable.remainder(of: id)
       }
       if !request.withoutImage {

@@ -1,4 +1,5 @@
 import Base
+import Dicom
 import HTTP
 import ImagePipeline
 import Messages
@@ -44,7 +45,7 @@ struct CaseRoutes {
       study = try await visit.site.list(
         ListSeriesRequest(filter: filter, limit: Self.maximumSeriesOfStudy)
       )
-      .series.filter { $0.central?.tags?.dicom?.patientID == row.dicom.patientID }.reversed()
+      .series.filter { $0.central?.tags?.patient.id == row.tags.patient.id }.reversed()
     }
     return HTTPResponse(json: [
       "case": .object(row.json(at: visit.web)),

@@ -3,7 +3,7 @@ import HTTP
 import Messages
 import RPC
 
-/// A method and a path of the API. Page/openapi.yaml describes each.
+/// A method and a path of the API. Page/openapi.yaml describes those below /api.
 struct Route: Sendable {
   enum Handler: Sendable {
     case open(@Sendable (WebContext, HTTPRequest) async throws -> HTTPResponse)
@@ -35,7 +35,9 @@ struct Route: Sendable {
     return zip(pattern, path).filter { $0.0.first == "{" }.map { String($1) }
   }
 
-  static let all: [Route] = [
+  static let all = api + DicomWebRoutes.all
+
+  private static let api: [Route] = [
     Route("GET /api/cases") { try await CaseRoutes(visit: $0).list() },
     Route("GET /api/cases/{id}") { try await CaseRoutes(visit: $0).describe() },
     Route("POST /api/search") { try await SearchRoutes(visit: $0).search() },
@@ -96,7 +98,14 @@ struct Dispatcher {
   ]
 
   func answer(_ request: HTTPRequest) async -> HTTPResponse {
-    var response = await route(request)
+    let isDicomWeb = request.path.hasPrefix(DicomWebRoutes.root + "/")
+    var response = HTTPResponse(status: 204)
+    if isDicomWeb, request.method == "OPTIONS" {
+      response.fields = DicomWebRoutes.preflight
+    } else {
+      response = await route(request)
+    }
+    if isDicomWeb { response.fields.merge(DicomWebRoutes.fields) { own, _ in own } }
     response.fields.merge(Self.protections) { own, _ in own }
     return response
   }
@@ -104,7 +113,9 @@ struct Dispatcher {
   private func route(_ request: HTTPRequest) async -> HTTPResponse {
     let method = request.method == "HEAD" ? "GET" : request.method
     if method == "GET", let file = PageFiles.response(for: request.path) { return file }
-    let path = request.path.split(separator: "/", omittingEmptySubsequences: false).dropFirst()
+    var path = request.path.split(separator: "/", omittingEmptySubsequences: false).dropFirst()
+    // Clients of DICOMweb join their root and a path with one slash too many.
+    if request.path.hasPrefix(DicomWebRoutes.root + "/") { path.removeAll(where: \.isEmpty) }
     let found = Route.all.compactMap { route in route.names(in: Array(path)).map { (route, $0) } }
     guard let (route, names) = found.first(where: { $0.0.method == method }) else {
       if found.isEmpty { return Problem(404, "There is no such path.").response }

@@ -67,6 +67,8 @@ struct FileRoutes {
     let noCase = reply.tags?.noCase ?? ""
     let remarks = [
       reply.dropped, reply.staysAtSite,
+      reply.removedIDs.isEmpty
+        ? "" : "it replaces or rejects another copy, which 'sfmedir rm --undo' restores",
       noCase.isEmpty ? "" : "\(noCase), so library and searches leave it out",
     ].filter { !$0.isEmpty }
     return [

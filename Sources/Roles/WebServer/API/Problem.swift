@@ -16,8 +16,9 @@ struct Problem: Error, Equatable {
 
   private static let titles = [
     400: "Bad Request", 401: "Unauthorized", 403: "Forbidden", 404: "Not Found",
-    405: "Method Not Allowed", 409: "Conflict", 411: "Length Required", 413: "Content Too Large",
-    429: "Too Many Requests", 502: "Bad Gateway", 503: "Service Unavailable",
+    405: "Method Not Allowed", 406: "Not Acceptable", 409: "Conflict", 411: "Length Required",
+    413: "Content Too Large", 415: "Unsupported Media Type", 429: "Too Many Requests",
+    502: "Bad Gateway", 503: "Service Unavailable",
   ]
   private static let askAdministrator = "Try again. If it lasts, tell your administrator."
 
@@ -39,6 +40,8 @@ struct Problem: Error, Equatable {
     let text = error.message.prefix(1).uppercased() + error.message.dropFirst() + "."
     switch error.code {
     case _ where error.reason == .imageTooLarge: self.init(413, text)
+    case _ where error.reason == .cannotConvert:
+      self.init(406, text, advice: "Accept transfer-syntax=*.")
     case _ where error.reason == .quotaExceeded:
       self.init(409, text, advice: "Tell your administrator.")
     case .notFound where error.reason == .noSuchQuery:

@@ -1,4 +1,5 @@
 import Base
+import FoundationEssentials
 import HTTP
 import Messages
 import RPC
@@ -153,7 +154,13 @@ struct LoginRoutes {
 
   private static func bearer(of request: HTTPRequest) -> String {
     let words = (request.fields["authorization"] ?? "").split(separator: " ")
-    return words.count == 2 && words[0].lowercased() == "bearer" ? String(words[1]) : ""
+    guard words.count == 2 else { return "" }
+    if words[0].lowercased() == "bearer" { return String(words[1]) }
+    // Some viewers know only passwords. No browser keeps one, because the server asks for none.
+    guard words[0].lowercased() == "basic", request.path.hasPrefix(DicomWebRoutes.root + "/"),
+      let pair = Data(base64Encoded: String(words[1]))
+    else { return "" }
+    return String(decoding: pair.drop { $0 != UInt8(ascii: ":") }.dropFirst(), as: UTF8.self)
   }
 
   /// With the port, so that two servers on one machine keep their sessions.

@@ -11,6 +11,7 @@ const SPECIAL_LABELS = [
   "diagnosis_system",
   "diagnosis_source",
   "diagnosis_date",
+  "diagnosis_withdrawn",
 ];
 
 export const diagnosis = ({ labels }) => labels.diagnosis_text || labels.diagnosis || "";

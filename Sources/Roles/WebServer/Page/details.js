@@ -21,8 +21,9 @@ export function details(found, { viewer, entry, isHidden, onReveal, onChange }) 
   const code = [labels.diagnosis_system, labels.diagnosis_text && labels.diagnosis];
   const evidence = joined(
     code.filter(Boolean).join(" "),
+    labels.diagnosis_withdrawn && "withdrawn",
     labels.diagnosis_source,
-    labels.diagnosis_date?.replace(/^(\d{4})(\d\d)/, "$1-$2-"),
+    labels.diagnosis_date?.replace(/^(\d{4})(\d\d)(\d\d).*/, "$1-$2-$3"),
   );
   const noReport = found.own ? "No report." : "The report stays at the site of the case.";
   return [

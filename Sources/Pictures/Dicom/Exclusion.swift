@@ -1,5 +1,3 @@
-import Dicom
-
 /// The reason why a picture is stored, but is never the result of a search.
 public enum Exclusion: String, Sendable, CaseIterable, CustomStringConvertible {
   case mask
@@ -29,7 +27,7 @@ public enum Exclusion: String, Sendable, CaseIterable, CustomStringConvertible {
   ]
 
   /// The reason that the attributes of a DICOM object give.
-  init?(_ object: DicomObject) {
+  package init?(_ object: DicomObject) {
     let summary = object.summary
     let (modality, type) = (summary.modality, object.dataSet.string(.imageType) ?? "")
     let family = DicomUID.storageFamily(of: summary.classUID)
@@ -62,7 +60,7 @@ public enum Exclusion: String, Sendable, CaseIterable, CustomStringConvertible {
   }
 
   /// The reason that an Image Type or a Frame Type gives.
-  init?(imageType: String, modality: String) {
+  package init?(imageType: String, modality: String) {
     let words = Vocabulary.words(in: imageType)
     // In a photograph of the eye FA is an angiogram, and so is a ROADMAP of X-rays.
     let mayBeMap = ["CT", "MR", "PT", "NM", "US"].contains(modality)
@@ -82,7 +80,7 @@ public enum Exclusion: String, Sendable, CaseIterable, CustomStringConvertible {
   }
 
   /// The reason that the intent code of a NIfTI file gives.
-  init?(intent: Int32) {
+  package init?(intent: Int32) {
     switch intent {
     case 1002, 1003: self = .mask
     // Statistics, estimates, vectors and matrices, and the deformation fields of FSL.

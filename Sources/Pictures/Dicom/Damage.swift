@@ -1,0 +1,79 @@
+extension DicomObject {
+  /// The storage classes whose objects must have pixels. Spectroscopy is the exception.
+  private static let imageFamilies: Set = [1, 2, 3, 4, 6, 7, 12, 13, 14, 20, 128, 130]
+  private static let spectroscopy = DicomUID.storage + "4.2"
+
+  /// What is missing from an object that could be parsed. It decodes no pixels.
+  public var damage: String? {
+    guard StoredPixels.exist(in: dataSet) else { return damageWithoutPixels() }
+    if hasNoUIDs { return Self.noUIDs }
+    // All frames of a video are in one stream.
+    let stored = StoredPixels(dataSet)
+    var isComplete = stored?.isComplete == true
+    if !TransferSyntax.isReadable(transferSyntax) {
+      guard case .fragments(let all) = stored?.element.value else { return nil }
+      isComplete = all.reduce(0) { $0 + $1.count } > stored?.frames ?? 0
+    }
+    return isComplete ? nil : "pixels are missing"
+  }
+
+  private static let noUIDs = "the object has no UIDs"
+  private var hasNoUIDs: Bool { dataSet[.classUID] == nil && dataSet[.instanceUID] == nil }
+
+  private var hasWholeDocument: Bool {
+    let (bytes, stated) = (dataSet.bytes(.document) ?? [], DicomTag(0x0042, 0x0015, .ul))
+    return bytes.count >= max(1, dataSet.integer(stated) ?? 0)
+      && (pdf == nil || bytes.firstOffset(of: Array("%%EOF".utf8)) != nil)
+  }
+
+  private func damageWithoutPixels(isPrefix: Bool = false) -> String? {
+    if hasNoUIDs { return Self.noUIDs }
+    let classUID = summary.classUID
+    let family = DicomUID.storageFamily(of: classUID)
+    if family == DicomUID.documentFamily, !isPrefix, !hasWholeDocument {
+      return "the document is missing or cut off"
+    }
+    let isImage = dataSet.integer(.rows) != nil || Self.imageFamilies.contains(family ?? 0)
+    return isImage && classUID != Self.spectroscopy ? "the image has no pixels" : nil
+  }
+
+  /// The same for a file that is too large for memory. It reads the header of each element.
+  public static func damage(fileBytes: Int, read: FrameLocator.Read) async throws -> String? {
+    let prefix = try await read(0..<min(fileBytes, 1 << 20))
+    guard let head = try? DicomObject(prefix: prefix),
+      head.transferSyntax != TransferSyntax.deflated
+    else { return "the object cannot be checked" }
+    var described = head.dataSet
+    described.set(.pixelData, bytes: [])
+    let (encoding, stored) = (Encoding(head.transferSyntax), StoredPixels(described))
+    var (offset, depth, hasPixels) = (head.dataSetOffset, 0, false)
+    var fragments = 0
+    for _ in 0..<1 << 22 where offset + 8 <= fileBytes && !(hasPixels && depth == 0) {
+      let bytes = try await read(offset..<min(fileBytes, offset + 12))
+      func number(_ range: Range<Int>) -> Int {
+        bytes[range.clamped(to: bytes.indices)].unsigned(bigEndian: encoding.isBigEndian)
+      }
+      let tag = DicomTag(UInt16(number(0..<2)), UInt16(number(2..<4)), .un)
+      let isTyped = encoding.isExplicit && tag.group != DicomTag.item.group
+      let vr = isTyped ? ValueRepresentation(bytes[4...]) : nil
+      let end = vr?.hasLongLength == true ? 12 : 8
+      let length = number(end - (vr?.hasLongLength == false ? 2 : 4)..<end)
+      let isDelimited = length == Encoding.undefinedLength
+      if tag.isPixelData, depth == 0 {
+        hasPixels = true
+        let isShort = stored.map { $0.nativeBytes > length } == true
+        if isShort, TransferSyntax.isNative(head.transferSyntax) { return "pixels are missing" }
+      }
+      if hasPixels, tag == .item { fragments += 1 }
+      offset += end + (isDelimited ? 0 : length)
+      depth += isDelimited ? 1 : tag == .itemEnd || tag == .sequenceEnd ? -1 : 0
+    }
+    guard depth == 0, hasPixels ? offset <= fileBytes : offset == fileBytes else {
+      return "\(DicomError.truncated)"
+    }
+    if FrameCodec(head.transferSyntax) != nil, (1..<(stored?.frames ?? 1) + 1).contains(fragments) {
+      return "pixels are missing"
+    }
+    return hasPixels ? nil : head.damageWithoutPixels(isPrefix: true)
+  }
+}

@@ -1,0 +1,121 @@
+import Base
+import Glibc
+
+/// The character sets of a data set (PS3.3 C.12.1.1.2, PS3.5 section 6.1).
+///
+/// Text that is not valid in them is read as Latin-1, so different texts stay different.
+package struct TextEncoding: Sendable, Equatable {
+  /// iconv's name for the bytes from 0x80 on, before any escape sequence. Nil: UTF-8.
+  private var upperHalf: String?
+
+  static let utf8 = TextEncoding()
+
+  /// By the number in the defined term: the end of the escape sequence, and iconv's name.
+  private static let sets: [String: (escape: String, name: String)] = [
+    "100": ("-A", "ISO-8859-1"), "101": ("-B", "ISO-8859-2"), "109": ("-C", "ISO-8859-3"),
+    "110": ("-D", "ISO-8859-4"), "144": ("-L", "ISO-8859-5"), "127": ("-G", "ISO-8859-6"),
+    "126": ("-F", "ISO-8859-7"), "138": ("-H", "ISO-8859-8"), "148": ("-M", "ISO-8859-9"),
+    "203": ("-b", "ISO-8859-15"), "166": ("-T", "TIS-620"), "13": (")I", "CP932"),
+    "149": ("$)C", "CP949"), "58": ("$)A", "GB18030"),
+  ]
+  private static let kanji = "EUC-JP"
+  private static let escape: UInt8 = 0x1B
+
+  /// Loads all converters. A process calls it before it gives up its access to files.
+  package static func load() {
+    for name in sets.values.map(\.name) + [kanji] { _ = Converter.text([0x41], in: name) }
+  }
+
+  /// - Parameter vr: tells which characters separate values, and so end a code extension.
+  func decode(_ bytes: ArraySlice<UInt8>, as vr: ValueRepresentation = .ut) -> String {
+    guard bytes.contains(Self.escape) else { return Self.text(bytes, in: upperHalf) }
+    let separators = vr == .pn ? "\\^=" : [.lt, .st, .ut].contains(vr) ? "" : "\\"
+    var (result, rest, upper) = ("", bytes, upperHalf)
+    // What makes two bytes below 0x80 a character of EUC-JP. Nil: they are ASCII.
+    var kanjiPrefix: [UInt8]?
+    while let byte = rest.first {
+      var run = rest.prefix(1)
+      if byte == Self.escape {
+        let length = rest.dropFirst().prefix(2).prefix { (0x20...0x2F).contains($0) }.count + 2
+        run = rest.prefix(length)
+        let name = String(decoding: run.dropFirst(), as: UTF8.self)
+        switch name {
+        case "(B", "(J": kanjiPrefix = nil
+        case "$B", "$@": kanjiPrefix = []
+        case "$(D": kanjiPrefix = [0x8F]
+        default:
+          let known = Self.sets.values.first { $0.escape == name }
+          if let known { upper = known.name } else { run = rest.prefix(1) }
+        }
+      } else if byte >= 0x80 {
+        run = rest.prefix { $0 >= 0x80 }
+        result += Self.text(run, in: upper)
+      } else if let kanjiPrefix, byte > 0x20 {
+        run = rest.prefix(2)
+        result += Self.text(ArraySlice(kanjiPrefix + run.map { $0 | 0x80 }), in: Self.kanji)
+      } else {
+        if byte < 0x20 || separators.utf8.contains(byte) { upper = upperHalf }
+        result.unicodeScalars.append(Unicode.Scalar(byte))
+      }
+      rest = rest.dropFirst(run.count)
+    }
+    return result
+  }
+
+  private static func text(_ bytes: ArraySlice<UInt8>, in name: String?) -> String {
+    if bytes.allSatisfy({ $0 < 0x80 }) { return String(decoding: bytes, as: UTF8.self) }
+    let valid =
+      if let name { Converter.text(bytes, in: name) } else {
+        String(validating: bytes, as: UTF8.self)
+      }
+    return valid ?? String(String.UnicodeScalarView(bytes.lazy.map { Unicode.Scalar($0) }))
+  }
+}
+
+extension TextEncoding {
+  /// - Parameter terms: the value of Specific Character Set. Its spelling may be wrong.
+  init(terms: String) {
+    for term in terms.uppercased().split(separator: "\\") where upperHalf == nil {
+      let number = String(term.split { !$0.isNumber }.last ?? "")
+      if number == "192" { return }
+      upperHalf = term.contains("GB") ? "GB18030" : Self.sets[number]?.name
+    }
+  }
+
+  /// - Parameter name: the value of MSH-18 in HL7 v2 (table 0211).
+  init(hl7 name: String) {
+    let names = Self.sets.values.map(\.name)
+    upperHalf =
+      name.hasPrefix("GB")
+      ? "GB18030"
+      : name.hasPrefix("KS")
+        ? "CP949" : names.first { $0 == "ISO-" + name.replacing("/", with: "-") }
+  }
+}
+
+/// iconv. Its converters stay open, because opening one loads a library.
+private enum Converter {
+  /// The addresses of the converters by name; -1 if one is missing.
+  private static let converters = Locked<[String: Int]>([:])
+
+  /// Nil if the bytes are not valid.
+  static func text(_ bytes: ArraySlice<UInt8>, in name: String) -> String? {
+    var (input, output) = (
+      bytes.map(CChar.init(truncatingIfNeeded:)), [CChar](repeating: 0, count: 4 * bytes.count)
+    )
+    var (unread, room) = (input.count, output.count)
+    let status = converters.withLock { converters -> Int in
+      let address = converters[name] ?? Int(bitPattern: iconv_open("UTF-8", name))
+      converters[name] = address
+      guard address != -1 else { return -1 }
+      return input.withUnsafeMutableBufferPointer { input in
+        output.withUnsafeMutableBufferPointer { output in
+          var (from, to) = (input.baseAddress, output.baseAddress)
+          return iconv(iconv_t(bitPattern: address), &from, &unread, &to, &room)
+        }
+      }
+    }
+    guard status != -1 else { return nil }
+    return output.dropLast(room).withUnsafeBytes { String(decoding: $0, as: UTF8.self) }
+  }
+}

@@ -1,0 +1,74 @@
+import Base
+import DicomWeb
+import HTTP
+
+/// The paths of DICOMweb (PS3.18, chapter 10). docs/conformance.md describes them.
+enum DicomWebRoutes {
+  static let root = "/dicomweb"
+
+  /// Every request needs a token, and a browser adds none by itself. So any origin may ask.
+  static let fields = [
+    "Access-Control-Allow-Origin": "*",
+    "Access-Control-Expose-Headers": "Warning, Retry-After",
+  ]
+  static let preflight = [
+    "Access-Control-Allow-Methods": "GET, POST",
+    "Access-Control-Allow-Headers": "Authorization, Accept, Content-Type",
+    "Access-Control-Max-Age": "7200",
+  ]
+
+  static var all: [Route] {
+    let study = root + "/studies/{study}"
+    let series = study + "/series/{series}"
+    let instance = series + "/instances/{instance}"
+    let searches: [(String, Level)] = [
+      (root + "/studies", .study), (root + "/series", .series), (study + "/series", .series),
+      (root + "/instances", .instance), (study + "/instances", .instance),
+      (series + "/instances", .instance),
+    ]
+    var routes = searches.map { path, level in
+      Route("GET \(path)") { try await Search($0, for: level).run() }
+    }
+    for path in [study, series, instance] {
+      routes += [
+        Route("GET \(path)") { try await Retrieval(visit: $0).instances() },
+        Route("GET \(path)/metadata") { try await Retrieval(visit: $0).metadata() },
+      ]
+    }
+    for path in [study, series, instance, instance + "/frames/{frames}"] {
+      routes += [
+        Route("GET \(path)/rendered") { try await Rendering(visit: $0).picture(side: 4096) },
+        Route("GET \(path)/thumbnail") { try await Rendering(visit: $0).picture(side: 256) },
+      ]
+    }
+    return routes + [
+      Route("GET \(instance)/frames/{frames}") { try await PixelRetrieval(visit: $0).frames() },
+      Route("GET \(instance)/bulk/{path}") { try await PixelRetrieval(visit: $0).bulk() },
+      Route("POST \(root)/studies") { try await Storage.run($0) },
+      Route("POST \(study)") { try await Storage.run($0) },
+    ]
+  }
+}
+
+extension Visit {
+  /// The ranges of the parameter `accept`, or else of the field.
+  var accepted: [MediaType] {
+    MediaType.accepted(
+      by: request.query.first { $0.name == "accept" }?.value ?? request.fields["accept"])
+  }
+
+  /// Throws 406 unless the client takes DICOM JSON.
+  func requireJSON() throws(Problem) {
+    guard accepted.contains(where: { $0.includes(Self.json) || $0.name == "application/json" })
+    else { throw Problem(406, "This answer exists only as \(Self.json).") }
+  }
+
+  static let json = "application/dicom+json"
+
+  /// The URL of a study, a series or an instance.
+  func url(of uids: [String]) -> String {
+    zip(["studies", "series", "instances"], uids).reduce(web.settings.url + DicomWebRoutes.root) {
+      "\($0)/\($1.0)/\($1.1.percentEncoded)"
+    }
+  }
+}

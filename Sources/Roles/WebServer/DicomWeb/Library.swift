@@ -1,0 +1,140 @@
+import Base
+import Enrollment
+import ImagePipeline
+import Messages
+import RPC
+
+/// A stored DICOM object that has all three UIDs.
+struct Instance: Sendable {
+  let id: [UInt8]
+  let tags: ImageTags
+
+  init?(_ file: OwnImage?) {
+    guard let file, let tags = file.tags, let dicom = tags.dicom,
+      ![dicom.studyUid, dicom.seriesUid].contains("")
+    else { return nil }
+    (id, self.tags) = (file.imageID, tags)
+  }
+
+  var dicom: DicomTags { tags.dicom ?? DicomTags() }
+  var uids: [String] { [dicom.studyUid, dicom.seriesUid, dicom.instanceUid] }
+}
+
+/// Finds series and instances by their UIDs, among those that the person may open.
+struct Library: Sendable {
+  let visit: Visit
+
+  static let absent = Problem(
+    404, "There is no such study, series or instance.",
+    advice: "It was removed, or your site may not open it.")
+  private static let maximumSeries: UInt32 = 10_000
+
+  /// The series of studies, by the UID of their study.
+  ///
+  /// No site can add series to the study of another one by stating its UID. The own site wins, and
+  /// then the earliest.
+  func series(ofStudies uids: [String]) async throws -> [String: [SeriesEntry]] {
+    var found: [String: [SeriesEntry]] = [:]
+    // A filter has at most 4 KiB.
+    for start in stride(from: 0, to: uids.count, by: 50) {
+      let some = uids[start...].prefix(50).filter { $0.utf8.count <= 64 }
+      if some.isEmpty { continue }
+      var request = ListSeriesRequest(filter: SeriesFilter(names: some), limit: Self.maximumSeries)
+      var reply = try await visit.site.list(request)
+      if reply.next != 0 {
+        request.filter?.owners = [visit.web.identity.site]
+        reply = try await visit.site.list(request)
+      }
+      for entry in reply.series.reversed() {
+        guard let uid = Instance(entry.central)?.dicom.studyUid, some.contains(uid) else {
+          continue
+        }
+        found[uid, default: []].append(entry)
+      }
+    }
+    return found.mapValues { series in
+      let sites = series.map { CaseSummary($0).site }
+      let first = zip(series, sites).min {
+        $0.0.central?.storedAtMilliseconds ?? 0 < $1.0.central?.storedAtMilliseconds ?? 0
+      }
+      let site = sites.first { $0 == visit.web.identity.site } ?? first?.1
+      return zip(series, sites).filter { $1 == site }.map(\.0)
+    }
+  }
+
+  /// The series that the path names. Throws 404 if there is none.
+  func series() async throws -> [SeriesEntry] {
+    let (study, series) = (visit.names[0], visit.names.dropFirst().first)
+    let found = try await self.series(ofStudies: [study])[study]?.filter {
+      series == nil || series == $0.central?.tags?.dicom?.seriesUid
+    }
+    guard let found, !found.isEmpty else { throw Self.absent }
+    return found
+  }
+
+  /// In the order of their instance numbers. Throws 503 if a pack cannot be read.
+  func instances(of series: SeriesEntry) async throws -> [Instance] {
+    let request = ListSeriesRequest(withFiles: true, imageIDs: [series.central?.imageID ?? []])
+    let files = try await visit.site.list(request).files
+    guard !files.contains(where: \.packIsUnreadable) else { throw RPCError(.notEnoughShadows, "") }
+    let instances = files.compactMap(Instance.init).filter { !$0.dicom.instanceUid.isEmpty }
+    visit.web.instances.withLock { $0.keep(instances) }
+    return instances
+  }
+
+  /// The instances that the path names. Throws 404 if there is none.
+  func instances() async throws -> [Instance] {
+    if visit.names.count >= 3 { return [try await instance()] }
+    var all: [Instance] = []
+    for series in try await series() {
+      all += try await instances(of: series)
+      guard all.count <= Export.maximumFiles else {
+        throw Problem(413, "This study has more than \(Export.maximumFiles) instances.")
+      }
+    }
+    guard !all.isEmpty else { throw Self.absent }
+    return all
+  }
+
+  /// The instance that the path names. Throws 404 unless the person may open it now.
+  func instance() async throws -> Instance {
+    let uids = Array(visit.names.prefix(3))
+    if let id = visit.web.instances.withLock({ $0.id(of: uids) }),
+      let known = Instance(try await visit.site.series(of: [id]).first?.central), known.uids == uids
+    {
+      return known
+    }
+    for series in try await series() {
+      if let found = try await instances(of: series).first(where: { $0.uids == uids }) {
+        return found
+      }
+    }
+    throw Self.absent
+  }
+}
+
+/// The ids of instances that were listed a moment ago, because a viewer asks for one after the
+/// other. An id is only a hint: the daemons check each use.
+struct RecentInstances {
+  private var (newer, older) = ([[String]: [UInt8]](), [[String]: [UInt8]]())
+  private var turnsAt = ContinuousClock.now
+
+  private static let maximumCount = 50_000
+  private static let life = Duration.seconds(300)
+
+  mutating func id(of uids: [String]) -> [UInt8]? {
+    turn()
+    return newer[uids] ?? older[uids]
+  }
+
+  mutating func keep(_ instances: [Instance]) {
+    turn()
+    for instance in instances { newer[instance.uids] = instance.id }
+  }
+
+  private mutating func turn() {
+    guard turnsAt <= .now || newer.count >= Self.maximumCount else { return }
+    (older, newer) = (turnsAt + Self.life <= .now ? [:] : newer, [:])
+    turnsAt = .now + Self.life
+  }
+}

@@ -1,0 +1,139 @@
+import Base
+import Dicom
+import DicomWeb
+import HTTP
+import Messages
+import RPC
+
+/// WADO-RS for frames and other large values (PS3.18, section 10.4.1.1.5 and 10.4.1.1.6).
+struct PixelRetrieval {
+  let visit: Visit
+
+  private static let octets = "application/octet-stream"
+  private static let maximumFrames = 1000
+  private static let largestFileBytes = 64 << 20
+
+  /// Throws 400 if the list is malformed, and 404 if the instance lacks one of its frames.
+  static func numbers(_ list: String, of instance: Instance) throws(Problem) -> [UInt32] {
+    let numbers = list.split(separator: ",", omittingEmptySubsequences: false).map {
+      UInt32($0) ?? 0
+    }
+    guard !numbers.contains(0), numbers.count <= maximumFrames else {
+      throw Problem(
+        400, "Frames are up to \(maximumFrames) numbers from 1, with commas between them.")
+    }
+    guard instance.tags.damage.isEmpty || instance.tags.frames > 0 else {
+      throw Problem(404, "The instance is damaged: \(instance.tags.damage).")
+    }
+    if let number = numbers.first(where: { $0 > instance.tags.frames }) {
+      throw Problem(404, "The instance has no frame \(number); it has \(instance.tags.frames).")
+    }
+    return numbers
+  }
+
+  func frames() async throws -> HTTPResponse {
+    _ = try visit.parameters(["accept"])
+    let instance = try await Library(visit: visit).instance()
+    return try await frames(Self.numbers(visit.names[3], of: instance), of: instance)
+  }
+
+  private func frames(_ numbers: [UInt32], of instance: Instance) async throws -> HTTPResponse {
+    let (type, uncompressed) = try choice(for: instance.dicom.transferSyntax)
+    let request = GetPixelsRequest(
+      imageID: instance.id, frameNumbers: numbers, uncompressed: uncompressed)
+    let (call, first) = try await visit.site.stream(
+      ImageUserMethods.getPixels, request, seconds: 600
+    ) {
+      ($0, try await $0.header())
+    }
+    let (body, url) = (MultipartWriter(), visit.url(of: instance.uids))
+    return HTTPResponse(
+      type: body.contentType(of: type),
+      .stream(sizeBytes: nil) { write in
+        defer { call.cancel() }
+        for (at, number) in numbers.enumerated() {
+          let header = at == 0 ? first : try await call.header()
+          try await write(
+            body.start(
+              type: "\(type); transfer-syntax=\(header.transferSyntax)",
+              location: "\(url)/frames/\(number)", sizeBytes: header.sizeBytes))
+          try await call.copy(count: header.sizeBytes, to: write)
+          try await write(body.separator)
+        }
+        _ = try await call.receive()
+        try await write(body.end)
+      })
+  }
+
+  /// The media type of the parts, and whether they must be decompressed (PS3.18, table 8.7.3-5).
+  private func choice(for stored: String) throws(Problem) -> (type: String, uncompressed: Bool) {
+    let names =
+      switch FrameCodec(stored) {
+      case nil: [Self.octets]
+      case .jpeg: ["image/jpeg"]
+      case .jpegLS: ["image/jls", "image/x-jls"]
+      case .jpeg2000: TransferSyntax.codec(of: stored) ?? 0 > 200 ? ["image/jphc"] : ["image/jp2"]
+      case .runLength: ["image/dicom-rle", "image/x-dicom-rle"]
+      }
+    for range in visit.accepted.compactMap(\.part) where TransferSyntax.isReadable(stored) {
+      let syntax = range.parameters["transfer-syntax"]
+      let takesStored = syntax == "*" || syntax == stored
+      if let name = names.first(where: range.includes), takesStored || syntax == nil {
+        return (name, false)
+      }
+      guard range.includes(Self.octets) else { continue }
+      if takesStored { return (names[0], false) }
+      if syntax == nil || syntax == TransferSyntax.explicitLittleEndian {
+        return (Self.octets, true)
+      }
+    }
+    throw Problem(
+      406, "The frames have the transfer syntax \(stored), and cannot get the requested one.",
+      advice: "Accept multipart/related; type=\"\(Self.octets)\", or fetch the whole instance.")
+  }
+
+  func bulk() async throws -> HTTPResponse {
+    _ = try visit.parameters(["accept"])
+    let (instance, path) = (try await Library(visit: visit).instance(), visit.names[3])
+    let stored = instance.dicom.transferSyntax
+    if path == DicomTag.pixelData.hex, FrameCodec(stored) != nil, instance.tags.frames > 0,
+      try !choice(for: stored).uncompressed
+    {
+      guard instance.tags.frames <= Self.maximumFrames else {
+        throw Problem(
+          413, "The instance has too many frames.", advice: "Fetch it whole, or by frames.")
+      }
+      return try await frames(Array(1...instance.tags.frames), of: instance)
+    }
+    guard instance.tags.fileBytes <= Self.largestFileBytes else {
+      throw Problem(413, "The instance is too large.", advice: "Fetch it whole, or by frames.")
+    }
+    let isMultipart = visit.accepted.contains { $0.name == "multipart/related" || $0.name == "*/*" }
+    let isPixels = path == DicomTag.pixelData.hex && FrameCodec(stored) != nil
+    let request = GetImageRequest(imageID: instance.id, uncompressed: isPixels)
+    let (memory, file) = try await visit.site.stream(ImageUserMethods.getImage, request) { call in
+      let count = try await call.header().fileBytes
+      guard count <= Self.largestFileBytes else { throw Problem(413, "The pixels are too large.") }
+      let memory = try await visit.web.files.enter(
+        sizeBytes: 3 * Int(count), for: visit.site.person)
+      let file = try await call.receiveBulk(count: count, maximum: Self.largestFileBytes)
+      _ = try await call.receive()
+      return (memory, file)
+    }
+    guard let set = try? DicomObject(file, inflatedLimit: Self.largestFileBytes).dataSet,
+      let value = DicomJSON.bulk(at: path, in: set.littleEndian())
+    else { throw Problem(404, "The instance has no such value.") }
+    let (body, location) = (
+      MultipartWriter(), "\(visit.url(of: instance.uids))/bulk/\(path.percentEncoded)"
+    )
+    return HTTPResponse(
+      type: isMultipart ? body.contentType(of: Self.octets) : Self.octets,
+      .stream(sizeBytes: nil) { write in
+        defer { memory.leave() }
+        guard isMultipart else { return try await write(Array(value)) }
+        try await write(
+          body.start(type: Self.octets, location: location, sizeBytes: UInt64(value.count)))
+        try await write(value + body.separator + body.end)
+      })
+  }
+}

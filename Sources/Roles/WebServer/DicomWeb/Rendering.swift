@@ -1,0 +1,76 @@
+import Base
+import DicomWeb
+import HTTP
+import Messages
+import RPC
+
+/// WADO-RS for pictures that a browser can show (PS3.18, section 8.3.5).
+struct Rendering {
+  let visit: Visit
+
+  /// A study or a series is shown by the central slice of its largest series.
+  ///
+  /// - Parameter side: the largest one, unless the request has a viewport.
+  func picture(side: UInt32) async throws -> HTTPResponse {
+    let parameters = try visit.parameters([
+      "accept", "charset", "viewport", "window", "quality", "annotation", "iccprofile",
+    ])
+    let types = visit.accepted.compactMap { ["image/jpeg", "image/png"].first(where: $0.includes) }
+    guard let type = types.first else {
+      throw Problem(406, "Pictures exist only as image/jpeg and image/png.")
+    }
+    let instance = try await instance()
+    var request = GetFrameRequest(
+      picture: .imageID(instance.id), side: try self.side(parameters, instance.tags) ?? side,
+      asPng: type == "image/png",
+      quality: UInt32(try parameters.number("quality", in: 1...100) ?? 0))
+    if visit.names.count > 3 {
+      let numbers = try PixelRetrieval.numbers(visit.names[3], of: instance)
+      guard numbers.count == 1 else { throw Problem(406, "A picture shows one frame.") }
+      request.frameNumber = numbers[0]
+    }
+    if let parts = try parameters.text("window")?.split(separator: ",") {
+      guard case let numbers = parts.prefix(2).compactMap({ Double($0) }), numbers.count == 2,
+        numbers.allSatisfy(\.isFinite), numbers[1] > 0,
+        [[], ["linear"], ["linear-exact"]].contains(parts.dropFirst(2))
+      else { throw Problem(400, "'window' must be like 40,400,linear.") }
+      (request.windowCenter, request.windowWidth) = (numbers[0].bitPattern, numbers[1].bitPattern)
+    }
+    let (call, header) = try await visit.site.stream(
+      ImageUserMethods.getFrame, request, seconds: 600
+    ) {
+      ($0, try await $0.header())
+    }
+    var response = HTTPResponse(
+      type: type,
+      .stream(sizeBytes: header.sizeBytes) { try await call.relay(count: header.sizeBytes, to: $0) }
+    )
+    if !parameters.all("annotation").isEmpty {
+      response.fields["Warning"] = "299 sfmedir \"The annotations are not supported.\""
+    }
+    return response
+  }
+
+  private func instance() async throws -> Instance {
+    let library = Library(visit: visit)
+    let found =
+      visit.names.count >= 3
+      ? try await library.instance()
+      : Instance(
+        try await library.series().max {
+          ($0.slices, $0.central?.tags?.width ?? 0) < ($1.slices, $1.central?.tags?.width ?? 0)
+        }?.central)
+    guard let found, found.tags.width > 0 else { throw Problem(406, "This object has no picture.") }
+    return found
+  }
+
+  /// The longer side of the picture in the viewport.
+  private func side(_ parameters: Parameters, _ tags: ImageTags) throws(Problem) -> UInt32? {
+    guard let parts = try parameters.text("viewport")?.split(separator: ",") else { return nil }
+    guard case let box = parts.compactMap({ UInt16($0).map(Double.init) }), parts.count == 2,
+      box.count == 2, !box.contains(0)
+    else { throw Problem(400, "'viewport' must be a width and a height, like 512,512.") }
+    let (width, height) = (Double(tags.width), Double(max(1, tags.height)))
+    return UInt32(min(4096, max(16, min(box[0] / width, box[1] / height) * max(width, height))))
+  }
+}

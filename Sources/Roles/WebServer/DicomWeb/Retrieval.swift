@@ -1,0 +1,162 @@
+import Base
+import Dicom
+import DicomWeb
+import HTTP
+import ImagePipeline
+import Messages
+import RPC
+
+/// WADO-RS for whole objects and their metadata (PS3.18, section 10.4).
+struct Retrieval {
+  let visit: Visit
+
+  private static let type = "application/dicom"
+  private static let explicit = TransferSyntax.explicitLittleEndian
+  /// The default of the user's daemon. A larger file is never converted.
+  private static let largestConverted: UInt64 = 256 << 20
+
+  func instances() async throws -> HTTPResponse {
+    _ = try visit.parameters(["accept", "charset"])
+    let ranges = visit.accepted.compactMap(\.part).filter { $0.includes(Self.type) }
+    let singles = visit.accepted.filter { $0.name == Self.type && visit.names.count == 3 }
+    guard !ranges.isEmpty || !singles.isEmpty else {
+      throw Problem(406, "Objects exist only as multipart/related; type=\"\(Self.type)\".")
+    }
+    let wanted = (ranges.isEmpty ? singles : ranges).map { $0.parameters["transfer-syntax"] }
+    let files = try await Library(visit: visit).instances().map {
+      (instance: $0, converts: try Self.converts($0, for: wanted))
+    }
+    // An error of the first file still gets its status.
+    let first = try await open(files[...])
+    guard !ranges.isEmpty else {
+      return HTTPResponse(
+        type: Self.type(of: files[0]),
+        .stream(sizeBytes: first.header.fileBytes) {
+          try await first.call.relay(count: first.header.fileBytes, to: $0)
+        })
+    }
+    let body = MultipartWriter()
+    return HTTPResponse(
+      type: body.contentType(of: Self.type),
+      .stream(sizeBytes: nil) { try await send(files[...], from: first, in: body, to: $0) })
+  }
+
+  private typealias File = (instance: Instance, converts: Bool)
+  private typealias Opened = (
+    call: ClientCall<GetImageRequest, GetImageHeader>, header: GetImageHeader
+  )
+
+  /// - Parameter wanted: transfer syntaxes, the best first. Nil stands for the default.
+  private static func converts(_ instance: Instance, for wanted: [String?]) throws(Problem) -> Bool
+  {
+    let stored = instance.dicom.transferSyntax
+    let canConvert =
+      TransferSyntax.isReadable(stored) && instance.tags.damage.isEmpty
+      && instance.tags.fileBytes <= largestConverted
+    for syntax in wanted {
+      if syntax == "*" || syntax == stored { return false }
+      // By default, an object that has lost information may keep its syntax.
+      if syntax == nil {
+        return stored != explicit && canConvert && !TransferSyntax.mayBeLossy(stored)
+      }
+      if syntax == explicit, canConvert { return true }
+    }
+    throw Problem(
+      406, "An instance has the transfer syntax \(stored), and cannot get the requested one.",
+      advice: "Accept transfer-syntax=*" + (canConvert ? " or \(explicit)." : "."))
+  }
+
+  private static func type(of file: File) -> String {
+    let syntax = file.converts ? explicit : file.instance.dicom.transferSyntax
+    return type + (DicomUID.isValid(syntax) ? "; transfer-syntax=\(syntax)" : "")
+  }
+
+  /// Asks for the first files in one call.
+  private func open(_ files: ArraySlice<File>) async throws -> Opened {
+    guard visit.web.logins.lasts(visit.login) else { throw Problem(401, "The login has ended.") }
+    let converts = files.first?.converts == true
+    let ids = files.prefix(500).prefix { $0.converts == converts }.map(\.instance.id)
+    let request = GetImageRequest(
+      imageID: ids[0], furtherIDs: Array(ids.dropFirst()), uncompressed: converts)
+    return try await visit.site.stream(ImageUserMethods.getImage, request, seconds: 3600) {
+      ($0, try await $0.header())
+    }
+  }
+
+  private func send(
+    _ files: ArraySlice<File>, from first: Opened, in body: MultipartWriter,
+    to write: HTTPResponse.Write
+  ) async throws {
+    var (rest, (call, header)) = (files, first)
+    defer { call.cancel() }
+    while let file = rest.popFirst() {
+      try await write(
+        body.start(
+          type: Self.type(of: file), location: visit.url(of: file.instance.uids),
+          sizeBytes: header.fileBytes))
+      try await call.copy(count: header.fileBytes, to: write)
+      try await write(body.separator)
+      if let next = try await call.receiveMessage() {
+        header = next
+      } else if !rest.isEmpty {
+        (call, header) = try await open(rest)
+      }
+    }
+    try await write(body.end)
+  }
+
+  // MARK: Metadata
+
+  func metadata() async throws -> HTTPResponse {
+    _ = try visit.parameters(["accept", "charset"])
+    try visit.requireJSON()
+    let instances = try await Library(visit: visit).instances()
+    return HTTPResponse(
+      type: Visit.json,
+      .stream(sizeBytes: nil) { write in
+        var (text, separator) = (Array("[".utf8), "")
+        try await visit.forEachHead(of: instances) { instance, head in
+          var set = head.dataSet.explicit
+          set.set(.availableSyntax, head.transferSyntax)
+          let json = DicomJSON(bulkURL: visit.url(of: instance.uids) + "/bulk").object(set)
+          text += (exchange(&separator, with: ",\n") + json.line).utf8
+          if text.count >= 256 << 10 { try await write(exchange(&text, with: [])) }
+        }
+        try await write(text + "]".utf8)
+      })
+  }
+}
+
+extension Visit {
+  /// Reads the attributes before the pixels. It skips instances that are gone meanwhile.
+  func forEachHead(of instances: [Instance], _ take: (Instance, DicomObject) async throws -> Void)
+    async throws
+  {
+    for start in stride(from: 0, to: instances.count, by: 1000) {
+      let some = instances[start...].prefix(1000)
+      let known = Dictionary(some.map { ($0.id, $0) }) { $1 }
+      let (call, first) = try await site.stream(
+        ImageUserMethods.getHeads, GetHeadsRequest(imageIDs: some.map(\.id)), seconds: 600
+      ) { ($0, try await $0.receiveMessage()) }
+      defer { call.cancel() }
+      var next = first
+      while let header = next {
+        // Parsed attributes and their JSON take far more memory than their bytes.
+        let memory = try await web.files.enter(
+          sizeBytes: 16 * Int(min(header.fileBytes, 16 << 20)), for: site.person)
+        defer { memory.leave() }
+        let bytes = try await call.receiveBulk(
+          count: header.fileBytes, maximum: ImageOpener.maximumHeadBytes)
+        if let instance = known[header.imageID], let head = try? DicomObject(prefix: bytes) {
+          try await take(instance, head)
+        }
+        next = try await call.receiveMessage()
+      }
+    }
+  }
+}
+
+extension DicomTag {
+  static let availableSyntax = DicomTag(0x0008, 0x3002, .ui)
+  static let retrieveURL = DicomTag(0x0008, 0x1190, .ur)
+}

@@ -1,0 +1,76 @@
+import Base
+import DicomWeb
+import TestScheduling
+import Testing
+
+@testable import Dicom
+
+@Suite(.computes) struct DicomWebFormatTests {
+  private func parts(of body: String, pieceBytes: Int) throws -> [String] {
+    var (reader, parts) = (try #require(MultipartReader(boundary: "b")), [String]())
+    var rest = Array(body.utf8)[...]
+    while !rest.isEmpty {
+      reader.add(Array(rest.prefix(pieceBytes)))
+      rest = rest.dropFirst(pieceBytes)
+      while let event = try reader.next() {
+        switch event {
+        case .start(let type): parts.append("\(type?.name ?? ""):")
+        case .bytes(let bytes): parts[parts.count - 1] += String(decoding: bytes, as: UTF8.self)
+        case .end: parts[parts.count - 1] += "."
+        }
+      }
+    }
+    try reader.finish()
+    return parts
+  }
+
+  @Test func aMultipartBodyMayArriveInAnyPiecesButNotInPart() throws {
+    let body = "hi\r\n--b \r\nContent-Type: A/B; x=1\r\n\r\none\r\n-b\r\n--b\r\n\r\n\r\n\r\n--b--"
+    for size in 1...body.utf8.count {
+      #expect(try parts(of: body, pieceBytes: size) == ["a/b:one\r\n-b.", ":\r\n."])
+      #expect(throws: MultipartReader.Defect.self) {
+        try parts(of: String(decoding: body.utf8.dropLast(size), as: UTF8.self), pieceBytes: 7)
+      }
+    }
+  }
+
+  @Test func anImplicitObjectGetsItsTypesInJSON() throws {
+    var set = DataSet([
+      .classUID: "1.2", .patientName: "Yamada^Tarou=山田",
+      DicomTag(0x0028, 0x0030, .ds): "0.5\\\\+2",
+      DicomTag(0x0029, 0x1001, .lo): "ab", .accession: "",
+    ])
+    set.set(.pixelRepresentation, 1)
+    set.set(DicomTag(0x0028, 0x0120, .ss), bytes: [0x30, 0xF8])
+    set.set(.pixelData, bytes: [1, 2])
+    let head = try DicomObject(
+      prefix: set.file(transferSyntax: TransferSyntax.implicitLittleEndian))
+    #expect(
+      DicomJSON(bulkURL: "u").object(head.dataSet.explicit).line
+        == #"{"00080016":{"vr":"UI","Value":["1.2"]},"00080050":{"vr":"SH"},"#
+        + #""00100010":{"vr":"PN","Value":[{"Alphabetic":"Yamada^Tarou","Ideographic":"山田"}]},"#
+        + #""00280030":{"vr":"DS","Value":[0.5,null,2]},"00280103":{"vr":"US","Value":[1]},"#
+        + #""00280120":{"vr":"SS","Value":[-2000]},"00291001":{"vr":"UN","InlineBinary":"YWI="},"#
+        + #""7FE00010":{"vr":"OW","BulkDataURI":"u/7FE00010"}}"#)
+  }
+
+  @Test(arguments: [
+    ("PatientName", "m*r^j?rg", true), ("PatientName", "MILLER", false),
+    ("00100020", "miller1", false),
+    ("StudyDate", "20240301-", true), ("StudyDate", "-20240229", false),
+    ("StudyInstanceUID", "1.2,1.2.777.1", true), ("Rows", "2", true), ("StudyID", "*", true),
+  ]) func keysMatchAsInCFind(name: String, value: String, matches: Bool) throws {
+    let tag = try #require(DataDictionary.tag(named: name))
+    #expect(MatchingKey([tag], [value])?.matches(try DicomObject(slice()).dataSet) == matches)
+  }
+
+  @Test func framesOfSingleBitsBeginWithAByte() throws {
+    let file = slice {
+      let numbers: [DicomTag: Int] = [.rows: 1, .columns: 5, .bitsAllocated: 1, .numberOfFrames: 3]
+      for (tag, number) in numbers { $0.set(tag, number) }
+      $0.set(.pixelData, bytes: [0b0111_0001, 0b0111_1110])
+    }
+    let frames = try #require(Frames(DicomObject(file)))
+    #expect((0...3).map(frames.stored) == [[0b10001], [0b10011], [0b11111], nil])
+  }
+}

@@ -1,0 +1,96 @@
+import Base
+import TestScheduling
+import Testing
+
+@testable import Dicom
+
+@Suite(.computes) struct PatientTests {
+  /// The names of PS3.5, annexes H to K, and of other scripts.
+  @Test(arguments: [
+    ("ISO_IR 144", "b0b12d31", "АБ-1"), ("ISO_IR 126", "c4e9efed", "Διον"),
+    ("ISO_IR 100", "4af67267", "Jörg"), ("ISO_IR 192", "4ac3b67267", "Jörg"),
+    ("", "4af67267", "Jörg"), ("ISO IR 101", "a3f364bc", "Łódź"),
+    ("\\ISO 2022 IR 87", "1b24423b3345441b28425e1b244242404f3a1b2842", "山田^太郎"),
+    ("ISO 2022 IR 13\\ISO 2022 IR 87", "d4cfc0de3d1b24423b3345441b284a", "ﾔﾏﾀﾞ=山田"),
+    ("\\ISO 2022 IR 149", "1b242943c8ab5e1b242943b1e6b5bf", "홍^길동"),
+    ("\\ISO 2022 IR 58", "1b242941d5c55e", "张^"), ("GB18030", "cdf55e815c", "王^乗"),
+    ("ISO 2022 IR 100\\ISO 2022 IR 144", "1b2d4cb05ef6", "А^ö"),
+  ]) func eachCharacterSetIsDecoded(terms: String, hex: String, text: String) throws {
+    let file = slice {
+      $0.set(.characterSet, terms)
+      $0.set(.patientName, bytes: [UInt8](hex: hex) ?? [])
+    }
+    #expect(try DicomObject(file).summary.patientName == text)
+  }
+
+  @Test func aPlaceholderIsNoID() {
+    for id in ["ANONYMOUS", " unknown", "N/A", "000", "---", "xxxx", "999999", ""] {
+      #expect(Patient(id: id, study: "1") != Patient(id: id, study: "2"), "\(id)")
+    }
+    for id in ["1", "АБ", "ANON-7", "099"] {
+      #expect(Patient(id: id, study: "1") == Patient(id: " \(id) ", study: "2"), "\(id)")
+    }
+    #expect(Patient(id: "7", birthDate: "19500101") != Patient(id: "7", birthDate: "19600101"))
+    #expect(Patient(id: "7", birthDate: "19000101") == Patient(id: "7"))
+  }
+
+  @Test(arguments: [
+    (DicomTag.imageType, "ORIGINAL\\MILLER"), (.seriesNumber, "19600302"),
+    (DicomTag(0x0018, 0x0050, .ds), "54321.0"), (DicomTag(0x0008, 0x1150, .ui), "1.2.54321"),
+    (DicomTag(0x0028, 0x1201, .ow), "..Jörg ."), (.pixelData, "MILLER1."),
+  ]) func aValueOfThePatientInAKeptPartKeepsTheObject(tag: DicomTag, text: String) {
+    let file = slice {
+      $0.set(.accession, "54321")
+      $0.set(tag, text)
+    }
+    #expect(throws: StaysAtSite.namesPatient) { try pseudonymiser.pseudonymise(file) }
+  }
+
+  @Test(arguments: [
+    ("Dose Report", "ORIGINAL", true), ("ScreenSave", "ORIGINAL", true),
+    ("Results", "DERIVED", true),
+    ("Low Dose", "DERIVED", false), ("Lung screen protocol", "ORIGINAL", false),
+    ("Screening", "DERIVED", false),
+  ]) func aDescriptionRevealsAScreen(description: String, type: String, showsText: Bool) throws {
+    let file = slice {
+      $0.set(.seriesDescription, description)
+      $0.set(.imageType, type)
+    }
+    #expect(try DicomObject(file).mayShowText == showsText)
+  }
+}
+
+@Suite(.computes) struct DamageTests {
+  private func damage(_ file: [UInt8]) async throws -> [Bool] {
+    let whole = (try? DicomObject(file)).map { $0.damage != nil } ?? true
+    let inParts = try await DicomObject.damage(fileBytes: file.count) { Array(file[$0]) }
+    return [whole, inParts != nil]
+  }
+
+  @Test(arguments: TransferSyntax.plain) func eachCutOfAnImageIsNoticed(syntax: String)
+    async throws
+  {
+    let file = slice(syntax) {
+      $0[DicomTag(0xFFFC, 0xFFFC, .ob)] = nil
+      $0.set(.pixelData, bytes: Array(1...8))
+    }
+    #expect(try await damage(file) == [false, false])
+    for count in 132..<file.count {
+      #expect(try await damage(Array(file[..<count])) == [true, true], "\(count)")
+    }
+    #expect(try await damage(slice(syntax) { $0.set(.numberOfFrames, 2) }) == [true, true])
+  }
+
+  @Test func aCopyMayHaveMoreButNotLess() throws {
+    let original = try DicomObject(slice(TransferSyntax.explicitBigEndian)).dataSet
+    var copy = try DicomObject(
+      original.littleEndian().file(transferSyntax: TransferSyntax.implicitLittleEndian)
+    ).dataSet
+    copy.set(.issuer, "added")
+    #expect(original.difference(in: copy) == nil && copy.integer(.rows) == 2)
+    copy[.sex] = nil
+    #expect(original.difference(in: copy) == .missing(.sex))
+    copy.set(.pixelData, bytes: [0, 0])
+    #expect(original.difference(in: copy) == .changed(.pixelData))
+  }
+}

@@ -1,0 +1,91 @@
+import Base
+import Dicom
+import Messages
+import RPC
+import TestScheduling
+import TestSupport
+import Testing
+
+@testable import DicomNetwork
+@testable import Gateway
+
+/// The gateway with archives that damage, limit, convert or pause.
+@Suite(.calls) struct ArchiveTests {
+  @Test func aDamagedObjectIsReportedAndNeverCommitted() async throws {
+    try await Hospital.run { hospital in
+      hospital.change { $0.damaged = ["3.1"] }
+      try await hospital.send([slice(1)])
+      #expect(try await hospital.commitment(of: [1]) == [0x110])
+      #expect(hospital.gateway.status.problems.first?.contains("pixels are missing") == true)
+      hospital.change { $0.damaged = [] }
+      try await hospital.send([slice(1)])
+      #expect(try await hospital.commitment(of: [1]) == [])
+      #expect(try await hospital.commitment(of: [1], class: "1.2") == [0x119])
+      #expect(hospital.gateway.status.problems == [])
+      await #expect(throws: AssociationError.status(.otherDataSet)) {
+        try await hospital.call {
+          try await $0.call(
+            Command(.store, Syntax(privateClass), [.affectedInstance: "3.1"]), slice(2))
+        }
+      }
+    }
+  }
+
+  @Test(arguments: ["4.91", "4.51", "4.100", "2"])
+  func aPlainSyntaxBeatsALossyOrUnreadableOne(ending: String) async throws {
+    try await Hospital.run { hospital in
+      let offered = ["1.2.840.10008.1.2.\(ending)", TransferSyntax.implicitLittleEndian]
+      var request = Negotiation(from: "PACS", to: "SFMEDIR", proposing: [Syntax(privateClass)])
+      request.contexts[0].transferSyntaxes = offered
+      try await Association.with(
+        request, at: hospital.address, loop: hospital.loop, timeout: .seconds(100)
+      ) { #expect(await $0.accepts(Syntax(privateClass))) }
+    }
+  }
+
+  @Test func anIdleAssociationIsReleased() async throws {
+    try await Hospital.run("timeout_seconds = 1") { hospital in
+      await #expect(throws: AssociationError.released) {
+        try await hospital.call { _ = try await $0.receiveCommand() }
+      }
+    }
+  }
+
+  @Test(arguments: [Status.outOfResources, .success])
+  func catchUpGetsEverythingFromAPACSThatCutsItsLists(ending: Status) async throws {
+    try await Hospital.run { hospital in
+      hospital.change { state in
+        state.limit = (10, ending)
+        for number in 0..<37 {
+          var object = slice(number)
+          object.set(.studyUID, "1.\(max(number, 12))")
+          object.set(.studyTime, "08\(max(number, 12))00")
+          state.archived["3.\(number)"] = object
+        }
+      }
+      let complete = try await hospital.catchUp()
+      #expect(complete.allSatisfy { !$0.isCut })
+      await eventually { hospital.state.stored.count == 37 }
+      hospital.change { state in
+        for uid in state.archived.keys { state.archived[uid]?.set(.studyTime, "000000") }
+      }
+      let parts = try await hospital.catchUp()
+      #expect(parts.first?.isCut == true)
+    }
+  }
+
+  @Test func theQueryIsTheBestObjectThatCanBeUsed() async throws {
+    try await Hospital.run("purpose = 'teaching'\nquiet_seconds = 0") { hospital in
+      var objects = (1...6).map { slice($0) }
+      for at in 0..<3 { objects[at].set(.imageType, "ORIGINAL\\PRIMARY\\LOCALIZER") }
+      for at in 3..<6 { objects[at].set(.seriesUID, at == 5 ? "5" : "4") }
+      objects[5].set(.numberOfFrames, 3)
+      hospital.change { $0.damaged = ["3.6"] }
+      // Without a quiet time, only the open association holds the study together.
+      try await hospital.send(objects, to: "SIMILAR")
+      await eventually { hospital.gateway.status.waitingQueries == 0 }
+      #expect(hospital.state.queries.map { $0.prefix(3) } == ["3.6", "3.5"])
+      #expect(hospital.state.archived.count == 1)
+    }
+  }
+}
