@@ -41,9 +41,9 @@ package actor ClusterState: ReplicatedStateMachine {
   package nonisolated var taskExecutor: (any TaskExecutor)? { thread }
 
   /// - Parameter indexedAtOnce: Images that are read in one step to fill the index. Everything else
-  ///   waits during a step.
+  ///   waits during a step, and a pack has up to 32 codes.
   package init(
-    path: String, keptChanges: Int = StateMachine.defaultKeptChanges, indexedAtOnce: Int = 1000,
+    path: String, keptChanges: Int = StateMachine.defaultKeptChanges, indexedAtOnce: Int = 64,
     highestLevel: UInt32 = ClusterLevel.highest, audit: (any AuditTrail)? = nil
   ) throws {
     (self.path, self.audit) = (path, audit)

@@ -88,6 +88,16 @@ extension RepairTests {
     }
   }
 
+  @Test func aCancelledPollLeavesTheSlavesReachable() async throws {
+    let harness = try await MasterHarness(slaves: 3, background: false)
+    let slaves = harness.master.slaves
+    await Task {
+      withUnsafeCurrentTask { $0?.cancel() }
+      await slaves.poll()
+    }.value
+    #expect(harness.slaves.allSatisfy { slaves.isReachable($0.node) })
+  }
+
   /// Every check of the slaves' health reads the clock. If the reply used two checks, a slave would
   /// become silent between them here.
   @Test func theExplanationUsesOneCheckOfTheSlaves() async throws {

@@ -284,7 +284,8 @@ final class SlaveDirectory: Sendable {
       }
       if !wasReachable { logger.info("slave is reachable", metadata: ["slave": "\(node)"]) }
     } catch {
-      reportFailure(of: node, error)
+      // The caller of a status call may give up. That says nothing about the slave.
+      if !Task.isCancelled { reportFailure(of: node, error) }
     }
   }
 
