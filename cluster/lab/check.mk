@@ -45,6 +45,14 @@ dicom: ## test DICOM's rules, and DICOMweb with real clients; ARGUMENTS=--help
 	@.build-dicom/python/bin/python cluster/lab/dicom/check.py $(STEPS) $(ARGUMENTS) \
 	  $(if $(DATA),--data '$(DATA)') $(if $(SERIES),--series '$(SERIES)')
 
+buckets: ## test slaves with real S3 servers; DATA=folder with pictures, STEPS=short
+	@cluster/install-dependencies.sh
+	@cluster/lab/conda-environment.sh .build-servers/s3 seaweedfs \
+	  $(if $(filter short,$(STEPS)),,minio-server)
+	@$(PROGRAMS)
+	@PATH="$(CURDIR)/.build-servers/s3/bin:$$PATH" cluster/lab/buckets/check.py $(STEPS) \
+	  $(if $(DATA),--data '$(DATA)')
+
 PAGE_PACKAGES = chromium dcmtk glewlwyd fonts-liberation python3-venv
 page: ## test page, HTTP API and Python in Chromium; STEPS=short ARGUMENTS=--help
 	@cluster/install-dependencies.sh $(PAGE_PACKAGES)

@@ -41,6 +41,8 @@ struct DevConfigurationText {
       lines.append("join_file = \(quoted(folder.joinFile(node.name)))")
     }
     lines += node.role.profile.settings.flatMap(text)
+    let own = try? RegularFile.contents(of: folder.additions(node.role), maximumBytes: 1 << 16)
+    if let own { lines.append(String(decoding: own, as: UTF8.self)) }
     return lines.joined(separator: "\n") + "\n"
   }
 

@@ -1,3 +1,4 @@
+import Base
 import Keys
 import RPC
 
@@ -172,6 +173,30 @@ extension ConfigurationSection {
       throw invalid(command, "must begin with the absolute path of a program")
     }
     return .command(words)
+  }
+
+  /// Reads the settings of a table `[bucket]`.
+  public func bucket(defaultPrefix: String) throws(ConfigurationError) -> BucketSettings {
+    func isPlain(_ text: some StringProtocol, _ others: String) -> Bool {
+      text.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber) || others.contains($0) }
+    }
+    var url = try string("url")
+    if url.hasSuffix("/") { url.removeLast() }
+    let parts = url.split(separator: "/", omittingEmptySubsequences: false)
+    guard (3...4).contains(parts.count), ["https:", "http:"].contains(parts[0]), parts[1].isEmpty,
+      parts[2...].allSatisfy({ !$0.isEmpty && isPlain($0, "._-:[]") })
+    else { throw invalid("url", "is neither \"https://HOST/BUCKET\" nor \"https://BUCKET.HOST\"") }
+    let prefix = try string("prefix", default: defaultPrefix)
+    guard prefix.count <= 200,
+      prefix.split(separator: "/", omittingEmptySubsequences: false).allSatisfy({
+        !$0.isEmpty && isPlain($0, "_-")
+      })
+    else { throw invalid("prefix", "may have letters, digits, _ and -, and / between them") }
+    var settings = BucketSettings(
+      url: url, prefix: prefix, region: try optionalName("region") ?? "us-east-1")
+    settings.credentialsFile = try optionalAbsolutePath("credentials_file")
+    settings.authorityFile = try optionalAbsolutePath("authority_file")
+    return settings
   }
 
   /// Reads one of several words.

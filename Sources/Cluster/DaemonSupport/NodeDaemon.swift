@@ -63,13 +63,12 @@ public struct NodeDaemon: Sendable {
 
   /// Describes a node that joins the cluster with a token and renews its certificate.
   ///
-  /// - Parameter summary: the text that `--check` prints after "ok".
+  /// - Parameter summary: the text that `--check` prints after "ok". Only `--check` evaluates it.
   public init(
-    _ role: Role, _ settings: CommonConfiguration, summary: String = "", _ setUp: @escaping SetUp
+    _ role: Role, _ settings: CommonConfiguration,
+    summary: @autoclosure @escaping @Sendable () throws -> String = "", _ setUp: @escaping SetUp
   ) {
-    self.init(settings) {
-      summary
-    } start: { context in
+    self.init(settings, check: summary) { context in
       try await RunningNode.start(Node.join(as: role, settings, context), setUp)
     }
   }

@@ -9,7 +9,7 @@ public struct SHA256Hasher: ~Copyable {
     self.context = context
   }
 
-  deinit { sfm_sha256_free(context) }
+  deinit { sfm_digest_free(context) }
 
   public mutating func update(_ bytes: [UInt8]) {
     bytes.withUnsafeBytes { update($0) }
@@ -17,7 +17,7 @@ public struct SHA256Hasher: ~Copyable {
 
   public mutating func update(_ bytes: UnsafeRawBufferPointer) {
     guard let context else { preconditionFailure("update after finalize") }
-    let done = sfm_sha256_update(context, bytes.baseAddress, bytes.count)
+    let done = sfm_digest_update(context, bytes.baseAddress, bytes.count)
     precondition(done == 1, "SHA-256 update failed")
   }
 
@@ -25,7 +25,7 @@ public struct SHA256Hasher: ~Copyable {
   public consuming func finalize() -> [UInt8] {
     guard let context = self.context.take() else { preconditionFailure("finalized twice") }
     return [UInt8](unsafeUninitializedCapacity: 32) { buffer, count in
-      let done = sfm_sha256_final(context, buffer.baseAddress!)
+      let done = sfm_digest_final(context, buffer.baseAddress!)
       precondition(done == 1, "SHA-256 failed")
       count = 32
     }

@@ -197,3 +197,11 @@ private struct JSONParser {
     return unit
   }
 }
+
+extension JSONObject {
+  /// Nil unless the bytes are one object.
+  public init?(parsing bytes: [UInt8]) {
+    guard case .object(let object) = try? JSONValue(parsing: bytes) else { return nil }
+    self = object
+  }
+}

@@ -10,7 +10,7 @@
 #include <string.h>
 #include <sys/random.h>
 
-struct sfm_sha256 {
+struct sfm_digest {
   EVP_MD_CTX *context;
 };
 
@@ -42,29 +42,32 @@ static EVP_CIPHER *cipher_method(EVP_CIPHER **slot, const char *name) {
   return found;
 }
 
-sfm_sha256 *sfm_sha256_new(void) {
-  sfm_sha256 *self = malloc(sizeof *self);
+static sfm_digest *digest_new(const EVP_MD *method) {
+  sfm_digest *self = malloc(sizeof *self);
   if (!self) return NULL;
   self->context = EVP_MD_CTX_new();
-  if (!self->context || !sha256_method() ||
-      EVP_DigestInit_ex2(self->context, sha256_method(), NULL) != 1) {
-    sfm_sha256_free(self);
+  if (!self->context || !method || EVP_DigestInit_ex2(self->context, method, NULL) != 1) {
+    sfm_digest_free(self);
     return NULL;
   }
   return self;
 }
 
-int sfm_sha256_update(sfm_sha256 *self, const void *bytes, size_t count) {
+sfm_digest *sfm_sha256_new(void) { return digest_new(sha256_method()); }
+
+sfm_digest *sfm_md5_new(void) { return digest_new(EVP_md5()); }
+
+int sfm_digest_update(sfm_digest *self, const void *bytes, size_t count) {
   return count == 0 || EVP_DigestUpdate(self->context, bytes, count) == 1;
 }
 
-int sfm_sha256_final(sfm_sha256 *self, uint8_t *digest32) {
+int sfm_digest_final(sfm_digest *self, uint8_t *digest32) {
   int ok = EVP_DigestFinal_ex(self->context, digest32, NULL) == 1;
-  sfm_sha256_free(self);
+  sfm_digest_free(self);
   return ok;
 }
 
-void sfm_sha256_free(sfm_sha256 *self) {
+void sfm_digest_free(sfm_digest *self) {
   if (!self) return;
   EVP_MD_CTX_free(self->context);
   free(self);

@@ -1,53 +1,32 @@
 #include "ccurl.h"
 
-#include <curl/curl.h>
-#include <stdio.h>
-#include <string.h>
+_Static_assert(sizeof(long) == sizeof(curl_off_t), "sizes are set as numbers");
 
-_Static_assert(SFM_CURL_PROBLEM_BYTES >= CURL_ERROR_SIZE, "libcurl writes longer texts");
-
-typedef struct {
-    uint8_t *bytes;
-    size_t size, room;
-} Answer;
-
-static size_t append(char *piece, size_t unit, size_t count, void *context) {
-    Answer *answer = context;
-    size_t size = unit * count;
-    if (size > answer->room - answer->size) return 0;
-    memcpy(answer->bytes + answer->size, piece, size);
-    answer->size += size;
-    return size;
+CURLcode sfm_curl_set_text(CURL *curl, CURLoption option, const char *text) {
+  return curl_easy_setopt(curl, option, text);
 }
 
-long sfm_curl_fetch(
-    const char *url, const char *form, const char *authorization, bool direct, long seconds,
-    uint8_t *body, size_t *size, char *problem) {
-    Answer answer = {body, 0, *size};
-    struct curl_slist *fields = authorization ? curl_slist_append(NULL, authorization) : NULL;
-    CURL *curl = curl_easy_init();
-    CURLcode code = CURLE_OUT_OF_MEMORY;
-    long status = 0;
-    problem[0] = 0;
-    if (curl) {
-        curl_easy_setopt(curl, CURLOPT_URL, url);
-        curl_easy_setopt(curl, CURLOPT_PROTOCOLS_STR, "http,https");
-        curl_easy_setopt(curl, CURLOPT_TIMEOUT, seconds);
-        curl_easy_setopt(curl, CURLOPT_NOSIGNAL, 1L);
-        curl_easy_setopt(curl, CURLOPT_ERRORBUFFER, problem);
-        curl_easy_setopt(curl, CURLOPT_HTTPHEADER, fields);
-        curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, append);
-        curl_easy_setopt(curl, CURLOPT_WRITEDATA, &answer);
-        if (direct) curl_easy_setopt(curl, CURLOPT_NOPROXY, "*");
-        if (form) curl_easy_setopt(curl, CURLOPT_POSTFIELDS, form);
-        code = curl_easy_perform(curl);
-        if (code == CURLE_OK) curl_easy_getinfo(curl, CURLINFO_RESPONSE_CODE, &status);
-    }
-    if (code != CURLE_OK && !problem[0]) {
-        snprintf(problem, SFM_CURL_PROBLEM_BYTES, "%s", curl_easy_strerror(code));
-    }
-    curl_easy_cleanup(curl);
-    curl_slist_free_all(fields);
-    *size = answer.size;
-    return status;
+CURLcode sfm_curl_set_number(CURL *curl, CURLoption option, long number) {
+  return curl_easy_setopt(curl, option, number);
+}
+
+CURLcode sfm_curl_set_pointer(CURL *curl, CURLoption option, void *pointer) {
+  return curl_easy_setopt(curl, option, pointer);
+}
+
+void sfm_curl_set_callbacks(CURL *curl, void *context, curl_read_callback read,
+                            curl_write_callback write, curl_xferinfo_callback progress) {
+  curl_easy_setopt(curl, CURLOPT_READFUNCTION, read);
+  curl_easy_setopt(curl, CURLOPT_READDATA, context);
+  curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, write);
+  curl_easy_setopt(curl, CURLOPT_WRITEDATA, context);
+  curl_easy_setopt(curl, CURLOPT_XFERINFOFUNCTION, progress);
+  curl_easy_setopt(curl, CURLOPT_XFERINFODATA, context);
+  curl_easy_setopt(curl, CURLOPT_NOPROGRESS, 0L);
+}
+
+long sfm_curl_status(CURL *curl) {
+  long status = 0;
+  curl_easy_getinfo(curl, CURLINFO_RESPONSE_CODE, &status);
+  return status;
 }

@@ -682,6 +682,51 @@ void   sfmedir__v1__completion_reply__free_unpacked
   assert(message->base.descriptor == &sfmedir__v1__completion_reply__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   sfmedir__v1__slave_bucket__init
+                     (Sfmedir__V1__SlaveBucket         *message)
+{
+  static const Sfmedir__V1__SlaveBucket init_value = SFMEDIR__V1__SLAVE_BUCKET__INIT;
+  *message = init_value;
+}
+size_t sfmedir__v1__slave_bucket__get_packed_size
+                     (const Sfmedir__V1__SlaveBucket *message)
+{
+  assert(message->base.descriptor == &sfmedir__v1__slave_bucket__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t sfmedir__v1__slave_bucket__pack
+                     (const Sfmedir__V1__SlaveBucket *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &sfmedir__v1__slave_bucket__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t sfmedir__v1__slave_bucket__pack_to_buffer
+                     (const Sfmedir__V1__SlaveBucket *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &sfmedir__v1__slave_bucket__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Sfmedir__V1__SlaveBucket *
+       sfmedir__v1__slave_bucket__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Sfmedir__V1__SlaveBucket *)
+     protobuf_c_message_unpack (&sfmedir__v1__slave_bucket__descriptor,
+                                allocator, len, data);
+}
+void   sfmedir__v1__slave_bucket__free_unpacked
+                     (Sfmedir__V1__SlaveBucket *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &sfmedir__v1__slave_bucket__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 #define sfmedir__v1__empty__field_descriptors NULL
 #define sfmedir__v1__empty__field_indices_by_name NULL
 #define sfmedir__v1__empty__number_ranges NULL
@@ -2036,6 +2081,109 @@ const ProtobufCMessageDescriptor sfmedir__v1__completion_reply__descriptor =
   sfmedir__v1__completion_reply__field_indices_by_name,
   1,  sfmedir__v1__completion_reply__number_ranges,
   (ProtobufCMessageInit) sfmedir__v1__completion_reply__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor sfmedir__v1__slave_bucket__field_descriptors[6] =
+{
+  {
+    "name",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SlaveBucket, name),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "uploaded_bytes",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SlaveBucket, uploaded_bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "backlog_bytes",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SlaveBucket, backlog_bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "backlog_seconds",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SlaveBucket, backlog_seconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "requests",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SlaveBucket, requests),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "problem",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SlaveBucket, problem),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned sfmedir__v1__slave_bucket__field_indices_by_name[] = {
+  2,   /* field[2] = backlog_bytes */
+  3,   /* field[3] = backlog_seconds */
+  0,   /* field[0] = name */
+  5,   /* field[5] = problem */
+  4,   /* field[4] = requests */
+  1,   /* field[1] = uploaded_bytes */
+};
+static const ProtobufCIntRange sfmedir__v1__slave_bucket__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 6 }
+};
+const ProtobufCMessageDescriptor sfmedir__v1__slave_bucket__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "sfmedir.v1.SlaveBucket",
+  "SlaveBucket",
+  "Sfmedir__V1__SlaveBucket",
+  "sfmedir.v1",
+  sizeof(Sfmedir__V1__SlaveBucket),
+  6,
+  sfmedir__v1__slave_bucket__field_descriptors,
+  sfmedir__v1__slave_bucket__field_indices_by_name,
+  1,  sfmedir__v1__slave_bucket__number_ranges,
+  (ProtobufCMessageInit) sfmedir__v1__slave_bucket__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCEnumValue sfmedir__v1__picture_remark__enum_values_by_number[6] =

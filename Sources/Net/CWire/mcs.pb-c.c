@@ -4023,7 +4023,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__list_images_reply__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__list_images_reply__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__slave_health__field_descriptors[29] =
+static const ProtobufCFieldDescriptor sfmedir__v1__slave_health__field_descriptors[30] =
 {
   {
     "node",
@@ -4373,11 +4373,24 @@ static const ProtobufCFieldDescriptor sfmedir__v1__slave_health__field_descripto
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "bucket",
+    30,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SlaveHealth, bucket),
+    &sfmedir__v1__slave_bucket__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__slave_health__field_indices_by_name[] = {
   1,   /* field[1] = address */
   28,   /* field[28] = awaits_audit */
   19,   /* field[19] = bad_shadows */
+  29,   /* field[29] = bucket */
   10,   /* field[10] = condition */
   8,   /* field[8] = corrupt_shadows */
   27,   /* field[27] = deleted_shadows */
@@ -4408,7 +4421,7 @@ static const unsigned sfmedir__v1__slave_health__field_indices_by_name[] = {
 static const ProtobufCIntRange sfmedir__v1__slave_health__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 29 }
+  { 0, 30 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__slave_health__descriptor =
 {
@@ -4418,7 +4431,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__slave_health__descriptor =
   "Sfmedir__V1__SlaveHealth",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SlaveHealth),
-  29,
+  30,
   sfmedir__v1__slave_health__field_descriptors,
   sfmedir__v1__slave_health__field_indices_by_name,
   1,  sfmedir__v1__slave_health__number_ranges,

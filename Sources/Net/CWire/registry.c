@@ -39,6 +39,7 @@ static const sfm_registered_message messages[] = {
   {"common", &sfmedir__v1__slave_entry__descriptor},
   {"common", &sfmedir__v1__completion_request__descriptor},
   {"common", &sfmedir__v1__completion_reply__descriptor},
+  {"common", &sfmedir__v1__slave_bucket__descriptor},
   {"rpc", &sfmedir__v1__hello__descriptor},
   {"rpc", &sfmedir__v1__metadata_entry__descriptor},
   {"rpc", &sfmedir__v1__request_header__descriptor},

@@ -1352,7 +1352,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__stored_mark__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__stored_mark__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__slave_status_reply__field_descriptors[18] =
+static const ProtobufCFieldDescriptor sfmedir__v1__slave_status_reply__field_descriptors[19] =
 {
   {
     "node",
@@ -1570,9 +1570,22 @@ static const ProtobufCFieldDescriptor sfmedir__v1__slave_status_reply__field_des
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "bucket",
+    19,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__SlaveStatusReply, bucket),
+    &sfmedir__v1__slave_bucket__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__slave_status_reply__field_indices_by_name[] = {
   11,   /* field[11] = bad_shadows */
+  18,   /* field[18] = bucket */
   7,   /* field[7] = damages */
   16,   /* field[16] = deleted_shadows */
   3,   /* field[3] = disk_bytes */
@@ -1594,7 +1607,7 @@ static const unsigned sfmedir__v1__slave_status_reply__field_indices_by_name[] =
 static const ProtobufCIntRange sfmedir__v1__slave_status_reply__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 18 }
+  { 0, 19 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__slave_status_reply__descriptor =
 {
@@ -1604,7 +1617,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__slave_status_reply__descriptor =
   "Sfmedir__V1__SlaveStatusReply",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__SlaveStatusReply),
-  18,
+  19,
   sfmedir__v1__slave_status_reply__field_descriptors,
   sfmedir__v1__slave_status_reply__field_indices_by_name,
   1,  sfmedir__v1__slave_status_reply__number_ranges,

@@ -11,7 +11,8 @@ extension NodeDaemon {
     let settings = try GatewaySettings(file)
     let daemons = try SiteDaemonAddresses(file, common)
     try file.finish()
-    return NodeDaemon(.gateway, common, summary: try settings.check()) { node, router in
+    let summary = try settings.check()
+    return NodeDaemon(.gateway, common, summary: summary) { node, router in
       let (owner, user) = (daemons.ownerChannel(node.dialer()), daemons.userChannel(node.dialer()))
       let gateway = try await offload {
         try GatewayService(settings, node: node, owner: owner, user: user)

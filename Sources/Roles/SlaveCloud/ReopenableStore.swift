@@ -52,6 +52,9 @@ final class ReopenableStore: Sendable {
     scrub.withLock { state in
       for key in report.damages.compactMap(\.key) { state.addBad(key) }
     }
+    if report.rebuiltSegments > 0 {
+      logger.notice("rebuilt from the bucket", metadata: ["segments": "\(report.rebuiltSegments)"])
+    }
     if let cut = report.tailCut {
       logger.notice("torn tail truncated", metadata: ["bytes": "\(cut.sizeBytes)"])
     }

@@ -69,6 +69,18 @@ struct SegmentMaintenance: Sendable {
       // Continue a running pass without a pause, to keep the configured rate.
       return await scrubIfDue() ? .busy : .idle
     }
+    guard segments.store.bucketStatus != nil else { return }
+    workers.start(
+      Worker(
+        "bucket", every: .seconds(1), backoff: Backoff(first: .seconds(1), longest: .seconds(10)))
+    ) {
+      if try await segments.store.synchronizeBucket() {
+        logger.error("the bucket has lost segments; they are uploaded again or scrubbed")
+        segments.scrub.withLock { $0.isRequested = true }
+        wakeup.signal()
+      }
+      return .idle
+    }
   }
 
   private func load() async {

@@ -158,11 +158,18 @@ final class ShadowParts: Sendable {
 
   static let nameTaken = RPCError(.shadowNameTaken, "another shadow has this name")
 
+  /// The record in which a range of a shadow begins. A range may end beyond it.
+  static func record(_ name: [UInt8], _ range: Range<Int>?) -> SegmentStore.Wanted {
+    guard let range else { return (name, nil) }
+    let (part, start) = range.lowerBound.quotientAndRemainder(dividingBy: partBytes)
+    return (key(name, part), start..<start + range.count)
+  }
+
   /// Returns the first bytes of the range, at most one piece and without verifying them. Nil if
   /// they do not exist.
   func read(_ name: [UInt8], _ range: Range<Int>) async throws(SegmentStoreError) -> [UInt8]? {
     let (part, start) = range.lowerBound.quotientAndRemainder(dividingBy: Self.partBytes)
-    let count = min(range.count, Self.partBytes - start, SegmentStore.pieceSizeBytes)
+    let count = min(range.count, Self.partBytes - start)
     guard part <= UInt32.max else { return nil }
     return try await store.readUnverified(key: Self.key(name, part), range: start..<start + count)
   }

@@ -1,4 +1,5 @@
 import Base
+import Buckets
 import DaemonSupport
 import Logging
 import Messages
@@ -9,7 +10,7 @@ extension NodeDaemon {
   /// Reads the configuration file of a slave.
   package static func slave(_ path: String) throws -> NodeDaemon {
     let settings = try SlaveSettings(path: path)
-    return NodeDaemon(.slave, settings.common) { node, router in
+    return NodeDaemon(.slave, settings.common, summary: try settings.check()) { node, router in
       // Opening may read every segment, which must not block an event loop.
       let service = try await offload {
         try SlaveService(
@@ -61,6 +62,26 @@ private struct SlaveSettings: Sendable {
     maintenance.compactionBytesPerSecond =
       try file.integer("compact_mib_per_second", default: 32, in: 0...10_000) << 20
     maintenance.undoDays = try file.integer("undo_days", default: maintenance.undoDays, in: 0...365)
+    if file.has("bucket") { segments.bucket = try bucket(file.table("bucket")) }
     try file.finish()
+  }
+
+  private func bucket(_ table: ConfigurationTable) throws(ConfigurationError) -> BucketOptions {
+    var options = BucketOptions(
+      S3Bucket(try table.bucket(defaultPrefix: common.node)),
+      owner: "\(common.cluster)/\(common.node)")
+    options.uploadAfter = .seconds(
+      try table.integer("upload_after_seconds", default: 600, in: 1...86_400))
+    options.keepLocal = .seconds(
+      try table.integer("keep_local_seconds", default: 3600, in: 0...366 * 86_400))
+    options.leastFreeBytes =
+      2 * maintenance.reserveBytes + 4 * UInt64(segments.maximumSegmentSizeBytes)
+    return options
+  }
+
+  func check() throws -> String {
+    guard let options = segments.bucket else { return "" }
+    try options.check(directory: dataDirectory)
+    return "bucket \(options.bucket.name) answers"
   }
 }

@@ -18,5 +18,12 @@ extension SlaveService {
     page.time(
       "sfmedir_store_last_scrub_timestamp_seconds", "The start of the last complete scrub.",
       milliseconds: status.lastFullScrubMilliseconds)
+    guard let bucket = status.bucket else { return }
+    page.gauge("sfmedir_bucket_bytes", "The size of the uploaded segments.", bucket.uploadedBytes)
+    page.gauge("sfmedir_bucket_backlog_bytes", "What only the disk has.", bucket.backlogBytes)
+    page.gauge(
+      "sfmedir_bucket_backlog_seconds", "How long a segment has waited for its upload.",
+      bucket.backlogSeconds)
+    page.counter("sfmedir_bucket_requests_total", "Requests to the bucket.", bucket.requests)
   }
 }

@@ -17,7 +17,7 @@ extension SlaveService {
       let unknown = result.unknownFiles.map {
         "\(node): \($0) is not part of the store and may contain deleted shadows; delete it"
       }
-      return damaged + unknown
+      return damaged + unknown + result.bucketRemarks.map { "\(node): \($0)" }
     } catch let error as SegmentStoreError {
       throw error.rpcError(node)
     }

@@ -169,26 +169,37 @@ public final class SlaveService: Sendable {
     let names = request.names
     try checkCount(names)
     for name in names { try check(name) }
-    guard let name = names.first else { throw RPCError(.invalidArgument, "no shadow is named") }
+    guard !names.isEmpty else { throw RPCError(.invalidArgument, "no shadow is named") }
     guard [0, names.count].contains(request.ranges.count) else {
       throw RPCError(.invalidArgument, "\(request.ranges.count) ranges for \(names.count) names")
     }
-    var rest = request.ranges.isEmpty ? names[...] : []
-    while case let bodies = await store.readFirst(of: rest), !bodies.isEmpty {
-      rest.removeFirst(bodies.count)
+    let ranges = request.ranges.map { $0.within(Int(Self.maximumShadowBytes)) ?? 0..<0 }
+    var rest = names.indices.map { (name: names[$0], range: ranges.isEmpty ? nil : ranges[$0]) }[
+      ...]
+    while !rest.isEmpty {
+      let bodies = await store.readFirst(
+        of: rest.lazy.map { ShadowParts.record($0.name, $0.range) })
       for body in bodies {
         try await call.send(GetShadowHeader(bodyBytes: UInt64(body.count)))
         try await call.send(bulk: body)
       }
+      rest.removeFirst(bodies.count)
+      guard bodies.isEmpty else { continue }
+      // A failure makes the caller drop what it has not read, so only the first shadow may fail.
+      guard rest.count == names.count, let (name, range) = rest.popFirst() else { return }
+      try await sendInPieces(name, range, on: call)
     }
-    // A failure makes the caller drop what it has not read, so only the first shadow may fail.
-    guard !request.ranges.isEmpty || rest.count == names.count else { return }
+  }
+
+  private func sendInPieces(
+    _ name: [UInt8], _ asked: Range<Int>?, on call: ServerCall<GetShadowRequest, GetShadowHeader>
+  ) async throws {
     let missing = RPCError(.noSuchShadow, "\(node) has no such shadow")
     do {
-      var range = request.ranges.first?.within(Int(Self.maximumShadowBytes)) ?? 0..<0
-      if request.ranges.isEmpty {
+      var range = asked ?? 0..<0
+      if asked == nil {
         guard let size = segments.parts.sizeBytes(of: name) else { throw missing }
-        // A short one has failed its checksum above. This gives the reason.
+        // A short one has failed its checksum before. This gives the reason.
         if size <= SegmentStore.pieceSizeBytes { _ = try await store.read(key: name) }
         range = 0..<size
       }
@@ -198,17 +209,13 @@ public final class SlaveService: Sendable {
         try await call.send(bulk: piece)
         range = range.dropFirst(piece.count)
       }
+    } catch SegmentStoreError.bucket(let problem) {
+      // The worker logs it, once.
+      throw SegmentStoreError.bucket(problem).rpcError(node)
     } catch let error as SegmentStoreError {
       if case .damaged = error { segments.scrub.withLock { $0.addBad(name) } }
       logger.error("shadow cannot be read", metadata: ["reason": "\(error)"])
       throw error.rpcError(node)
-    }
-    for (name, asked) in zip(names, request.ranges).dropFirst() {
-      guard let range = asked.within(Int(Self.maximumShadowBytes)),
-        let body = try? await segments.parts.read(name, range), body.count == range.count
-      else { return }
-      try await call.send(GetShadowHeader(bodyBytes: UInt64(body.count)))
-      try await call.send(bulk: body)
     }
   }
 
@@ -357,6 +364,11 @@ public final class SlaveService: Sendable {
       reply.readOnly = true
       reply.readOnlyReason = "\(reason)"
     }
+    reply.bucket = store.bucketStatus.map {
+      SlaveBucket(
+        name: $0.name, uploadedBytes: $0.uploadedBytes, backlogBytes: $0.backlogBytes,
+        backlogSeconds: $0.backlogSeconds, requests: $0.requests, problem: $0.problem)
+    }
     reply.damages = UInt64(segments.report.damages.count) + statistics.damagedReads
     segments.scrub.withLock { scrub in
       reply.lastFullScrubMilliseconds = scrub.progress.lastFullMilliseconds
@@ -402,6 +414,7 @@ extension SegmentStoreError {
     switch self {
     case .damaged: RPCError(.damagedRecord, "\(node): \(self)")
     case .readOnly: RPCError(.readOnly, "\(node): \(self)")
+    case .bucket: RPCError(.bucketFailed, "\(node): \(self)")
     case .overloaded: RPCError(.overloaded, "\(node): \(self)")
     case .payloadTooLarge, .invalidKeySize:
       RPCError(.invalidShadow, "\(node): \(self)")

@@ -88,7 +88,9 @@ struct Compactor {
   private func copy(
     _ source: Segment, after first: UInt64, to target: inout CompactionTarget
   ) throws(SegmentStoreError) {
-    let window = SegmentWindow(file: source.file, sizeBytes: source.sizeBytes)
+    let window = SegmentWindow(
+      file: source.file, sizeBytes: source.sizeBytes,
+      capacityBytes: source.file.isLocal ? SegmentWindow.usualBytes : 16 << 20)
     var scanner = SegmentScanner(
       window: window, binding: source.binding,
       path: files.path(FileName.segment(source.identifier)))

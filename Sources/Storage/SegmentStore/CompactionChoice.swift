@@ -1,12 +1,12 @@
 /// Chooses the segments to compact.
 extension StoreState {
-  /// Fewer adjacent small segments than this are not merged.
-  private static let smallSegmentsWorthMerging = 4
-
   /// Returns adjacent rolled segments whose live records fit into one segment, or none if no
   /// compaction is worthwhile.
-  func segmentsToCompact(_ settings: CompactionSettings, maximumSegmentSizeBytes: Int) -> [Segment]
-  {
+  ///
+  /// - Parameter worthMerging: fewer adjacent small segments are not merged.
+  func segmentsToCompact(
+    _ settings: CompactionSettings, maximumSegmentSizeBytes: Int, worthMerging: Int
+  ) -> [Segment] {
     let rolled = Array(segments.dropLast())
     let limit = UInt64(maximumSegmentSizeBytes)
     if let worst = rolled.indices.filter({ isWorthwhile(rolled[$0], settings) })
@@ -16,9 +16,9 @@ extension StoreState {
     }
     for start in rolled.indices where isSmall(rolled[start], limit) {
       let run = rolled[start...].prefix { isSmall($0, limit) && isGood($0) }
-      guard run.count >= Self.smallSegmentsWorthMerging else { continue }
+      guard run.count >= worthMerging else { continue }
       let grown = grow(start..<start + 1, in: rolled, settings, limit)
-      if grown.count >= Self.smallSegmentsWorthMerging { return grown }
+      if grown.count >= worthMerging { return grown }
     }
     return []
   }

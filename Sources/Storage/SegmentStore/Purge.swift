@@ -6,10 +6,13 @@ public struct PurgeResult: Sendable, Equatable {
   public internal(set) var damagedFiles: [String] = []
   /// Files in the folder that the store does not use.
   public internal(set) var unknownFiles: [String] = []
+  /// Sentences about objects that the bucket keeps.
+  public internal(set) var bucketRemarks: [String] = []
 }
 
 extension SegmentStore {
-  /// Removes all payloads that were deleted or replaced before the call from the files.
+  /// Removes all payloads that were deleted or replaced before the call from the files, and from
+  /// all versions in the bucket.
   ///
   /// Compacts one segment at a time, in turn with ``compact(_:)``. Reads and writes continue.
   /// After an error or a cancellation, the next call continues with the remaining segments.
@@ -29,6 +32,8 @@ extension SegmentStore {
     var done: UInt64 = 0
     while true {
       try Task.checkCancellation()
+      // The disk need not hold more than one compacted segment.
+      _ = try await synchronizeBucket(sweeps: false)
       do {
         guard let next = try await purgeFirst(in: done + 1..<last + 1, maximumBytesPerSecond)
         else { break }
@@ -45,6 +50,7 @@ extension SegmentStore {
       if case .readOnly(let reason) = status { throw .readOnly(reason) }
       do throws(DiskError) { return try sweepFolder() } catch { throw .disk(error) }
     }
+    result.bucketRemarks = try await synchronizeBucket(sweeps: true).remarks
     return result
   }
 
@@ -90,7 +96,9 @@ extension SegmentStore {
         }
       } else if let identifier = FileName.segmentIdentifier(of: name) {
         if identifier < active && !known.contains(identifier) { unknown.append(name) }
-      } else if FileName.hintIdentifier(of: name) == nil, !FileName.fixed.contains(name) {
+      } else if FileName.hintIdentifier(of: name) ?? FileName.uploadIdentifier(of: name) == nil,
+        !FileName.fixed.contains(name)
+      {
         unknown.append(name)
       }
     }

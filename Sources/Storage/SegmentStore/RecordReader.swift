@@ -1,56 +1,62 @@
 import Base
 import Glibc
 
-/// Reads records from segments on a reader thread. Returns only bytes whose checksums it has
-/// verified.
-enum RecordReader {
-  /// Returns the payload of the value record at a location from the index.
-  static func read(
-    key: [UInt8], at location: RecordLocation, in segment: Segment
-  ) throws(SegmentStoreError) -> [UInt8] {
-    let reading = try RecordReading(key: key, at: location, in: segment)
-    let payload = try reading.payload(0..<reading.payloadSizeBytes)
-    guard Checksum.crc32c(payload) == reading.payloadChecksum else {
-      throw reading.damage(.payload)
+/// Reads a value record at a location from the index, on a reader thread.
+struct RecordReader: Sendable {
+  let key: [UInt8]
+  let location: RecordLocation
+  let segment: Segment
+  /// Nil reads the whole payload and verifies its checksum.
+  var range: Range<Int>?
+
+  private var headerBytes: Int { RecordHeader.sizeBytes + key.count }
+
+  /// It makes one request to a bucket.
+  func read() throws(SegmentStoreError) -> [UInt8] {
+    let isLocal = segment.file.isLocal
+    if let range {
+      if isLocal { _ = try header(in: bytes(at: 0, count: headerBytes)) }
+      let part = try bytes(at: headerBytes + range.lowerBound, count: range.count)
+      guard part.count == range.count else { throw damage(.truncated) }
+      return part
     }
+    let size = location.payloadSizeBytes
+    let first = try bytes(at: 0, count: headerBytes + (isLocal ? 0 : size))
+    let checksum = try header(in: first).payloadChecksum
+    let payload = isLocal ? try bytes(at: headerBytes, count: size) : Array(first[headerBytes...])
+    guard payload.count == size else { throw damage(.truncated) }
+    guard Checksum.crc32c(payload) == checksum else { throw damage(.payload) }
     return payload
   }
 
-  /// Returns the header at a location from the index, and verifies that it belongs to that record.
-  static func header(
-    key: [UInt8], at location: RecordLocation, in segment: Segment
-  ) throws(SegmentStoreError) -> RecordHeader {
-    let headerSize = RecordHeader.sizeBytes + key.count
-    let headerBytes: [UInt8]
-    do throws(DiskError) {
-      headerBytes = try segment.file.read(at: location.offsetBytes, count: headerSize)
-    } catch { throw failure(error, key, location) }
-    let decoded = headerBytes.withUnsafeBytes {
+  /// Verifies that the header belongs to the record.
+  private func header(in bytes: [UInt8]) throws(SegmentStoreError) -> RecordHeader {
+    let decoded = bytes.withUnsafeBytes {
       RecordHeader.decode($0, binding: segment.binding, offset: location.offsetBytes)
     }
-    guard case .valid(let header) = decoded else { throw damage(.unparseable, key, location) }
+    guard case .valid(let header) = decoded else { throw damage(.unparseable) }
     guard header.kind == .value, header.sequence == location.sequence,
       header.payloadSizeBytes == location.payloadSizeBytes,
-      headerBytes[RecordHeader.sizeBytes...].elementsEqual(key)
-    else { throw damage(.unexpectedRecord, key, location) }
+      bytes[RecordHeader.sizeBytes...].prefix(header.keySizeBytes).elementsEqual(key)
+    else { throw damage(.unexpectedRecord) }
     return header
   }
 
-  static func damage(
-    _ kind: SegmentDamage.Kind, _ key: [UInt8], _ location: RecordLocation
-  ) -> SegmentStoreError {
+  private func bytes(at start: Int, count: Int) throws(SegmentStoreError) -> [UInt8] {
+    do {
+      return try segment.file.read(at: location.offsetBytes + UInt64(start), count: count)
+    } catch {
+      throw error.code == EIO ? damage(.unreadable(error)) : SegmentStoreError(error)
+    }
+  }
+
+  private func damage(_ kind: SegmentDamage.Kind) -> SegmentStoreError {
     .damaged(
       SegmentDamage(
         kind: kind, segmentIdentifier: location.segmentIdentifier,
         offsetBytes: location.offsetBytes,
-        sizeBytes: UInt64(RecordHeader.sizeBytes + key.count + location.payloadSizeBytes),
-        key: key, missingSequences: location.sequence...location.sequence))
-  }
-
-  static func failure(
-    _ error: DiskError, _ key: [UInt8], _ location: RecordLocation
-  ) -> SegmentStoreError {
-    error.code == EIO ? damage(.unreadable(error), key, location) : .disk(error)
+        sizeBytes: UInt64(headerBytes + location.payloadSizeBytes), key: key,
+        missingSequences: location.sequence...location.sequence))
   }
 
   /// Passes the values and tombstones with sequence numbers from `first` on to `body`, in order,

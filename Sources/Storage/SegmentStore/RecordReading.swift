@@ -3,28 +3,29 @@ import Base
 extension SegmentStore {
   /// How much a reader should hold in memory at once.
   public static let pieceSizeBytes = 512 << 10
+  /// The same for a bucket, where each piece costs a request.
+  private static let remotePieceSizeBytes = 4 << 20
 
-  /// Returns the verified payloads of the first keys, with one change of threads. Stops at the
-  /// first key that is missing or damaged, or that does not fit one piece with those before it.
-  public func readFirst(of keys: some Sequence<[UInt8]>) async -> [[UInt8]] {
-    var (found, bytes) = ([(key: [UInt8], location: RecordLocation, segment: Segment)](), 0)
-    shared.withLock { state in
-      for key in keys {
-        guard let entry = state.index[key], state.damages[entry.location.sequence] == nil else {
-          return
-        }
-        bytes += RecordHeader.sizeBytes + entry.location.payloadSizeBytes
-        if bytes > Self.pieceSizeBytes { return }
-        found.append((key, entry.location, state.segment(of: entry)))
-      }
+  /// A record, or a range of its payload. A record has one checksum for its whole payload, so the
+  /// caller must verify a range.
+  public typealias Wanted = (key: [UInt8], range: Range<Int>?)
+
+  /// Returns the first payloads, with one change of threads or with parallel requests. Stops at
+  /// the first one that is missing or damaged, or that does not fit one piece with those before it.
+  public func readFirst(of wanted: some Sequence<Wanted>) async -> [[UInt8]] {
+    var (found, bytes) = ([RecordReader](), 0)
+    for (key, range) in wanted {
+      guard let reader = reader(for: key, range) else { break }
+      bytes += RecordHeader.sizeBytes + (range?.count ?? reader.location.payloadSizeBytes)
+      if bytes > Self.pieceSizeBytes(of: reader.segment) { break }
+      found.append(reader)
     }
     if found.isEmpty { return [] }
-    let payloads = try? await counting { [found] in
+    guard found.allSatisfy(\.segment.file.isLocal) else { return await readInParallel(found) }
+    let payloads = try? await on(readers) { [found] in
       var payloads: [[UInt8]] = []
-      for (key, location, segment) in found {
-        guard let payload = try? RecordReader.read(key: key, at: location, in: segment) else {
-          break
-        }
+      for reader in found {
+        guard let payload = try? reader.read() else { break }
         payloads.append(payload)
       }
       return payloads
@@ -32,58 +33,63 @@ extension SegmentStore {
     return payloads ?? []
   }
 
-  /// Returns a part of a payload, or nil if the key or that part does not exist. A record has one
-  /// checksum for its whole payload, so the caller must verify these bytes.
+  private func readInParallel(_ found: [RecordReader]) async -> [[UInt8]] {
+    let tasks = found.map { reader in
+      Task {
+        try await on(threads(for: reader.segment)) { () throws(SegmentStoreError) in
+          try reader.read()
+        }
+      }
+    }
+    var payloads: [[UInt8]?] = []
+    for task in tasks { payloads.append(try? await task.value) }
+    return payloads.prefix { $0 != nil }.compactMap { $0 }
+  }
+
+  /// Returns the first piece of a range of a payload, or nil if the key or the range does not
+  /// exist. The caller must verify these bytes.
   public func readUnverified(key: [UInt8], range: Range<Int>) async throws(SegmentStoreError)
     -> [UInt8]?
   {
-    guard let found = try find(key), range.upperBound <= found.0.payloadSizeBytes else {
-      return nil
-    }
-    return try await counting { () throws(SegmentStoreError) in
-      try RecordReading(key: key, at: found.0, in: found.1).payload(range)
-    }
+    guard let (location, segment) = try find(key), range.upperBound <= location.payloadSizeBytes
+    else { return nil }
+    let piece = range.prefix(Self.pieceSizeBytes(of: segment))
+    return try await read(
+      RecordReader(key: key, location: location, segment: segment, range: piece))
   }
 
   /// Nil if the key does not exist.
   public func payloadSizeBytes(ofKey key: [UInt8]) -> Int? {
     shared.withLock { $0.index[key]?.location.payloadSizeBytes }
   }
-}
 
-/// A value record whose header was read and compared with the index.
-struct RecordReading: Sendable {
-  private let key: [UInt8]
-  private let location: RecordLocation
-  private let file: any DiskFile
-  let payloadChecksum: UInt32
-
-  var payloadSizeBytes: Int { location.payloadSizeBytes }
-
-  init(
-    key: [UInt8], at location: RecordLocation, in segment: Segment
-  ) throws(SegmentStoreError) {
-    let header = try RecordReader.header(key: key, at: location, in: segment)
-    self.key = key
-    self.location = location
-    file = segment.file
-    payloadChecksum = header.payloadChecksum
+  /// Counts the damage that it finds.
+  func read(_ reader: RecordReader) async throws(SegmentStoreError) -> [UInt8] {
+    do throws(SegmentStoreError) {
+      return try await on(threads(for: reader.segment)) { () throws(SegmentStoreError) in
+        try reader.read()
+      }
+    } catch {
+      if case .damaged = error { shared.withLock { $0.damagedReads += 1 } }
+      throw error
+    }
   }
 
-  /// Reads a part of the payload, not verified yet. Throws if the disk reports an error or the file
-  /// ends.
-  func payload(_ range: Range<Int>) throws(SegmentStoreError) -> [UInt8] {
-    let start =
-      location.offsetBytes + UInt64(RecordHeader.sizeBytes + key.count + range.lowerBound)
-    let bytes: [UInt8]
-    do throws(DiskError) {
-      bytes = try file.read(at: start, count: range.count)
-    } catch { throw RecordReader.failure(error, key, location) }
-    guard bytes.count == range.count else { throw damage(.truncated) }
-    return bytes
+  private func reader(for key: [UInt8], _ range: Range<Int>?) -> RecordReader? {
+    shared.withLock { state in
+      guard let entry = state.index[key], state.damages[entry.location.sequence] == nil,
+        range?.upperBound ?? 0 <= entry.location.payloadSizeBytes
+      else { return nil }
+      return RecordReader(
+        key: key, location: entry.location, segment: state.segment(of: entry), range: range)
+    }
   }
 
-  func damage(_ kind: SegmentDamage.Kind) -> SegmentStoreError {
-    RecordReader.damage(kind, key, location)
+  private func threads(for segment: Segment) -> ThreadPool {
+    segment.file.isLocal ? readers : remoteReaders
+  }
+
+  private static func pieceSizeBytes(of segment: Segment) -> Int {
+    segment.file.isLocal ? pieceSizeBytes : remotePieceSizeBytes
   }
 }

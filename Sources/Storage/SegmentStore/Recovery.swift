@@ -45,6 +45,13 @@ struct Recovery {
   /// The generation of the segment that is being scanned.
   var generation: UInt32 = 0
   var hintIdentifiers: Set<UInt64> = []
+  /// The segments that have a local file, and those that have an ``UploadRecord``.
+  private var local: Set<UInt64> = []
+  private var uploaded: Set<UInt64> = []
+
+  init(files: SegmentFiles, configuration: SegmentStoreConfiguration) {
+    (self.files, self.configuration) = (files, configuration)
+  }
 
   enum Explanation: Equatable {
     case none
@@ -55,19 +62,26 @@ struct Recovery {
   /// An open segment file and its header.
   struct Candidate {
     let identifier: UInt64
-    let file: any DiskFile
+    let file: SegmentFile
     let sizeBytes: UInt64
     /// Nil if the header is damaged.
     let header: SegmentHeader?
+    /// Only the last segment has it.
+    var writable: (any DiskFile)?
   }
 
   mutating func run() throws(SegmentStoreError) -> RecoveredStore {
     let identifiers = try classifyFiles()
     let manifest = try files.readManifest()
     var candidates: [Candidate] = []
-    for identifier in identifiers {
-      let isLast = identifier == identifiers.last
-      if let candidate = try open(identifier, forWriting: isLast) { candidates.append(candidate) }
+    // An uploaded segment is a rolled one.
+    let last = identifiers.last.flatMap { uploaded.contains($0) ? nil : $0 }
+    for (place, identifier) in identifiers.enumerated() {
+      guard let candidate = try open(identifier, forWriting: identifier == last) else { continue }
+      if identifiers.count - place > configuration.maximumOpenSegments {
+        candidate.file.closeHandle()
+      }
+      candidates.append(candidate)
     }
     if identifiers.isEmpty, manifest == nil { return try create() }
     let (store, first) = try identify(manifest, candidates, identifiers)
@@ -82,13 +96,14 @@ struct Recovery {
       if identifier < first || coverage.contains(identifier) {
         leftovers.append(candidate)
       } else {
-        active = try scan(candidate, store: store, isLast: identifier == identifiers.last)
+        active = try scan(candidate, store: store, isLast: identifier == last)
       }
     }
     removeLeftovers(leftovers, store)
     removeStrayHints(identifiers)
     if active == nil && state.status == .readWrite {
-      active = createActive(store: store, identifier: max(first, (identifiers.last ?? 0) + 1))
+      let highest = max(identifiers.last ?? 0, state.segments.last?.coversThrough ?? 0)
+      active = createActive(store: store, identifier: max(first, highest + 1))
     }
     return finish(store: store, active: active)
   }
@@ -122,10 +137,11 @@ struct Recovery {
     do { names = try files.disk.listDirectory(files.directory).sorted() } catch {
       throw .disk(error)
     }
-    var identifiers: [UInt64] = []
     for name in names {
       if let identifier = FileName.segmentIdentifier(of: name) {
-        identifiers.append(identifier)
+        local.insert(identifier)
+      } else if let identifier = FileName.uploadIdentifier(of: name) {
+        uploaded.insert(identifier)
       } else if Self.isTemporary(name) {
         let files = files
         if repair({ () throws(DiskError) in try files.disk.remove(files.path(name)) }) {
@@ -137,13 +153,17 @@ struct Recovery {
         report.unknownFiles.append(name)
       }
     }
-    return identifiers
+    guard uploaded.isEmpty || files.bucket != nil else {
+      throw .invalidConfiguration("\(files.directory) has segments in a bucket; set [bucket] again")
+    }
+    return local.union(uploaded).sorted()
   }
 
   static func isTemporary(_ name: String) -> Bool {
     guard name.hasSuffix(FileName.temporarySuffix) else { return false }
     let base = String(name.dropLast(FileName.temporarySuffix.count))
-    return [FileName.manifest, FileName.scrub, FileName.note].contains(base)
+    return [FileName.manifest, FileName.scrub, FileName.note, FileName.claim].contains(base)
+      || FileName.uploadIdentifier(of: base) != nil
       || FileName.segmentIdentifier(of: base) != nil
       || FileName.hintIdentifier(of: base) != nil
   }
@@ -151,6 +171,11 @@ struct Recovery {
   private mutating func open(
     _ identifier: UInt64, forWriting: Bool
   ) throws(SegmentStoreError) -> Candidate? {
+    var upload = uploaded.contains(identifier) ? files.readUpload(identifier) : nil
+    guard local.contains(identifier) else {
+      if upload == nil { addDamage(.segmentHeader, identifier, offset: 0, size: 0) }
+      return upload.map { Candidate($0, in: files) }
+    }
     let path = files.path(FileName.segment(identifier))
     var opened: (any DiskFile)?
     let bytes: [UInt8]
@@ -178,8 +203,12 @@ struct Recovery {
       case .damaged: nil
       case .valid(let header): header
       }
+    // The record is of an older generation until a compacted segment is uploaded.
+    if upload?.header != header { upload = nil }
     return Candidate(
-      identifier: identifier, file: opened!, sizeBytes: sizeBytes, header: header)
+      identifier: identifier,
+      file: SegmentFile(identifier, in: files, handle: opened, upload: upload),
+      sizeBytes: sizeBytes, header: header, writable: forWriting ? opened : nil)
   }
 
   /// Returns the identity of the store and its first segment. If the manifest is missing or
@@ -279,8 +308,9 @@ struct Recovery {
     let binding = RecordBinding(store: store, segmentIdentifier: identifier)
     state.segments.append(
       Segment(
-        identifier: identifier, file: file, binding: binding, header: header,
-        sizeBytes: UInt64(SegmentHeader.sizeBytes), nextSequence: firstSequence))
+        identifier: identifier, file: SegmentFile(identifier, in: files, handle: file),
+        binding: binding, header: header, sizeBytes: UInt64(SegmentHeader.sizeBytes),
+        nextSequence: firstSequence))
     return ActiveSegment(
       identifier: identifier, file: file, binding: binding, hints: HintBuilder(),
       sizeBytes: UInt64(SegmentHeader.sizeBytes),
@@ -295,5 +325,15 @@ struct Recovery {
       SegmentDamage(
         kind: kind, segmentIdentifier: segment, offsetBytes: offset, sizeBytes: size, key: key,
         missingSequences: missing))
+  }
+}
+
+extension Recovery.Candidate {
+  /// A segment that only the bucket has.
+  init(_ upload: UploadRecord, in files: SegmentFiles) {
+    let identifier = upload.name.segment
+    self.init(
+      identifier: identifier, file: SegmentFile(identifier, in: files, handle: nil, upload: upload),
+      sizeBytes: upload.segmentSizeBytes, header: upload.header)
   }
 }

@@ -5,9 +5,9 @@ extension Recovery {
   /// Takes the records of a rolled segment from its hint file. Returns false if the file is
   /// missing, damaged or of another segment; then the segment must be read.
   mutating func takeHints(_ candidate: Candidate, _ header: SegmentHeader) -> Bool {
-    guard !configuration.verifiesAtOpen, let hint = usableHint(candidate, header) else {
-      return false
-    }
+    guard !configuration.verifiesAtOpen || !candidate.file.isLocal,
+      let hint = usableHint(candidate, header)
+    else { return false }
     let identifier = candidate.identifier
     hint.visit { apply($0, identifier) }
     expectedSequence = hint.nextSequence

@@ -59,13 +59,13 @@ extension Recovery {
     }
     var sizeBytes = candidate.sizeBytes
     var active: ActiveSegment?
-    if isLast && candidate.header != nil && window.readError == nil
-      && sizeBytes < UInt64(UInt32.max) - UInt64(RecordHeader.sizeBytes)
+    if let file = candidate.writable, candidate.header != nil, window.readError == nil,
+      sizeBytes < UInt64(UInt32.max) - UInt64(RecordHeader.sizeBytes)
     {
       let repaired = repairTail(candidate, binding, tail)
       sizeBytes = repaired.sizeBytes
       active = ActiveSegment(
-        identifier: identifier, file: candidate.file, binding: binding, hints: tail.hints,
+        identifier: identifier, file: file, binding: binding, hints: tail.hints,
         sizeBytes: sizeBytes, synchronizedSizeBytes: repaired.synchronizedSizeBytes)
     }
     state.segments.append(

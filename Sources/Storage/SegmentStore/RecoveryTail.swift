@@ -65,7 +65,7 @@ extension Recovery {
     _ candidate: Candidate, _ binding: RecordBinding, _ unproven: Range<UInt64>,
     _ holes: [SuspectStretch]
   ) {
-    let file = candidate.file
+    guard let file = candidate.writable else { return }
     _ = repair { () throws(DiskError) in
       if unproven.upperBound < candidate.sizeBytes {
         try file.truncate(toSizeBytes: unproven.upperBound)
@@ -128,7 +128,7 @@ extension Recovery {
     guard offset > UInt64(SegmentHeader.sizeBytes) else { return offset }
     let commit = RecordHeader.commit(sequence: expectedSequence ?? 1, offset: offset)
     let isWritten = repair { () throws(DiskError) in
-      try commit.write(to: candidate.file, binding: binding, at: offset)
+      if let file = candidate.writable { try commit.write(to: file, binding: binding, at: offset) }
     }
     return isWritten ? offset + UInt64(RecordHeader.sizeBytes) : offset
   }

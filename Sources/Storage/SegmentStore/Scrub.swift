@@ -43,7 +43,13 @@ struct Scrubber {
       segment.identifier == position.segmentIdentifier
       && segment.generation == position.generation && position.offsetBytes > 0
     let isRolled = segment.identifier != segments.last?.identifier
-    if !goesOn { checkFiles(of: segment, isRolled: isRolled, &step) }
+    if !goesOn {
+      try checkFiles(of: segment, isRolled: isRolled, &step)
+      if step.findings.isEmpty, try isSampleGood(of: segment, &step) {
+        step.next = ScrubPosition(segmentIdentifier: segment.identifier + 1)
+        return step
+      }
+    }
     let start = goesOn ? position.offsetBytes : UInt64(SegmentHeader.sizeBytes)
     let end = try checkRecords(of: segment, from: start, maximumBytes, &step)
     if end < segment.sizeBytes {
@@ -55,13 +61,30 @@ struct Scrubber {
     return step
   }
 
+  /// Reads one random record of a segment that only the bucket has, because providers charge for
+  /// reads. Returns false if all of the segment must be read.
+  private func isSampleGood(of segment: Segment, _ step: inout ScrubStep) throws(SegmentStoreError)
+    -> Bool
+  {
+    guard !segment.file.isLocal, !segment.file.state.isSuspect, let hint = files.hint(of: segment)
+    else { return false }
+    var (offsets, sample) = ([UInt64](), ScrubStep())
+    hint.visit { offsets.append($0.offsetBytes) }
+    let start = offsets.randomElement() ?? UInt64(SegmentHeader.sizeBytes)
+    _ = try checkRecords(of: segment, from: start, 1, &sample)
+    step.sizeBytes += sample.sizeBytes
+    return sample.findings.isEmpty
+  }
+
   /// Verifies the segment's header and its hint file.
-  private func checkFiles(of segment: Segment, isRolled: Bool, _ step: inout ScrubStep) {
+  private func checkFiles(of segment: Segment, isRolled: Bool, _ step: inout ScrubStep)
+    throws(SegmentStoreError)
+  {
     let found: FileBlockResult<SegmentHeader>
     do throws(DiskError) {
       let bytes = try segment.file.read(at: 0, count: SegmentHeader.sizeBytes)
       found = SegmentHeader.decode(bytes)
-    } catch { found = .damaged }
+    } catch  where error.isRemote { throw SegmentStoreError(error) } catch { found = .damaged }
     step.sizeBytes += UInt64(SegmentHeader.sizeBytes)
     if case .valid(let header) = found, header == segment.header {
     } else {

@@ -5,8 +5,18 @@ import Glibc
 struct SegmentFiles: Sendable {
   let disk: any Disk
   let directory: String
+  let bucket: BucketReader?
 
   func path(_ name: String) -> String { "\(directory)/\(name)" }
+
+  /// Whether the folder has a manifest or a segment file.
+  func hasStore() throws(SegmentStoreError) -> Bool {
+    do {
+      return try disk.listDirectory(directory).contains {
+        $0 == FileName.manifest || FileName.segmentIdentifier(of: $0) != nil
+      }
+    } catch  where error.code == ENOENT { return false } catch { throw .disk(error) }
+  }
 
   /// Creates a segment file durably under its name, or not at all.
   ///
@@ -51,7 +61,8 @@ struct SegmentFiles: Sendable {
 
   func removeSegments(_ identifiers: [UInt64]) throws(DiskError) {
     for identifier in identifiers {
-      try disk.remove(path(FileName.segment(identifier)))
+      if bucket != nil { try removeUpload(identifier) }
+      try removeIfPresent(path(FileName.segment(identifier)))
       try removeHint(identifier)
     }
     try disk.synchronizeDirectory(directory)
@@ -60,6 +71,10 @@ struct SegmentFiles: Sendable {
   /// Does nothing if the file does not exist.
   func removeHint(_ identifier: UInt64) throws(DiskError) {
     try removeIfPresent(path(FileName.hint(identifier)))
+  }
+
+  func removeUpload(_ identifier: UInt64) throws(DiskError) {
+    try removeIfPresent(path(FileName.upload(identifier)))
   }
 
   private func removeIfPresent(_ path: String) throws(DiskError) {
@@ -83,6 +98,14 @@ struct SegmentFiles: Sendable {
       guard size <= segmentSizeBytes + 128 else { return .damaged }
       return HintFile.decode(try file.read(at: 0, count: Int(size)))
     } catch { return error.code == ENOENT ? nil : .damaged }
+  }
+
+  /// The hint file of a rolled segment, if it describes that segment.
+  func hint(of segment: Segment) -> HintFile? {
+    guard case .valid(let hint) = readHint(segment.identifier, segmentSizeBytes: segment.sizeBytes),
+      hint.segmentGeneration == segment.generation, hint.segmentSizeBytes == segment.sizeBytes
+    else { return nil }
+    return hint
   }
 
   private func createDurably(

@@ -129,10 +129,12 @@ enum FileName {
   static let manifest = "store.manifest"
   static let scrub = "store.scrub"
   static let note = "store.note"
-  static let fixed = [lock, manifest, scrub, note]
+  static let claim = "store.claim"
+  static let fixed = [lock, manifest, scrub, note, claim]
   static let temporarySuffix = ".new"
   private static let segmentSuffix = ".segment"
   private static let hintSuffix = ".hint"
+  private static let uploadSuffix = ".uploaded"
   /// Identifiers stay far below an overflow, whatever files are in the folder.
   static let segmentIdentifierLimit: UInt64 = 1 << 62
 
@@ -144,7 +146,11 @@ enum FileName {
 
   static func hintIdentifier(of name: String) -> UInt64? { identifier(of: name, hintSuffix) }
 
-  private static func digits(_ identifier: UInt64) -> String {
+  static func upload(_ identifier: UInt64) -> String { digits(identifier) + uploadSuffix }
+
+  static func uploadIdentifier(of name: String) -> UInt64? { identifier(of: name, uploadSuffix) }
+
+  static func digits(_ identifier: UInt64) -> String {
     let digits = String(identifier, radix: 16)
     return String(repeating: "0", count: 16 - digits.count) + digits
   }

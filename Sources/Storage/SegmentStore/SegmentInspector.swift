@@ -38,16 +38,21 @@ public final class SegmentInspector: Sendable {
   private let segments: [Recovery.Candidate]
   /// Damage that concerns the folder: the manifest or missing segments.
   public let damages: [SegmentDamage]
+  /// The number of segments that only the bucket has. They are not read.
+  public let segmentsInBucket: Int
 
   deinit { lock.release() }
 
   /// Throws `.alreadyOpen` if a daemon has the store open, and `.identityLost` if the folder has no
   /// store.
   public init(directory: String, disk: any Disk = SystemDisk()) throws(SegmentStoreError) {
-    let files = SegmentFiles(disk: disk, directory: directory)
+    let files = SegmentFiles(disk: disk, directory: directory, bucket: nil)
     let names: [String]
     do throws(DiskError) { names = try disk.listDirectory(directory) } catch { throw .disk(error) }
-    let identifiers = names.compactMap { FileName.segmentIdentifier(of: $0) }.sorted()
+    let local = Set(names.compactMap(FileName.segmentIdentifier))
+    let uploads = names.compactMap(FileName.uploadIdentifier).filter { !local.contains($0) }
+      .compactMap(files.readUpload)
+    let identifiers = (local + uploads.map(\.name.segment)).sorted()
     guard !identifiers.isEmpty || names.contains(FileName.manifest) else {
       throw .identityLost(directory: directory)
     }
@@ -60,9 +65,10 @@ public final class SegmentInspector: Sendable {
       var damages: [SegmentDamage] = []
       let manifest: Manifest? =
         if case .valid(let manifest) = try files.readManifest() { manifest } else { nil }
-      let opened = try identifiers.map { identifier throws(SegmentStoreError) in
-        try Self.open(identifier, files)
-      }
+      let opened =
+        try local.sorted().map { identifier throws(SegmentStoreError) in
+          try Self.open(identifier, files)
+        } + uploads.map { Recovery.Candidate($0, in: files) }
       guard let store = manifest?.store ?? opened.lazy.compactMap({ $0.header?.store }).first else {
         throw SegmentStoreError.identityLost(directory: directory)
       }
@@ -83,8 +89,10 @@ public final class SegmentInspector: Sendable {
       self.lock = lock
       self.store = store
       self.damages = damages
+      segmentsInBucket = uploads.count
       segments = opened.filter { segment in
-        segment.identifier >= first && !coverage.contains(segment.identifier)
+        segment.file.isLocal && segment.identifier >= first
+          && !coverage.contains(segment.identifier)
           && (segment.header == nil || segment.header?.store == store)
       }
     } catch {
@@ -102,8 +110,10 @@ public final class SegmentInspector: Sendable {
       let size = try file.sizeBytes()
       let decoded = SegmentHeader.decode(try file.read(at: 0, count: SegmentHeader.sizeBytes))
       let header: SegmentHeader? = if case .valid(let header) = decoded { header } else { nil }
+      let segment = SegmentFile(identifier, in: files, handle: file)
+      segment.closeHandle()
       return Recovery.Candidate(
-        identifier: identifier, file: file, sizeBytes: size,
+        identifier: identifier, file: segment, sizeBytes: size,
         header: header?.segmentIdentifier == identifier ? header : nil)
     } catch { throw .disk(error) }
   }

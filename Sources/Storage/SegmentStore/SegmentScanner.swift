@@ -31,8 +31,15 @@ struct SegmentScanner {
   /// The offset of the next item.
   private(set) var offset = UInt64(SegmentHeader.sizeBytes)
 
-  /// Returns the next item, or nil at the end. Throws only for a record of an unknown version.
+  /// Returns the next item, or nil at the end. Throws for a record of an unknown version, and if
+  /// the bucket fails.
   mutating func next(collectingPayload: Bool = false) throws(SegmentStoreError) -> ScannedItem? {
+    let item = try item(collectingPayload: collectingPayload)
+    if let outage = window.outage { throw SegmentStoreError(outage) }
+    return item
+  }
+
+  private mutating func item(collectingPayload: Bool) throws(SegmentStoreError) -> ScannedItem? {
     guard offset < window.sizeBytes else { return nil }
     let itemOffset = offset
     guard let (header, key) = try header(at: itemOffset) else {
@@ -85,7 +92,7 @@ struct SegmentScanner {
   /// Returns the offset of the next valid header after `damaged`, or the end.
   private func findHeader(after damaged: UInt64) throws(SegmentStoreError) -> UInt64 {
     var position = damaged + 1
-    while position < window.sizeBytes {
+    while position < window.sizeBytes, window.outage == nil {
       let bytes = window.bytes(at: position, count: Int.max)
       guard let found = memchr(bytes.baseAddress!, Int32(RecordHeader.magic[0]), bytes.count)
       else {

@@ -14,7 +14,10 @@ import Base
 public final class SegmentStore: Sendable {
   let shared: Monitor<StoreState>
   private let writer: SegmentWriter
-  private let readers: ThreadPool
+  let readers: ThreadPool
+  /// The threads that wait for the bucket, so that local reads never do.
+  let remoteReaders: ThreadPool
+  let uploader: SegmentUploader?
   /// The thread for compaction, so that reads never wait for it.
   let compactionThread: ThreadPool
   let files: SegmentFiles
@@ -22,15 +25,16 @@ public final class SegmentStore: Sendable {
 
   /// Opens the store in a folder, and creates both if they do not exist.
   ///
-  /// Blocks until all segments without a usable hint file are read and verified. One file
-  /// descriptor stays open for each segment.
+  /// Blocks until all segments without a usable hint file are read and verified. An empty folder
+  /// is rebuilt from the store's bucket.
   /// - Returns: the store, and everything that was wrong with the folder. A damaged store opens
   ///   too.
   public static func open(
     directory: String, disk: any Disk, configuration: SegmentStoreConfiguration = .init()
   ) throws(SegmentStoreError) -> (SegmentStore, RecoveryReport) {
     try configuration.validate()
-    let files = SegmentFiles(disk: disk, directory: directory)
+    let files = SegmentFiles(
+      disk: disk, directory: directory, bucket: configuration.bucket.map(BucketReader.init))
     let lock: (any DiskLock)?
     do throws(DiskError) {
       if try disk.createDirectory(directory) {
@@ -41,6 +45,11 @@ public final class SegmentStore: Sendable {
     guard let lock else { throw .alreadyOpen(directory: directory) }
     do throws(SegmentStoreError) {
       var recovery = Recovery(files: files, configuration: configuration)
+      if let options = configuration.bucket, try !files.hasStore() {
+        recovery.report.rebuiltSegments = try failing {
+          try BucketRebuild(options: options, files: files).run()
+        }
+      }
       let recovered = try recovery.run()
       let store = try SegmentStore(recovered, files, configuration, lock)
       return (store, recovered.report)
@@ -60,12 +69,17 @@ public final class SegmentStore: Sendable {
     readers = try ThreadPool(
       threads: configuration.isStepped ? 0 : configuration.readerThreads,
       maximumWaitingJobs: configuration.maximumWaitingReads)
+    remoteReaders = try ThreadPool(
+      threads: files.bucket == nil ? 0 : 32, maximumWaitingJobs: configuration.maximumWaitingReads)
     compactionThread = try ThreadPool(
       threads: configuration.isStepped ? 0 : 1, maximumWaitingJobs: 2)
     writer = SegmentWriter(
       recovered: recovered, shared: shared, files: files, configuration: configuration, lock: lock)
-    guard !configuration.isStepped else { return }
     let writer = writer
+    uploader = try files.bucket.map { reader throws(SegmentStoreError) in
+      try SegmentUploader(reader, writer)
+    }
+    guard !configuration.isStepped else { return }
     try startThread { writer.run() }
   }
 
@@ -174,10 +188,8 @@ public final class SegmentStore: Sendable {
   /// Verifies the checksums of header and payload on every read. Throws `.damaged`, with segment
   /// and offset, if they are wrong.
   public func read(key: [UInt8]) async throws(SegmentStoreError) -> [UInt8]? {
-    guard let found = try find(key) else { return nil }
-    return try await counting { () throws(SegmentStoreError) in
-      try RecordReader.read(key: key, at: found.0, in: found.1)
-    }
+    guard let (location, segment) = try find(key) else { return nil }
+    return try await read(RecordReader(key: key, location: location, segment: segment))
   }
 
   /// Finds the record of a key. Throws `.damaged` if recovery found the record damaged.
@@ -192,16 +204,6 @@ public final class SegmentStore: Sendable {
     guard let (location, segment, damage) = found else { return nil }
     if let damage { throw .damaged(damage) }
     return (location, segment)
-  }
-
-  /// Runs a job on a reader thread. If the job finds damage, counts it.
-  func counting<Value: Sendable>(
-    _ job: @escaping @Sendable () throws(SegmentStoreError) -> Value
-  ) async throws(SegmentStoreError) -> Value {
-    do throws(SegmentStoreError) { return try await on(readers, job) } catch {
-      if case .damaged = error { shared.withLock { $0.damagedReads += 1 } }
-      throw error
-    }
   }
 
   /// Passes every value and tombstone with a sequence number from `first` on to `body`, in order of
@@ -238,9 +240,13 @@ public final class SegmentStore: Sendable {
     }
     if case .readOnly(let reason) = status { throw .readOnly(reason) }
     return try await on(compactionThread) { [self] () throws(SegmentStoreError) in
+      // The new file would only lengthen the backlog.
+      if uploader?.isCaughtUp == false { return nil }
       let limit = configuration.maximumSegmentSizeBytes
+      // In a bucket, each merge costs a download and an upload.
+      let worthMerging = uploader == nil ? 4 : 64
       let sources = shared.withLock {
-        $0.segmentsToCompact(settings, maximumSegmentSizeBytes: limit)
+        $0.segmentsToCompact(settings, maximumSegmentSizeBytes: limit, worthMerging: worthMerging)
       }
       guard !sources.isEmpty else { return nil }
       return try replace(sources, bytesPerSecond: settings.maximumBytesPerSecond)
@@ -281,7 +287,7 @@ public final class SegmentStore: Sendable {
     from position: ScrubPosition = .start, maximumBytes: Int = 4 << 20
   ) async throws(SegmentStoreError) -> ScrubStep {
     let scrubber = Scrubber(shared: shared, files: files)
-    return try await on(readers) { () throws(SegmentStoreError) in
+    return try await on(uploader == nil ? readers : remoteReaders) { () throws(SegmentStoreError) in
       try scrubber.step(from: position, maximumBytes: max(1, maximumBytes))
     }
   }
@@ -355,10 +361,11 @@ public final class SegmentStore: Sendable {
   /// May be called several times and by several tasks.
   public func close() async {
     writer.queue.withLockSignalling { $0.close() }
-    readers.close()
-    compactionThread.close()
-    // Compaction must end before the writer does, because the writer unlocks the folder.
-    await compactionThread.waitForEnd()
+    let others = [compactionThread, remoteReaders] + (uploader.map { [$0.thread] } ?? [])
+    for threads in others + [readers] { threads.close() }
+    uploader?.interrupt()
+    // They must end before the writer does, because the writer unlocks the folder.
+    for threads in others { await threads.waitForEnd() }
     await withCheckedContinuation { continuation in
       let isWaiting = writer.queue.withLock { $0.waitForEnd(continuation) }
       if !isWaiting { continuation.resume() }

@@ -27,6 +27,10 @@ public struct SegmentStoreConfiguration: Sendable {
   /// fail with `.overloaded`.
   public var readerThreads = 2
   public var maximumWaitingReads = 4096
+  /// The newest segments keep their files open. The others are opened for each read.
+  public var maximumOpenSegments = 1024
+  /// Nil keeps all segments on the disk.
+  public var bucket: BucketOptions?
   /// Runs without threads, for simulations on a single thread. Writes wait for
   /// ``SegmentStore/performWaitingWrites()``, and only blocking calls can read.
   public var isStepped = false
@@ -90,6 +94,8 @@ public struct RecoveryReport: Sendable, Equatable {
 
   /// The folder held no store, and a new one was created.
   public var createdStore = false
+  /// The folder was empty, and now knows this many segments of its bucket.
+  public var rebuiltSegments = 0
   public var segments = 0
   /// The number of value records, including replaced ones.
   public var valueRecords = 0

@@ -6,21 +6,23 @@ import Glibc
 /// Pages that the disk cannot read are filled with zeros, so that their checksums fail, and
 /// `readError` has the error.
 final class SegmentWindow {
-  private static let capacityBytes = 1 << 20
+  static let usualBytes = 1 << 20
   private static let pageBytes = 4096
 
   let sizeBytes: UInt64
-  private let file: any DiskFile
+  private let file: any ReadableFile
   private let buffer: UnsafeMutableRawBufferPointer
   private var start: UInt64 = 0
   private var filled = 0
   private(set) var readError: DiskError?
+  /// An error of the bucket. It says nothing about the bytes, which read as zeros from then on.
+  private(set) var outage: DiskError?
 
   /// Reads only the first `sizeBytes` of the file.
-  init(file: any DiskFile, sizeBytes: UInt64) {
+  init(file: any ReadableFile, sizeBytes: UInt64, capacityBytes: Int = usualBytes) {
     self.file = file
     self.sizeBytes = sizeBytes
-    let wanted = min(UInt64(Self.capacityBytes), max(sizeBytes, 1))
+    let wanted = min(UInt64(capacityBytes), max(sizeBytes, 1))
     buffer = .allocate(byteCount: Int(wanted), alignment: 16)
   }
 
@@ -46,8 +48,10 @@ final class SegmentWindow {
     filled = target.count
     do {
       // If the file has become shorter, the rest reads as zeros, which no checksum matches.
-      let count = try file.read(into: target, at: offset)
-      zero(target, from: count)
+      zero(target, from: outage == nil ? try file.read(into: target, at: offset) : 0)
+    } catch  where error.isRemote {
+      outage = error
+      zero(target, from: 0)
     } catch {
       fillByPages(target, from: offset)
     }

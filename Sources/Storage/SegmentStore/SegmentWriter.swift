@@ -296,10 +296,14 @@ final class SegmentWriter: @unchecked Sendable {
       identifier: identifier, file: file, binding: binding, hints: HintBuilder(), sizeBytes: size,
       synchronizedSizeBytes: size)
     let segment = Segment(
-      identifier: identifier, file: file, binding: binding, header: header, sizeBytes: size,
-      nextSequence: nextSequence)
-    shared.withLock { $0.segments.append(segment) }
+      identifier: identifier, file: SegmentFile(identifier, in: files, handle: file),
+      binding: binding, header: header, sizeBytes: size, nextSequence: nextSequence)
+    // The hints go first, because an upload takes them along.
     writeHints(of: rolled)
+    shared.withLock { state in
+      state.segments.append(segment)
+      state.segments.dropLast(configuration.maximumOpenSegments).last?.file.closeHandle()
+    }
   }
 
   /// Writes the hint file of a rolled segment. An error is only counted: the next start reads the
@@ -332,6 +336,7 @@ final class SegmentWriter: @unchecked Sendable {
     guard let last = dropped.last else { return 0 }
     let first = segments[dropped.count].identifier
     do throws(DiskError) {
+      for segment in dropped { try segment.file.retire() }
       try files.writeManifest(Manifest(store: store, firstSegment: first))
       shared.withLock { $0.dropSegments(through: last.identifier) }
       try files.removeSegments(dropped.map(\.identifier))
@@ -348,16 +353,24 @@ final class SegmentWriter: @unchecked Sendable {
   /// the new file says which segments it covers, and the next start removes the remaining ones.
   private func replaceSegments(_ compacted: CompactedSegment) throws(BatchFailure) -> Bool {
     let identifier = compacted.header.segmentIdentifier
-    let known = Set(shared.withLock { $0.segments.dropLast().map(\.identifier) })
+    let sources = shared.withLock { $0.segments }.dropLast().filter {
+      compacted.sources.contains($0.identifier)
+    }
     do throws(DiskError) {
-      guard compacted.sources.allSatisfy(known.contains) else {
+      guard sources.count == compacted.sources.count else {
         try files.removeTemporarySegment(identifier)
         return false
       }
+      for source in sources { try source.file.retire() }
       // The old hints have another generation, so they would be ignored. Removing them avoids
       // relying on that.
       try files.removeHint(identifier)
-      let file = try files.replaceSegment(identifier)
+      let file = SegmentFile(identifier, in: files, handle: try files.replaceSegment(identifier))
+      writeHints(
+        HintFile(
+          segmentIdentifier: identifier, store: store, segmentSizeBytes: compacted.sizeBytes,
+          segmentGeneration: compacted.header.generation, nextSequence: compacted.nextSequence,
+          entries: compacted.hints.bytes), isUsable: compacted.hints.isUsable)
       publish(
         compacted,
         Segment(
@@ -369,11 +382,9 @@ final class SegmentWriter: @unchecked Sendable {
     } catch {
       throw BatchFailure(reason: .writeFailed(error))
     }
-    writeHints(
-      HintFile(
-        segmentIdentifier: identifier, store: store, segmentSizeBytes: compacted.sizeBytes,
-        segmentGeneration: compacted.header.generation, nextSequence: compacted.nextSequence,
-        entries: compacted.hints.bytes), isUsable: compacted.hints.isUsable)
+    if shared.withLock({ $0.segments.count }) > configuration.maximumOpenSegments {
+      shared.withLock { $0.segment(identifier) }?.file.closeHandle()
+    }
     return true
   }
 

@@ -3,7 +3,7 @@ import Base
 /// A segment that records are read from.
 struct Segment {
   let identifier: UInt64
-  let file: any DiskFile
+  let file: SegmentFile
   let binding: RecordBinding
   /// Nil if the header is damaged.
   let header: SegmentHeader?

@@ -13,24 +13,37 @@ package struct BackupFolder {
 
   package func newPath(at now: UInt64) throws -> String {
     try Files.createDirectories(path, mode: 0o700)
-    let date = Date(timeIntervalSince1970: Double(now / 1000))
-    return "\(path)/\(date.formatted(Self.style))\(Self.suffix)"
+    return "\(path)/\(Self.name(at: now))"
+  }
+
+  package func prune(at now: UInt64) throws {
+    for name in Self.expired(among: try Files.names(in: path), at: now) {
+      try PrivateFile.remove("\(path)/\(name)")
+    }
+  }
+
+  static func name(at time: UInt64) -> String {
+    Date(timeIntervalSince1970: Double(time / 1000)).formatted(style) + suffix
+  }
+
+  /// Nil if it is not the name of a backup.
+  static func time(of name: String) -> UInt64? {
+    guard name.hasSuffix(suffix), let date = try? style.parse(String(name.dropLast(suffix.count)))
+    else { return nil }
+    return UInt64(max(0, date.timeIntervalSince1970)) * 1000
+  }
+
+  static func isOld(_ name: String, at now: UInt64) -> Bool {
+    time(of: name).map { $0 + 2 * day < now } ?? false
   }
 
   /// Keeps the newest 48 backups, all others of the last two days, and the first one of each of the
   /// last 30 days that have any. So neither a flood nor a wrong clock displaces old ones.
-  package func prune(at now: UInt64) throws {
-    let backups = try Files.names(in: path).compactMap { name -> (name: String, time: UInt64)? in
-      guard name.hasSuffix(Self.suffix),
-        let date = try? Self.style.parse(String(name.dropLast(Self.suffix.count)))
-      else { return nil }
-      return (name, UInt64(max(0, date.timeIntervalSince1970)) * 1000)
-    }.sorted { $0.time < $1.time }
-    let days = Dictionary(backups.map { ($0.time / Self.day, $0.name) }) { first, _ in first }
-    let daily = Set(days.sorted { $0.key < $1.key }.suffix(30).map(\.value))
-    for (name, time) in backups.dropLast(48)
-    where time + 2 * Self.day < now && !daily.contains(name) {
-      try PrivateFile.remove("\(path)/\(name)")
-    }
+  static func expired(among names: some Sequence<String>, at now: UInt64) -> Set<String> {
+    let backups = names.compactMap { name in time(of: name).map { (name: name, time: $0) } }
+      .sorted { $0.time < $1.time }
+    let days = Dictionary(backups.map { ($0.time / day, $0.name) }) { first, _ in first }
+    let daily = days.sorted { $0.key < $1.key }.suffix(30).map(\.value)
+    return Set(backups.dropLast(48).map(\.name).filter { isOld($0, at: now) }).subtracting(daily)
   }
 }

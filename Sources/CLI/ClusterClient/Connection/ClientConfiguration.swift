@@ -22,6 +22,8 @@ package struct ClientConfiguration: Sendable {
   var imageUserNode: String?
   var gatewayNode: String?
   var webNode: String?
+  /// Where backups are copied to.
+  package var bucket: BucketSettings?
   var masterList: MasterList
   /// Those in the file, and those that earlier commands have learned.
   package var masters: [ServiceClient.Endpoint]
@@ -129,6 +131,7 @@ package struct ClientConfiguration: Sendable {
     webNode = web == nil ? nil : try file.nodeName("web_node")
     masterList = MasterList(configured: try file.masters(), stateDirectory: stateDirectory)
     masters = masterList.configured + masterList.learned()
+    if file.has("bucket") { bucket = try file.table("bucket").bucket(defaultPrefix: "backups") }
     try file.finish()
   }
 }

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Base
+import Buckets
 import ClusterClient
 import Glibc
 import Keys
@@ -16,18 +17,19 @@ struct BackupCommand: ClusterCommand {
       store also needs the seal key of the key control entity: keep a copy of it in another place.
 
       With --folder the backup is named after its time. Older ones there are deleted, except all \
-      of the last two days and the first one of each of the last 30 days.
+      of the last two days and the first one of each of the last 30 days. If the configuration \
+      has a table [bucket], each backup is also copied there, and kept in the same way.
 
       EXAMPLE
         sfmedir admin backup --make-key safe.key
         sfmedir admin backup --out 2026-05-01.backup --to safe.key.pub
         sfmedir admin backup --folder /var/backups/sfmedir --to safe.key.pub
 
-      JSON: one line {"type":"backup"} with path, images, applied_index, bytes; with --make-key \
-      one line {"type":"key_pair"} with secret, public.
+      JSON: one line {"type":"backup"} with path, images, applied_index, bytes, and with a bucket \
+      url; with --make-key one line {"type":"key_pair"} with secret, public.
 
       Exit codes: 0; 1 the backup is written, but keys of its images are missing; 69 no master \
-      leads, or no key control entity answers; 74 the file exists.
+      leads, or the key control entity or the bucket fails; 74 the file exists.
       """)
 
   @OptionGroup var connection: ConnectionOptions
@@ -81,16 +83,23 @@ struct BackupCommand: ClusterCommand {
     try writer.begin("key-store", sizeBytes: UInt64(store.count))
     try writer.write(store)
     try writer.finish()
+    // Older backups may have the only copies of missing keys.
+    if header.missingKeys.isEmpty { try shelf?.prune(at: now) }
+    // The backup counts only when the bucket has it, so that a failing bucket raises an alert.
+    let bucket = cluster.configuration.bucket.map { BackupBucket(S3Bucket($0)) }
+    let url = try await offloadToOwnThread { try bucket?.add(out, at: now) }
     _ = try await cluster.remote(.keyControl).call(
       KeyControlMethods.recordBackup, BackupRecord(unneededKeys: header.unneededKeys),
       during: "recording the backup")
-    // Older backups may have the only copies of missing keys.
-    if header.missingKeys.isEmpty { try shelf?.prune(at: now) }
-    output.emit([
+    var line: JSONObject = [
       "type": "backup", "path": .string(out), "images": JSONValue(header.images),
       "applied_index": JSONValue(header.appliedIndex), "bytes": JSONValue(header.sizeBytes),
-    ])
+    ]
+    if let url { line["url"] = .string(url) }
+    output.emit(line)
     output.print("\(out): \(header.images) images, \(Units.bytes(header.sizeBytes))")
+    if let url { output.print("copied to \(url)") }
+    if header.missingKeys.isEmpty { try await offloadToOwnThread { try bucket?.prune(at: now) } }
     guard header.missingKeys.isEmpty else {
       throw CommandFailure(.someFailed, printable(header.missingKeys.missingKeysText))
     }
@@ -135,15 +144,21 @@ struct RestoreCommand: ToolCommand {
 
       EXAMPLE
         sfmedir admin restore 2026-05-01.backup --key safe.key --out restored
+        sfmedir admin restore latest --bucket /etc/sfmedir/backup.toml --key safe.key --out restored
 
       JSON: a line {"type":"restored"} for each file with path, bytes.
 
-      Exit codes: 0; 65 the backup is damaged; 74 a file exists; 77 the key does not open it.
+      Exit codes: 0; 65 the backup is damaged; 69 the bucket fails; 74 a file exists; 77 the key \
+      does not open it.
       """)
 
   @OptionGroup var outputOptions: OutputOptions
 
-  @Argument(help: "The backup.") var backup: String
+  @Argument(help: "The backup. With --bucket its name there, or 'latest'.") var backup: String
+
+  @Option(
+    help: ArgumentHelp("Fetch it from the [bucket] of this configuration.", valueName: "file"))
+  var bucket: String?
 
   @Option(help: ArgumentHelp("The secret key of one recipient.", valueName: "file"))
   var key: String
@@ -152,9 +167,20 @@ struct RestoreCommand: ToolCommand {
   var out: String
 
   func execute(_ output: Output) async throws -> ExitStatus {
-    for (path, sizeBytes) in try BackupReader(backup, with: BackupKey(secretKeyAt: key)).unpack(
-      into: out)
-    {
+    let (key, fetched) = (try BackupKey(secretKeyAt: key), "\(out)/fetched.backup")
+    defer { if bucket != nil { try? Files.removeTree(fetched) } }
+    if let bucket {
+      guard let settings = try ClientConfiguration.load(option: bucket).bucket else {
+        throw CommandFailure(.configuration, "\(bucket) has no table [bucket]")
+      }
+      try Files.createDirectories(out, mode: 0o700)
+      let name = try await offloadToOwnThread { [backup] in
+        try BackupBucket(S3Bucket(settings)).fetch(backup, to: fetched)
+      }
+      output.print("fetched \(name)")
+    }
+    let reader = try BackupReader(bucket == nil ? backup : fetched, with: key)
+    for (path, sizeBytes) in try reader.unpack(into: out) {
       output.emit(["type": "restored", "path": .string(path), "bytes": JSONValue(sizeBytes)])
       output.print("\(path): \(Units.bytes(sizeBytes))")
     }

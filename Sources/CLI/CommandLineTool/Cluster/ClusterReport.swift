@@ -205,6 +205,7 @@ struct ClusterReport: Sendable {
     if !slave.reachable { return slave.givenUp ? "given up" : "unreachable" }
     if slave.condition == .draining { return slave.placedShadows > 0 ? "draining" : "drained" }
     if slave.readOnly { return "read-only" }
+    if slave.bucket?.problem.isEmpty == false { return "bucket fails" }
     if slave.distrusted { return "distrusted" }
     if slave.badShadows > 0 { return "bad shadows" }
     return slave.freeBytes <= slave.reserveBytes ? "full" : "ok"
@@ -230,6 +231,11 @@ struct ClusterReport: Sendable {
       output.print(Self.slaveTable(state.slaves))
       output.print()
       output.print(Self.summary(of: state))
+      for slave in state.slaves where slave.reachable {
+        guard let bucket = slave.bucket else { continue }
+        let line = printable("\(slave.node): \(bucket.text)")
+        output.print(bucket.problem.isEmpty ? line : output.styled(line, .red))
+      }
       printRepair(state, to: output)
     }
     for line in versionLines { output.print(printable(line)) }
@@ -422,6 +428,13 @@ struct ClusterReport: Sendable {
     line["state"] = .string(state(of: slave))
     line["condition"] = .string(SlaveText.name(of: slave.condition))
     return line
+  }
+}
+
+extension SlaveBucket {
+  fileprivate var text: String {
+    (problem.isEmpty ? "\(Units.bytes(uploadedBytes)) in \(name)" : problem)
+      + (backlogBytes > 0 ? "; \(Units.bytes(backlogBytes)) only on its disk" : "")
   }
 }
 

@@ -97,6 +97,9 @@ struct SegmentsVerifyCommand: ToolCommand {
       "tombstones": JSONValue(totals.tombstones), "damages": JSONValue(damages.count),
     ])
     output.print(table)
+    if store.segmentsInBucket > 0 {
+      output.print("not read: \(Units.count(store.segmentsInBucket, "segment")) in the bucket")
+    }
     for damage in damages { output.print("damaged: \(damage)") }
     output.print(
       "\(Units.count(store.segmentIdentifiers.count, "segment")), \(Units.bytes(totals.bytes)), "

@@ -10,14 +10,31 @@ public enum DiskOpenMode: Sendable {
   case createNew
 }
 
+/// Bytes that can be read at any offset. Calls block, and may run in parallel.
+public protocol ReadableFile: AnyObject, Sendable {
+  /// Fills `buffer` with the bytes from `offset` on. Returns fewer bytes only at the end of the
+  /// file.
+  func read(into buffer: UnsafeMutableRawBufferPointer, at offset: UInt64) throws(DiskError) -> Int
+}
+
+/// Bytes in memory.
+public final class BytesFile: ReadableFile {
+  private let bytes: [UInt8]
+
+  public init(_ bytes: [UInt8]) { self.bytes = bytes }
+
+  public func read(into buffer: UnsafeMutableRawBufferPointer, at offset: UInt64) -> Int {
+    let part = bytes.dropFirst(Int(clamping: offset)).prefix(buffer.count)
+    buffer.copyBytes(from: part)
+    return part.count
+  }
+}
+
 /// An open file. It closes with the last reference.
 ///
 /// All calls block the calling thread, so they must not run on Swift's cooperative threads. Calls
 /// with different offsets may run in parallel.
-public protocol DiskFile: AnyObject, Sendable {
-  /// Fills `buffer` with the bytes from `offset` on. Returns fewer bytes only at the end of the
-  /// file.
-  func read(into buffer: UnsafeMutableRawBufferPointer, at offset: UInt64) throws(DiskError) -> Int
+public protocol DiskFile: ReadableFile {
   /// Writes all of `buffer` at `offset`. After an error, any part of it may have been written.
   func write(_ buffer: UnsafeRawBufferPointer, at offset: UInt64) throws(DiskError)
   /// Returns when the data, and the size needed to read it again, are on stable storage.
@@ -61,7 +78,7 @@ public protocol Disk: Sendable {
   func lock(_ path: String) throws(DiskError) -> (any DiskLock)?
 }
 
-extension DiskFile {
+extension ReadableFile {
   /// Returns `count` bytes from `offset` on, or fewer at the end of the file.
   public func read(at offset: UInt64, count: Int) throws(DiskError) -> [UInt8] {
     // The initializer below would write to the empty array that the whole process shares.
@@ -75,7 +92,9 @@ extension DiskFile {
     if let failure { throw failure }
     return bytes
   }
+}
 
+extension DiskFile {
   /// Writes all bytes at `offset`.
   public func write(_ bytes: [UInt8], at offset: UInt64) throws(DiskError) {
     var failure: DiskError?

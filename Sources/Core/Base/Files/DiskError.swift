@@ -50,8 +50,17 @@ public struct DiskError: Error, Sendable, Equatable, CustomStringConvertible {
     Self(.read, path, EFBIG, "has more than \(maximumBytes) bytes")
   }
 
+  /// The file is in a bucket that cannot be read now.
+  public static func remote(path: String, _ problem: String) -> Self {
+    Self(.read, path, EREMOTE, problem)
+  }
+
+  public static func remote(_ error: BucketError) -> Self { remote(path: "", error.description) }
+
+  public var isRemote: Bool { code == EREMOTE }
+
   public var description: String {
-    problem.map { "\(path) \($0)" } ?? "cannot \(verb) \(path): \(reason)"
+    problem.map { path.isEmpty ? $0 : "\(path) \($0)" } ?? "cannot \(verb) \(path): \(reason)"
   }
 
   /// For messages that name the file themselves.

@@ -10,12 +10,13 @@
 extern "C" {
 #endif
 
-/// Incremental SHA-256. `sfm_sha256_final` also frees the context.
-typedef struct sfm_sha256 sfm_sha256;
-sfm_sha256 *_Nullable sfm_sha256_new(void);
-int sfm_sha256_update(sfm_sha256 *_Nonnull context, const void *_Nullable bytes, size_t count);
-int sfm_sha256_final(sfm_sha256 *_Nonnull context, uint8_t *_Nonnull digest32);
-void sfm_sha256_free(sfm_sha256 *_Nullable context);
+/// Incremental SHA-256, or MD5 for the checksums of S3. `sfm_digest_final` also frees the context.
+typedef struct sfm_digest sfm_digest;
+sfm_digest *_Nullable sfm_sha256_new(void);
+sfm_digest *_Nullable sfm_md5_new(void);
+int sfm_digest_update(sfm_digest *_Nonnull context, const void *_Nullable bytes, size_t count);
+int sfm_digest_final(sfm_digest *_Nonnull context, uint8_t *_Nonnull digest32);
+void sfm_digest_free(sfm_digest *_Nullable context);
 
 /// Incremental HMAC-SHA256. `sfm_hmac_final` also frees the context.
 typedef struct sfm_hmac sfm_hmac;

@@ -1,21 +1,18 @@
-// One HTTP request with libcurl.
+// libcurl, whose variadic functions Swift cannot call.
 #ifndef SFM_CURL_H
 #define SFM_CURL_H
 
-#include <stdbool.h>
-#include <stddef.h>
-#include <stdint.h>
+#include <curl/curl.h>
 
-enum { SFM_CURL_PROBLEM_BYTES = 256 };
+CURLcode sfm_curl_set_text(CURL *curl, CURLoption option, const char *text);
+CURLcode sfm_curl_set_number(CURL *curl, CURLoption option, long number);
+CURLcode sfm_curl_set_pointer(CURL *curl, CURLoption option, void *pointer);
 
-/// Sends GET, or POST if there is a form. Follows no redirect, and blocks for at most `seconds`.
-///
-/// `authorization` is a whole header line. `direct` ignores the machine's proxies. `size` is the
-/// room in `body` before the call, and the size of the answer after it.
-/// Returns the HTTP status, or 0 with a text in `problem`.
-long sfm_curl_fetch(
-    const char *_Nonnull url, const char *_Nullable form, const char *_Nullable authorization,
-    bool direct, long seconds, uint8_t *_Nonnull body, size_t *_Nonnull size,
-    char *_Nonnull problem);
+/// Sets the functions that move bytes and that may abort. Each gets the context.
+void sfm_curl_set_callbacks(CURL *curl, void *context, curl_read_callback read,
+                            curl_write_callback write, curl_xferinfo_callback progress);
+
+/// The HTTP status of the running or last request; 0 without one.
+long sfm_curl_status(CURL *curl);
 
 #endif

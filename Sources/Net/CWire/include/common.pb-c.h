@@ -30,6 +30,7 @@ typedef struct Sfmedir__V1__ImageRecord Sfmedir__V1__ImageRecord;
 typedef struct Sfmedir__V1__SlaveEntry Sfmedir__V1__SlaveEntry;
 typedef struct Sfmedir__V1__CompletionRequest Sfmedir__V1__CompletionRequest;
 typedef struct Sfmedir__V1__CompletionReply Sfmedir__V1__CompletionReply;
+typedef struct Sfmedir__V1__SlaveBucket Sfmedir__V1__SlaveBucket;
 
 
 /* --- enums --- */
@@ -505,6 +506,36 @@ struct  Sfmedir__V1__CompletionReply
     , 0,NULL }
 
 
+/*
+ * The bucket to which a slave moves its segments.
+ */
+struct  Sfmedir__V1__SlaveBucket
+{
+  ProtobufCMessage base;
+  /*
+   * Its address and prefix.
+   */
+  char *name;
+  uint64_t uploaded_bytes;
+  /*
+   * What only the slave's disk has, and how long a rolled segment has waited.
+   */
+  uint64_t backlog_bytes;
+  uint64_t backlog_seconds;
+  /*
+   * Since the start of the slave.
+   */
+  uint64_t requests;
+  /*
+   * Empty if the bucket works.
+   */
+  char *problem;
+};
+#define SFMEDIR__V1__SLAVE_BUCKET__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__slave_bucket__descriptor) \
+    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, (char *)protobuf_c_empty_string }
+
+
 /* Sfmedir__V1__Empty methods */
 void   sfmedir__v1__empty__init
                      (Sfmedir__V1__Empty         *message);
@@ -790,6 +821,25 @@ Sfmedir__V1__CompletionReply *
 void   sfmedir__v1__completion_reply__free_unpacked
                      (Sfmedir__V1__CompletionReply *message,
                       ProtobufCAllocator *allocator);
+/* Sfmedir__V1__SlaveBucket methods */
+void   sfmedir__v1__slave_bucket__init
+                     (Sfmedir__V1__SlaveBucket         *message);
+size_t sfmedir__v1__slave_bucket__get_packed_size
+                     (const Sfmedir__V1__SlaveBucket   *message);
+size_t sfmedir__v1__slave_bucket__pack
+                     (const Sfmedir__V1__SlaveBucket   *message,
+                      uint8_t             *out);
+size_t sfmedir__v1__slave_bucket__pack_to_buffer
+                     (const Sfmedir__V1__SlaveBucket   *message,
+                      ProtobufCBuffer     *buffer);
+Sfmedir__V1__SlaveBucket *
+       sfmedir__v1__slave_bucket__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   sfmedir__v1__slave_bucket__free_unpacked
+                     (Sfmedir__V1__SlaveBucket *message,
+                      ProtobufCAllocator *allocator);
 /* --- per-message closures --- */
 
 typedef void (*Sfmedir__V1__Empty_Closure)
@@ -837,6 +887,9 @@ typedef void (*Sfmedir__V1__CompletionRequest_Closure)
 typedef void (*Sfmedir__V1__CompletionReply_Closure)
                  (const Sfmedir__V1__CompletionReply *message,
                   void *closure_data);
+typedef void (*Sfmedir__V1__SlaveBucket_Closure)
+                 (const Sfmedir__V1__SlaveBucket *message,
+                  void *closure_data);
 
 /* --- services --- */
 
@@ -860,6 +913,7 @@ extern const ProtobufCMessageDescriptor sfmedir__v1__image_record__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__slave_entry__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__completion_request__descriptor;
 extern const ProtobufCMessageDescriptor sfmedir__v1__completion_reply__descriptor;
+extern const ProtobufCMessageDescriptor sfmedir__v1__slave_bucket__descriptor;
 
 PROTOBUF_C__END_DECLS
 

@@ -317,10 +317,14 @@ struct  Sfmedir__V1__SlaveStatusReply
    * The sender of the mark is no voter any more, so any other mark replaces it.
    */
   protobuf_c_boolean mark_is_void;
+  /*
+   * Absent if all segments are on its disk.
+   */
+  Sfmedir__V1__SlaveBucket *bucket;
 };
 #define SFMEDIR__V1__SLAVE_STATUS_REPLY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__slave_status_reply__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, NULL, (char *)protobuf_c_empty_string, 0, 0 }
+    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0, 0, NULL, (char *)protobuf_c_empty_string, 0, 0, NULL }
 
 
 /* Sfmedir__V1__ShadowFile methods */

@@ -435,3 +435,35 @@ public struct CompletionReply: WireMessage, Equatable {
   }
 }
 
+public struct SlaveBucket: WireMessage, Equatable {
+  public var name: String = ""
+  public var uploadedBytes: UInt64 = 0
+  public var backlogBytes: UInt64 = 0
+  public var backlogSeconds: UInt64 = 0
+  public var requests: UInt64 = 0
+  public var problem: String = ""
+
+  public init() {}
+  public init(
+    name: String = "", uploadedBytes: UInt64 = 0, backlogBytes: UInt64 = 0,
+    backlogSeconds: UInt64 = 0, requests: UInt64 = 0, problem: String = ""
+  ) {
+    self.name = name
+    self.uploadedBytes = uploadedBytes
+    self.backlogBytes = backlogBytes
+    self.backlogSeconds = backlogSeconds
+    self.requests = requests
+    self.problem = problem
+  }
+
+  public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SlaveBucket>) { sfmedir__v1__slave_bucket__init(c) }
+  public mutating func copyFields(_ c: inout Sfmedir__V1__SlaveBucket, _ a: borrowing Arena) throws(WireError) {
+    try a.copy(&name, &c.name)
+    try a.copy(&uploadedBytes, &c.uploaded_bytes)
+    try a.copy(&backlogBytes, &c.backlog_bytes)
+    try a.copy(&backlogSeconds, &c.backlog_seconds)
+    try a.copy(&requests, &c.requests)
+    try a.copy(&problem, &c.problem)
+  }
+}
+

@@ -719,6 +719,7 @@ public struct SlaveHealth: WireMessage, Equatable {
   public var version: String = ""
   public var deletedShadows: UInt64 = 0
   public var awaitsAudit: Bool = false
+  public var bucket: SlaveBucket?
 
   public init() {}
   public init(
@@ -731,7 +732,7 @@ public struct SlaveHealth: WireMessage, Equatable {
     badShadows: UInt64 = 0, placedShadows: UInt64 = 0, unknownShadows: UInt64 = 0,
     givenUp: Bool = false, garbageShadows: UInt64 = 0, distrusted: Bool = false,
     lastAuditMilliseconds: UInt64 = 0, version: String = "", deletedShadows: UInt64 = 0,
-    awaitsAudit: Bool = false
+    awaitsAudit: Bool = false, bucket: SlaveBucket? = nil
   ) {
     self.node = node
     self.address = address
@@ -762,6 +763,7 @@ public struct SlaveHealth: WireMessage, Equatable {
     self.version = version
     self.deletedShadows = deletedShadows
     self.awaitsAudit = awaitsAudit
+    self.bucket = bucket
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SlaveHealth>) { sfmedir__v1__slave_health__init(c) }
@@ -795,6 +797,7 @@ public struct SlaveHealth: WireMessage, Equatable {
     try a.copy(&version, &c.version)
     try a.copy(&deletedShadows, &c.deleted_shadows)
     try a.copy(&awaitsAudit, &c.awaits_audit)
+    try a.copy(&bucket, &c.bucket)
   }
 }
 

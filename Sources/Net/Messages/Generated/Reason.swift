@@ -201,6 +201,8 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case diskNearlyFull = "DiskNearlyFull"
   /// another error of the slave's disk
   case storageFailed = "StorageFailed"
+  /// the slave's bucket does not answer; the slave still stores shadows
+  case bucketFailed = "BucketFailed"
   /// only members of the log may delete shadows and send marks
   case notAVoter = "NotAVoter"
   /// the authority has not signed the order of an erasure
@@ -542,6 +544,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .readOnly: .failedPrecondition
     case .diskNearlyFull: .resourceExhausted
     case .storageFailed: .unavailable
+    case .bucketFailed: .failedPrecondition
     case .notAVoter: .permissionDenied
     case .notOrdered: .permissionDenied
     case .scrubOff: .failedPrecondition
@@ -710,6 +713,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .slaveInUse: "drain it with 'sfmedir admin node drain', or declare it lost with 'sfmedir admin node replace'"
     case .slaveAnswers: "wait a few seconds or stop its daemon, then run the command again"
     case .diskNearlyFull: "too few slaves accept shadows; 'sfmedir status' shows why. 'spare_slaves' may be too high"
+    case .bucketFailed: "'sfmedir status' shows why"
     case .stateOutdated: "an operator restores a newer copy, or accepts the loss with 'sfmedir admin node accept-state'"
     case .noSuchMaster: "'sfmedir admin node masters' lists the masters and the witness"
     case .leads: "'sfmedir admin node transfer' lets another master lead"

@@ -18,6 +18,7 @@ public let registeredMessageTypes: [any WireMessage.Type] = [
   SlaveEntry.self,
   CompletionRequest.self,
   CompletionReply.self,
+  SlaveBucket.self,
   Hello.self,
   MetadataEntry.self,
   RequestHeader.self,

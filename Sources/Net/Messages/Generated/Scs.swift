@@ -283,6 +283,7 @@ public struct SlaveStatusReply: WireMessage, Equatable {
   public var version: String = ""
   public var deletedShadows: UInt64 = 0
   public var markIsVoid: Bool = false
+  public var bucket: SlaveBucket?
 
   public init() {}
   public init(
@@ -290,7 +291,8 @@ public struct SlaveStatusReply: WireMessage, Equatable {
     freeBytes: UInt64 = 0, readOnly: Bool = false, readOnlyReason: String = "", damages: UInt64 = 0,
     lastFullScrubMilliseconds: UInt64 = 0, scrubbedBytes: UInt64 = 0, scrubFindings: UInt64 = 0,
     badShadows: UInt64 = 0, reserveBytes: UInt64 = 0, instance: UInt64 = 0, mark: MasterMark? = nil,
-    version: String = "", deletedShadows: UInt64 = 0, markIsVoid: Bool = false
+    version: String = "", deletedShadows: UInt64 = 0, markIsVoid: Bool = false,
+    bucket: SlaveBucket? = nil
   ) {
     self.node = node
     self.shadows = shadows
@@ -310,6 +312,7 @@ public struct SlaveStatusReply: WireMessage, Equatable {
     self.version = version
     self.deletedShadows = deletedShadows
     self.markIsVoid = markIsVoid
+    self.bucket = bucket
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__SlaveStatusReply>) { sfmedir__v1__slave_status_reply__init(c) }
@@ -332,6 +335,7 @@ public struct SlaveStatusReply: WireMessage, Equatable {
     try a.copy(&version, &c.version)
     try a.copy(&deletedShadows, &c.deleted_shadows)
     try a.copy(&markIsVoid, &c.mark_is_void)
+    try a.copy(&bucket, &c.bucket)
   }
 }
 

@@ -268,6 +268,10 @@ final class SlaveDirectory: Sendable {
         SlaveCloudMethods.slaveStatus, Empty(), CallOptions(timeout: timeout))
       // The reason becomes part of every cluster status reply, which must fit a message.
       status.readOnlyReason = status.readOnlyReason.shortened(toBytes: Self.maximumReasonBytes)
+      if let bucket = status.bucket {
+        status.bucket?.name = bucket.name.shortened(toBytes: Self.maximumReasonBytes)
+        status.bucket?.problem = bucket.problem.shortened(toBytes: 2 * Self.maximumReasonBytes)
+      }
       let wasReachable = state.withLock { [status] state in
         // The slave may have been removed during the call.
         guard var health = state.health[node] else { return true }
@@ -332,6 +336,10 @@ final class SlaveDirectory: Sendable {
       let until = clock.monotonicNanoseconds() + Self.lateNanoseconds
       state.withLock { $0.health[node]?.lateUntilNanoseconds = until }
     }
+  }
+
+  func hasBucket(_ node: String) -> Bool {
+    state.withLock { $0.health[node]?.status?.bucket != nil }
   }
 
   func isLate(_ node: String) -> Bool {
@@ -418,6 +426,7 @@ final class SlaveDirectory: Sendable {
 
 extension SlaveHealth {
   fileprivate mutating func update(_ status: SlaveStatusReply) {
+    bucket = status.bucket
     (shadows, deletedShadows) = (status.shadows, status.deletedShadows)
     storedBytes = status.storedBytes
     freeBytes = status.freeBytes

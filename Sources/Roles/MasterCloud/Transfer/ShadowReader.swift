@@ -14,6 +14,9 @@ struct ShadowReader: Sendable {
   let hedgeAfter: Duration
   let logger: Logger
 
+  /// A slave with a bucket gets this much more time.
+  private static let bucketLatency = Duration.milliseconds(300)
+
   enum Arrival: Sendable {
     case shadow(Shadow)
     case failed(RPCError)
@@ -54,6 +57,7 @@ struct ShadowReader: Sendable {
     async throws -> [[Shadow]]
   {
     var images = initial
+    var patience = hedgeAfter
     // A child task without arrivals means that nothing has arrived for a while.
     await withTaskGroup(of: [(image: Int, position: Int, arrival: Arrival)].self) { group in
       var isWatching = false
@@ -65,6 +69,7 @@ struct ShadowReader: Sendable {
           images[image].takeReads().map { (image: image, position: $0.position, read: $0.read) }
         }
         for (slave, asked) in Dictionary(grouping: asked, by: \.read.placement.slave) {
+          if slaves.hasBucket(slave) { patience = hedgeAfter + Self.bucketLatency }
           group.addTask(executorPreference: try? slaves.channel(to: slave).executor) {
             let arrivals = await read(
               asked.map(\.read), on: slave, recordsFaults: recordsFaults, within: context)
@@ -73,8 +78,8 @@ struct ShadowReader: Sendable {
         }
         if !isWatching, images[..<end].contains(where: \.canHedge) {
           isWatching = true
-          group.addTask {
-            try? await Task.sleep(for: hedgeAfter)
+          group.addTask { [patience] in
+            try? await Task.sleep(for: patience)
             return []
           }
         }

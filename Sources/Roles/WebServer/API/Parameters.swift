@@ -1,4 +1,5 @@
 import Base
+import HTTPClient
 import ImagePipeline
 import Messages
 import RPC
@@ -154,16 +155,4 @@ enum SearchParameters {
 /// The pairs as the query of a URL.
 func formText(_ pairs: [(String, String)]) -> String {
   pairs.map { "\($0)=\($1.percentEncoded)" }.joined(separator: "&")
-}
-
-extension String {
-  /// With only the unreserved characters of RFC 3986.
-  var percentEncoded: String {
-    utf8.map { byte in
-      let character = Character(Unicode.Scalar(byte))
-      let isPlain =
-        byte < 128 && (character.isLetter || character.isNumber || "-._~".contains(character))
-      return isPlain ? String(character) : "%" + [byte].hex.uppercased()
-    }.joined()
-  }
 }

@@ -110,11 +110,3 @@ extension JSONValue {
     .string(timeText(milliseconds: milliseconds))
   }
 }
-
-extension JSONObject {
-  /// Nil unless the bytes are one object.
-  init?(parsing bytes: [UInt8]) {
-    guard case .object(let object) = try? JSONValue(parsing: bytes) else { return nil }
-    self = object
-  }
-}

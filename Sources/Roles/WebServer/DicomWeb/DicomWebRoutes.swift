@@ -1,6 +1,7 @@
 import Base
 import DicomWeb
 import HTTP
+import HTTPClient
 
 /// The paths of DICOMweb (PS3.18, chapter 10). docs/conformance.md describes them.
 enum DicomWebRoutes {

@@ -2,6 +2,7 @@ import Base
 import Dicom
 import DicomWeb
 import HTTP
+import HTTPClient
 import Messages
 import RPC
 

@@ -1,6 +1,6 @@
 import Base
-import CCurl
 import FoundationEssentials
+import HTTPClient
 import Messages
 import RPC
 
@@ -134,13 +134,14 @@ final class ProviderClient: Sendable {
   }
 
   static let curl: Fetch = { url, form, authorization in
-    var body = [UInt8](repeating: 0, count: 256 << 10)
-    var (size, problem) = (body.count, [CChar](repeating: 0, count: Int(SFM_CURL_PROBLEM_BYTES)))
-    let status = sfm_curl_fetch(url, form, authorization, isLocal(url), 10, &body, &size, &problem)
-    guard status != 0 else {
-      let text = problem.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }
-      throw RPCError(.providerFailed, "\(url): \(String(decoding: text, as: UTF8.self))")
+    var request = HTTPClient.Request(form == nil ? "GET" : "POST", url)
+    (request.fields, request.isDirect) = (authorization.map { [$0] } ?? [], isLocal(url))
+    if let form {
+      request.fields.append("Content-Type: application/x-www-form-urlencoded")
+      request.body = (BytesFile(Array(form.utf8)), 0..<UInt64(form.utf8.count))
     }
-    return (status, Array(body[..<size]))
+    do { return try HTTPClient().fetch(request, maximumBytes: 256 << 10) } catch {
+      throw RPCError(.providerFailed, "\(url): \(error)")
+    }
   }
 }

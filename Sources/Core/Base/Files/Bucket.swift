@@ -1,0 +1,116 @@
+/// The objects below one prefix of an object store. Daemons use `S3Bucket`, tests a simulated one.
+///
+/// Keys do not include the prefix. All calls block, and end within a time limit.
+public protocol Bucket: Sendable {
+  /// The address and the prefix, for messages.
+  var name: String { get }
+  /// The number of requests so far.
+  var requests: UInt64 { get }
+
+  /// Stores up to 5 GiB. After an error the object may exist, but never a part of it.
+  func put(_ key: String, from file: any ReadableFile, _ range: Range<UInt64>) throws(BucketError)
+  /// Fills `buffer` with one request. Returns fewer bytes only at the end of the object.
+  func read(_ key: String, into buffer: UnsafeMutableRawBufferPointer, at offset: UInt64)
+    throws(BucketError) -> Int
+  /// Passes a whole object to `receive` in pieces, with their offsets, and returns its size.
+  ///
+  /// A repeated request begins at offset 0 again. If `receive` returns false, the call throws.
+  func stream(
+    _ key: String, maximumBytes: UInt64, _ receive: (UnsafeRawBufferPointer, UInt64) -> Bool
+  ) throws(BucketError) -> UInt64
+  /// Lists all objects, with their older versions and delete markers.
+  func versions() throws(BucketError) -> [ObjectVersion]
+  /// Removes this version for good. Succeeds if it does not exist.
+  func remove(_ version: ObjectVersion) throws(BucketError)
+  /// Makes the calls fail that are running now.
+  func interrupt()
+}
+
+/// One entry of a bucket's listing.
+public struct ObjectVersion: Hashable, Sendable {
+  public var key: String
+  /// Nil if the store has no versions.
+  public var id: String?
+  public var sizeBytes: UInt64
+  /// Whether a read of the key returns this version.
+  public var isCurrent: Bool
+
+  public init(key: String, id: String?, sizeBytes: UInt64, isCurrent: Bool) {
+    (self.key, self.id, self.sizeBytes, self.isCurrent) = (key, id, sizeBytes, isCurrent)
+  }
+}
+
+/// Why a call to a bucket failed.
+public struct BucketError: Error, Equatable, Sendable, CustomStringConvertible {
+  public enum Kind: Equatable, Sendable {
+    /// The bucket exists and has no such object.
+    case missing
+    /// Object Lock keeps the version. The time is that of ISO 8601, or nil for a legal hold.
+    case locked(until: String?)
+    /// It says nothing about the objects.
+    case unavailable
+  }
+
+  public let kind: Kind
+  /// Names the bucket, and never has a secret.
+  public let description: String
+
+  public init(_ kind: Kind = .unavailable, _ bucket: String, _ problem: String) {
+    (self.kind, description) = (kind, "bucket \(bucket): \(problem)")
+  }
+}
+
+extension BucketError: ExitStatusConvertible {
+  public var exitStatus: ExitStatus { .unavailable }
+}
+
+/// The table `[bucket]` of a configuration.
+public struct BucketSettings: Sendable {
+  /// Without a last slash.
+  public var url: String
+  /// Without a slash at its ends.
+  public var prefix: String
+  public var region: String
+  /// Nil takes the role of the EC2 instance.
+  public var credentialsFile: String?
+  public var authorityFile: String?
+
+  public init(url: String, prefix: String, region: String) {
+    (self.url, self.prefix, self.region) = (url, prefix, region)
+  }
+}
+
+extension Bucket {
+  public func put(_ key: String, _ bytes: [UInt8]) throws(BucketError) {
+    try put(key, from: BytesFile(bytes), 0..<UInt64(bytes.count))
+  }
+
+  /// Nil if the object does not exist.
+  public func contents(of key: String, maximumBytes: Int) throws(BucketError) -> [UInt8]? {
+    var bytes: [UInt8] = []
+    do {
+      let size = try stream(key, maximumBytes: UInt64(maximumBytes)) { piece, offset in
+        if offset == 0 { bytes = [] }
+        bytes += piece
+        return true
+      }
+      return size == 0 ? [] : bytes
+    } catch  where error.kind == .missing { return nil }
+  }
+
+  /// Stores a part of a file, reads it back, and throws unless the bytes are equal.
+  public func putVerified(_ key: String, from file: any ReadableFile, _ range: Range<UInt64>)
+    throws(BucketError)
+  {
+    try put(key, from: file, range)
+    var isEqual = true
+    let size = try stream(key, maximumBytes: UInt64(range.count)) { piece, offset in
+      let own = try? file.read(at: range.lowerBound + offset, count: piece.count)
+      isEqual = (isEqual || offset == 0) && own == [UInt8](piece)
+      return true
+    }
+    guard isEqual, size == range.count else {
+      throw BucketError(.unavailable, name, "it returns other bytes than were stored")
+    }
+  }
+}

@@ -1,0 +1,202 @@
+import Base
+import CCurl
+
+/// Sends HTTP requests with libcurl, and keeps their connections. It follows no redirect.
+///
+/// Calls block, so they must not run on Swift's cooperative threads. They may run in parallel.
+public final class HTTPClient: Sendable {
+  public struct Request {
+    public var method: String
+    public var url: String
+    /// Whole header lines.
+    public var fields: [String] = []
+    public var body: (file: any ReadableFile, range: Range<UInt64>)?
+    /// Signs the request with AWS Signature Version 4.
+    public var signature: (region: String, keyID: String, secret: SecretBytes)?
+    /// Trusts only the authorities in this PEM file.
+    public var authorityFile: String?
+    /// Ignores the machine's proxies.
+    public var isDirect = false
+    /// The limits for the whole request, and for a pause in it.
+    public var timeoutSeconds = 10
+    public var silenceSeconds = 10
+
+    public init(_ method: String, _ url: String) { (self.method, self.url) = (method, url) }
+  }
+
+  /// The head of a response. It is valid until the function that receives it returns.
+  public struct Head {
+    fileprivate let curl: UnsafeMutableRawPointer
+
+    public var status: Int { sfm_curl_status(curl) }
+
+    public subscript(name: String) -> String? {
+      var field: UnsafeMutablePointer<curl_header>?
+      guard curl_easy_header(curl, name, 0, UInt32(CURLH_HEADER), -1, &field) == CURLHE_OK else {
+        return nil
+      }
+      return field.map { String(cString: $0.pointee.value) }
+    }
+  }
+
+  /// A request got no complete response.
+  public struct Failure: Error, CustomStringConvertible {
+    public let description: String
+    /// Whether a connection broke, so that another attempt may succeed at once.
+    public let isTransient: Bool
+  }
+
+  private final class Handle: @unchecked Sendable {
+    let curl: UnsafeMutableRawPointer = curl_easy_init()
+    deinit { curl_easy_cleanup(curl) }
+  }
+
+  private let idle = Locked<[Handle]>([])
+  private let interruptions = Locked(0)
+
+  public init() {}
+
+  /// Makes the requests fail that are running now, within a second.
+  public func interrupt() { interruptions.withLock { $0 += 1 } }
+
+  /// Returns a response whose body has at most this size.
+  public func fetch(_ request: Request, maximumBytes: Int) throws(Failure) -> (
+    status: Int, body: [UInt8]
+  ) {
+    var body: [UInt8] = []
+    let status = try send(request) { _, piece in
+      guard body.count + piece.count <= maximumBytes else { return false }
+      body += piece
+      return true
+    } finish: {
+      $0.status
+    }
+    return (status, body)
+  }
+
+  /// - Parameters:
+  ///   - receive: gets each piece of the body. False ends the request with an error.
+  ///   - finish: runs after the last piece.
+  public func send<Value>(
+    _ request: Request, receive: (Head, UnsafeRawBufferPointer) -> Bool, finish: (Head) -> Value
+  ) throws(Failure) -> Value {
+    let handle = idle.withLock { $0.popLast() } ?? Handle()
+    let (head, before) = (Head(curl: handle.curl), interruptions.withLock { $0 })
+    let fields = request.fields.reduce(nil) { curl_slist_append($0, $1) }
+    let problem = UnsafeMutablePointer<CChar>.allocate(capacity: Int(CURL_ERROR_SIZE))
+    problem.initialize(to: 0)
+    defer {
+      curl_easy_reset(handle.curl)
+      curl_slist_free_all(fields)
+      problem.deallocate()
+      idle.withLock { $0.append(handle) }
+    }
+    Self.configure(handle.curl, for: request)
+    sfm_curl_set_pointer(handle.curl, CURLOPT_HTTPHEADER, fields)
+    sfm_curl_set_pointer(handle.curl, CURLOPT_ERRORBUFFER, problem)
+    let (code, readError) = withoutActuallyEscaping(receive) { receive in
+      Transfer(
+        body: request.body, receive: { receive(head, $0) },
+        isInterrupted: { self.interruptions.withLock { $0 } != before }
+      ).perform(on: handle.curl)
+    }
+    if code == CURLE_OK { return finish(head) }
+    let text =
+      code == CURLE_WRITE_ERROR
+      ? "the response is not the expected one"
+      : String(cString: problem.pointee == 0 ? curl_easy_strerror(code) : UnsafePointer(problem))
+    let broken = [
+      CURLE_PARTIAL_FILE, CURLE_GOT_NOTHING, CURLE_SEND_ERROR, CURLE_RECV_ERROR,
+      CURLE_SEND_FAIL_REWIND,
+    ]
+    throw Failure(description: readError?.description ?? text, isTransient: broken.contains(code))
+  }
+
+  private static func configure(_ curl: UnsafeMutableRawPointer, for request: Request) {
+    let texts = [
+      (CURLOPT_URL, request.url), (CURLOPT_CUSTOMREQUEST, request.method),
+      (CURLOPT_PROTOCOLS_STR, "http,https"), (CURLOPT_CAINFO, request.authorityFile),
+      (CURLOPT_NOPROXY, request.isDirect ? "*" : nil),
+      (CURLOPT_AWS_SIGV4, request.signature.map { "aws:amz:\($0.region):s3" }),
+      (CURLOPT_USERNAME, request.signature?.keyID),
+    ]
+    for case (let option, let text?) in texts { sfm_curl_set_text(curl, option, text) }
+    if request.authorityFile != nil { sfm_curl_set_text(curl, CURLOPT_CAPATH, nil) }
+    request.signature?.secret.withBytes { secret in
+      var text = [UInt8](repeating: 0, count: secret.count + 1)
+      text.replaceSubrange(0..<secret.count, with: secret)
+      text.withUnsafeMutableBytes {
+        _ = sfm_curl_set_pointer(curl, CURLOPT_PASSWORD, $0.baseAddress)
+      }
+      zero(&text)
+    }
+    var numbers = [
+      (CURLOPT_NOSIGNAL, 1), (CURLOPT_TIMEOUT, request.timeoutSeconds),
+      (CURLOPT_CONNECTTIMEOUT, 10), (CURLOPT_LOW_SPEED_LIMIT, 1),
+      (CURLOPT_LOW_SPEED_TIME, request.silenceSeconds),
+      (CURLOPT_HTTP_VERSION, Int(CURL_HTTP_VERSION_1_1)),
+    ]
+    if let size = request.body?.range.count {
+      numbers += [(CURLOPT_UPLOAD, 1), (CURLOPT_INFILESIZE_LARGE, size)]
+    }
+    if request.method == "HEAD" { numbers.append((CURLOPT_NOBODY, 1)) }
+    for (option, number) in numbers { sfm_curl_set_number(curl, option, number) }
+  }
+}
+
+/// The state of libcurl's callbacks.
+private final class Transfer {
+  private var body: (file: any ReadableFile, range: Range<UInt64>)?
+  private let receive: (UnsafeRawBufferPointer) -> Bool
+  private let isInterrupted: () -> Bool
+  private var readError: DiskError?
+
+  init(
+    body: (file: any ReadableFile, range: Range<UInt64>)?,
+    receive: @escaping (UnsafeRawBufferPointer) -> Bool, isInterrupted: @escaping () -> Bool
+  ) {
+    (self.body, self.receive, self.isInterrupted) = (body, receive, isInterrupted)
+  }
+
+  func perform(on curl: UnsafeMutableRawPointer) -> (CURLcode, DiskError?) {
+    sfm_curl_set_callbacks(
+      curl, Unmanaged.passUnretained(self).toOpaque(),
+      { bytes, _, count, context in
+        Transfer.of(context).fill(UnsafeMutableRawBufferPointer(start: bytes, count: count))
+      },
+      { bytes, _, count, context in
+        Transfer.of(context).receive(UnsafeRawBufferPointer(start: bytes, count: count)) ? count : 0
+      }, { context, _, _, _, _ in Transfer.of(context).isInterrupted() ? 1 : 0 })
+    return (curl_easy_perform(curl), readError)
+  }
+
+  private static func of(_ context: UnsafeMutableRawPointer?) -> Transfer {
+    Unmanaged<Transfer>.fromOpaque(context!).takeUnretainedValue()
+  }
+
+  private func fill(_ buffer: UnsafeMutableRawBufferPointer) -> Int {
+    guard let (file, range) = body, !range.isEmpty else { return 0 }
+    do {
+      let count = try file.read(
+        into: UnsafeMutableRawBufferPointer(rebasing: buffer.prefix(range.count)),
+        at: range.lowerBound)
+      body?.range = range.dropFirst(count)
+      return count > 0 ? count : Int(CURL_READFUNC_ABORT)
+    } catch {
+      readError = error
+      return Int(CURL_READFUNC_ABORT)
+    }
+  }
+}
+
+extension String {
+  /// With only the unreserved characters of RFC 3986.
+  public var percentEncoded: String {
+    utf8.map { byte in
+      let character = Character(Unicode.Scalar(byte))
+      let isPlain =
+        byte < 128 && (character.isLetter || character.isNumber || "-._~".contains(character))
+      return isPlain ? String(character) : "%" + [byte].hex.uppercased()
+    }.joined()
+  }
+}

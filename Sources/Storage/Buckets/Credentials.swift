@@ -1,0 +1,117 @@
+import Base
+import Glibc
+import HTTPClient
+
+/// An access key of S3.
+struct Credentials: Equatable, Sendable {
+  let keyID: String
+  let secret: SecretBytes
+  /// Only temporary keys have one. It is useless without the secret.
+  let token: String?
+
+  /// Nil unless each part can be sent in a header.
+  init?(keyID: ArraySlice<UInt8>?, secret: ArraySlice<UInt8>?, token: ArraySlice<UInt8>?) {
+    guard let keyID, let secret,
+      [keyID, secret, token ?? keyID].allSatisfy({
+        !$0.isEmpty && $0.allSatisfy(isVisible)
+      })
+    else { return nil }
+    var copy = Array(secret)
+    defer { zero(&copy) }
+    (self.keyID, self.secret) = (String(decoding: keyID, as: UTF8.self), SecretBytes(copy))
+    self.token = token.map { String(decoding: $0, as: UTF8.self) }
+  }
+
+  /// Reads the first profile of a file in the format of the AWS command line.
+  init?(file bytes: [UInt8]) {
+    let lines = bytes.split { $0 == 10 || $0 == 13 }.drop { "[#".utf8.contains($0.first ?? 0) }
+    let settings = lines.prefix { $0.first != UInt8(ascii: "[") }.map { line in
+      line.split(separator: UInt8(ascii: "="), maxSplits: 1).flatMap {
+        $0.split { $0 == 32 || $0 == 9 }
+      }
+    }
+    func value(_ name: String) -> ArraySlice<UInt8>? {
+      settings.first { $0.count == 2 && $0[0].elementsEqual(name.utf8) }?[1]
+    }
+    self.init(
+      keyID: value("aws_access_key_id"), secret: value("aws_secret_access_key"),
+      token: value("aws_session_token"))
+  }
+}
+
+/// Reads credentials from a file, or from the metadata service of EC2 (IMDSv2). It reads them again
+/// each minute, and when they are refused.
+final class CredentialSource: Sendable {
+  struct Failure: Error, CustomStringConvertible {
+    let description: String
+  }
+
+  private let file: String?
+  private let known = Locked<(credentials: Credentials, since: ContinuousClock.Instant)?>(nil)
+
+  init(file: String?) { self.file = file }
+
+  func current() throws -> Credentials {
+    let last = known.withLock { known in
+      // Other threads use the old ones in the meantime.
+      defer { if let since = known?.since, since + .seconds(60) < .now { known?.since = .now } }
+      return known
+    }
+    guard let last else { return try load() }
+    return last.since + .seconds(60) < .now ? (try? load()) ?? last.credentials : last.credentials
+  }
+
+  /// Returns whether there are other credentials than the refused ones.
+  func replace(_ refused: Credentials) -> Bool { ((try? load()) ?? refused) != refused }
+
+  private func load() throws -> Credentials {
+    let credentials = try file.map(Self.read) ?? Self.ofInstance()
+    known.withLock { $0 = (credentials, .now) }
+    return credentials
+  }
+
+  private static func read(_ path: String) throws -> Credentials {
+    var bytes = try PrivateFile.read(path, maximumBytes: 16 << 10)
+    defer { zero(&bytes) }
+    guard let credentials = Credentials(file: bytes) else {
+      throw Failure(description: "\(path) must set aws_access_key_id and aws_secret_access_key")
+    }
+    return credentials
+  }
+
+  private static func ofInstance() throws -> Credentials {
+    let service =
+      getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT").map { String(cString: $0) }
+      ?? "http://169.254.169.254"
+    let missing = Failure(description: "this machine has no role of EC2; set credentials_file")
+    let client = HTTPClient()
+    func fetch(_ method: String, _ path: String, _ field: String) throws -> [UInt8] {
+      var request = HTTPClient.Request(method, "\(service)/latest/\(path)")
+      (request.fields, request.isDirect, request.timeoutSeconds) = ([field], true, 3)
+      if method == "PUT" { request.body = (BytesFile([]), 0..<0) }
+      guard let reply = try? client.fetch(request, maximumBytes: 16 << 10), reply.status == 200
+      else { throw missing }
+      return reply.body
+    }
+    func line(_ bytes: [UInt8]) -> String {
+      String(decoding: bytes.prefix(while: isVisible), as: UTF8.self)
+    }
+    let token = try line(fetch("PUT", "api/token", "X-aws-ec2-metadata-token-ttl-seconds: 60"))
+    let (roles, field) = (
+      "meta-data/iam/security-credentials/", "X-aws-ec2-metadata-token: \(token)"
+    )
+    var body = try fetch("GET", roles + line(fetch("GET", roles, field)), field)
+    defer { zero(&body) }
+    let object = JSONObject(parsing: body)
+    func value(_ name: String) -> ArraySlice<UInt8>? {
+      object?.string(name).map { ArraySlice($0.utf8) }
+    }
+    guard
+      let credentials = Credentials(
+        keyID: value("AccessKeyId"), secret: value("SecretAccessKey"), token: value("Token"))
+    else { throw missing }
+    return credentials
+  }
+}
+
+private func isVisible(_ byte: UInt8) -> Bool { byte > 0x20 && byte < 0x7F }

@@ -1,0 +1,247 @@
+import Base
+import COpenSSL
+import FoundationEssentials
+import Glibc
+import HTTPClient
+
+/// A prefix in a bucket of an S3-compatible store (docs/buckets.md).
+public final class S3Bucket: Bucket {
+  private let settings: BucketSettings
+  private let credentials: CredentialSource
+  private let client = HTTPClient()
+  private let count = Locked<UInt64>(0)
+
+  private static let attempts = 3
+  /// A request may take 20 seconds, and one more for each of these.
+  private static let leastBytesPerSecond: UInt64 = 100_000
+  private static let maximumPageBytes = 4 << 20
+  private static let maximumPages = 4000
+
+  public init(_ settings: BucketSettings) {
+    self.settings = settings
+    credentials = CredentialSource(file: settings.credentialsFile)
+  }
+
+  public var name: String { "\(settings.url)/\(settings.prefix)" }
+  public var requests: UInt64 { count.withLock { $0 } }
+
+  public func interrupt() { client.interrupt() }
+
+  public func put(_ key: String, from file: any ReadableFile, _ range: Range<UInt64>)
+    throws(BucketError)
+  {
+    var request = request("PUT", key, sizeBytes: UInt64(range.count))
+    (request.body, request.silenceSeconds) = ((file, range), 60)
+    do { request.fields.append("Content-MD5: \(try Self.md5(file, range))") } catch {
+      throw failure("\(error)")
+    }
+    try check(send(request), expecting: 200)
+  }
+
+  public func read(_ key: String, into buffer: UnsafeMutableRawBufferPointer, at offset: UInt64)
+    throws(BucketError) -> Int
+  {
+    if buffer.isEmpty { return 0 }
+    var request = request("GET", key, sizeBytes: UInt64(buffer.count))
+    request.fields.append("Range: bytes=\(offset)-\(offset + UInt64(buffer.count) - 1)")
+    var isWhole = false
+    let reply: Reply
+    do {
+      reply = try send(request) { status, piece, done in
+        isWhole = status == 200
+        guard !isWhole, Int(done) + piece.count <= buffer.count else { return false }
+        UnsafeMutableRawBufferPointer(rebasing: buffer[Int(done)...]).copyMemory(from: piece)
+        return true
+      }
+    } catch { throw isWhole ? failure("it ignores the range of a request") : error }
+    // The object ends before the offset.
+    if reply.status == 416 || reply.status == 200 { return 0 }
+    try check(reply, expecting: 206)
+    let end = offset + reply.bodyBytes
+    let expected = "bytes \(offset)-\(end &- 1)/"
+    guard reply.range.hasPrefix(expected),
+      reply.bodyBytes == buffer.count || reply.range == "\(expected)\(end)"
+    else { throw failure("it returns another range than the requested one") }
+    return Int(reply.bodyBytes)
+  }
+
+  public func stream(
+    _ key: String, maximumBytes: UInt64, _ receive: (UnsafeRawBufferPointer, UInt64) -> Bool
+  ) throws(BucketError) -> UInt64 {
+    let reply = try send(request("GET", key, sizeBytes: maximumBytes)) { _, piece, done in
+      done + UInt64(piece.count) <= maximumBytes && receive(piece, done)
+    }
+    try check(reply, expecting: 200)
+    return reply.bodyBytes
+  }
+
+  public func versions() throws(BucketError) -> [ObjectVersion] {
+    // Some stores know no versions.
+    if let all = try list([("versions", "")]) { return all }
+    guard let all = try list([("list-type", "2")]) else {
+      throw failure("it cannot list objects")
+    }
+    return all
+  }
+
+  public func remove(_ version: ObjectVersion) throws(BucketError) {
+    let query = version.id.map { [("versionId", $0)] } ?? []
+    let reply = try send(request("DELETE", version.key, query))
+    if [200, 204].contains(reply.status) || ["NoSuchKey", "NoSuchVersion"].contains(reply.code) {
+      return
+    }
+    if reply.status < 500, let lock = try send(request("HEAD", version.key, query)).lock {
+      throw BucketError(lock, name, "\(version.key) is locked")
+    }
+    try check(reply, expecting: 204)
+  }
+
+  /// Returns nil if the store does not implement this kind of listing.
+  private func list(_ kind: [(String, String)]) throws(BucketError) -> [ObjectVersion]? {
+    let prefix = settings.prefix + "/"
+    var (all, position): ([ObjectVersion], [(String, String)]) = ([], [])
+    for _ in 0..<Self.maximumPages {
+      var body: [UInt8] = []
+      let reply = try send(request("GET", nil, kind + position + [("prefix", prefix)])) {
+        _, piece, done in
+        if done == 0 { body = [] }
+        body += piece
+        return body.count <= Self.maximumPageBytes
+      }
+      if reply.status == 501 { return nil }
+      try check(reply, expecting: 200)
+      guard let page = ListingPage(body, prefix: prefix) else {
+        throw failure("its listing is not that of S3; the url must name the bucket")
+      }
+      all += page.versions
+      guard let next = page.next else { return all }
+      position = next
+    }
+    throw failure("its listing has more than \(Self.maximumPages) pages")
+  }
+
+  // MARK: Requests
+
+  private struct Reply {
+    var status = 0
+    var bodyBytes: UInt64 = 0
+    /// The header Content-Range.
+    var range = ""
+    var lock: BucketError.Kind?
+    /// The name of an error, such as NoSuchBucket.
+    var code = ""
+  }
+
+  /// - Parameter key: nil for the bucket itself.
+  private func request(
+    _ method: String, _ key: String?, _ query: [(String, String)] = [], sizeBytes: UInt64 = 0
+  ) -> HTTPClient.Request {
+    let path = (key.map { "\(settings.prefix)/\($0)" } ?? "").split(separator: "/")
+    // libcurl 7.88 signs the query as it is, so it must be sorted and encoded here.
+    let pairs = query.sorted { $0.0 < $1.0 }.map { "\($0)=\($1.percentEncoded)" }
+    var request = HTTPClient.Request(
+      method,
+      settings.url + path.map { "/" + String($0).percentEncoded }.joined()
+        + (pairs.isEmpty ? "" : "?" + pairs.joined(separator: "&")))
+    request.fields = ["x-amz-content-sha256: UNSIGNED-PAYLOAD"]
+    request.authorityFile = settings.authorityFile
+    request.timeoutSeconds = 20 + Int(sizeBytes / Self.leastBytesPerSecond)
+    return request
+  }
+
+  /// Repeats a request after a broken connection, an error of the server or expired credentials.
+  ///
+  /// - Parameter receive: gets the status of a success, a piece of its body, and the offset.
+  private func send(
+    _ request: HTTPClient.Request,
+    receive: (Int, UnsafeRawBufferPointer, UInt64) -> Bool = { _, _, _ in true }
+  ) throws(BucketError) -> Reply {
+    var attempt = 0
+    while true {
+      attempt += 1
+      var signed = request
+      let keys: Credentials
+      do { keys = try credentials.current() } catch { throw failure("\(error)") }
+      signed.signature = (settings.region, keys.keyID, keys.secret)
+      if let token = keys.token { signed.fields.append("x-amz-security-token: \(token)") }
+      do throws(HTTPClient.Failure) {
+        let reply = try sendOnce(signed, receive)
+        let isRefused = reply.status == 403 || reply.code.hasSuffix("Token")
+        let hasOthers = isRefused && credentials.replace(keys)
+        guard attempt < Self.attempts, hasOthers || [500, 502, 503, 504].contains(reply.status)
+        else { return reply }
+      } catch {
+        guard attempt < Self.attempts, error.isTransient else { throw failure("\(error)") }
+      }
+      usleep(UInt32.random(in: 25_000...50_000) << attempt)
+    }
+  }
+
+  private func sendOnce(
+    _ request: HTTPClient.Request, _ receive: (Int, UnsafeRawBufferPointer, UInt64) -> Bool
+  ) throws(HTTPClient.Failure) -> Reply {
+    count.withLock { $0 += 1 }
+    var (done, problem): (UInt64, [UInt8]) = (0, [])
+    var reply = try client.send(request) { head, piece in
+      guard (200..<300).contains(head.status) else {
+        problem += piece
+        return problem.count <= 64 << 10
+      }
+      defer { done += UInt64(piece.count) }
+      return receive(head.status, piece, done)
+    } finish: { head in
+      var reply = Reply(status: head.status, range: head["Content-Range"] ?? "")
+      if head["x-amz-object-lock-legal-hold"] == "ON" {
+        reply.lock = .locked(until: nil)
+      } else if let date = head["x-amz-object-lock-retain-until-date"] {
+        reply.lock = .locked(until: Self.word(date, allowing: "-:.+"))
+      }
+      return reply
+    }
+    reply.bodyBytes = done
+    // The message of an error may repeat the credentials, so only its name is used.
+    reply.code = Self.word(XMLRecords(problem)?.fields["Code"] ?? "")
+    return reply
+  }
+
+  private func check(_ reply: Reply, expecting status: Int) throws(BucketError) {
+    if reply.status == status { return }
+    let advice =
+      switch reply.code {
+      case "NoSuchBucket": "; create the bucket, or correct the url"
+      case "RequestTimeTooSkewed": "; set this machine's clock"
+      case "PermanentRedirect", "AuthorizationHeaderMalformed": "; correct the url or the region"
+      case "ExpiredToken": "; renew the credentials"
+      default: reply.status == 403 ? "; check the credentials and their permissions" : ""
+      }
+    throw BucketError(
+      reply.status == 404 && reply.code == "NoSuchKey" ? .missing : .unavailable, name,
+      "it answers \(reply.status)\(reply.code.isEmpty ? "" : " \(reply.code)")\(advice)")
+  }
+
+  private func failure(_ problem: String) -> BucketError {
+    BucketError(.unavailable, name, problem)
+  }
+
+  /// Makes a text of the server fit for a log.
+  private static func word(_ text: String, allowing others: String = "") -> String {
+    String(
+      text.prefix(40).filter { $0.isASCII && ($0.isLetter || $0.isNumber) || others.contains($0) })
+  }
+
+  /// In Base64. Buckets with Object Lock require it.
+  private static func md5(_ file: any ReadableFile, _ range: Range<UInt64>) throws(DiskError)
+    -> String
+  {
+    guard let context = sfm_md5_new() else { fatalError("OpenSSL has no MD5") }
+    var digest = [UInt8](repeating: 0, count: 32)
+    do {
+      defer { sfm_digest_final(context, &digest) }
+      for offset in stride(from: range.lowerBound, to: range.upperBound, by: 1 << 20) {
+        let piece = try file.read(at: offset, count: Int(min(1 << 20, range.upperBound - offset)))
+        sfm_digest_update(context, piece, piece.count)
+      }
+    }
+    return Data(digest.prefix(16)).base64EncodedString()
+  }
+}

@@ -1,0 +1,45 @@
+import Base
+
+/// Reads ranges of segments from the bucket.
+final class BucketReader: Sendable {
+  private struct State {
+    /// Whether the bucket is known to be ours. Only then is a missing object a lost one.
+    var isVerified = false
+    var failure: (error: BucketError, untilNanoseconds: UInt64)?
+  }
+
+  /// After a failure, reads fail at once for so long. Otherwise a silent bucket would hold all
+  /// threads, and calls would pile up.
+  private static let pauseNanoseconds: UInt64 = 2_000_000_000
+
+  let options: BucketOptions
+  private let state = Locked(State())
+
+  init(_ options: BucketOptions) { self.options = options }
+
+  var needsCheck: Bool { state.withLock { !$0.isVerified || $0.failure != nil } }
+
+  func setVerified(_ isVerified: Bool) {
+    state.withLock { $0 = State(isVerified: isVerified, failure: isVerified ? nil : $0.failure) }
+  }
+
+  /// Returns nil if the object is lost.
+  func read(_ key: String, into buffer: UnsafeMutableRawBufferPointer, at offset: UInt64)
+    throws(DiskError) -> Int?
+  {
+    if let (error, until) = state.withLock({ $0.failure }),
+      options.clock.monotonicNanoseconds() < until
+    {
+      throw .remote(error)
+    }
+    do { return try options.bucket.read(key, into: buffer, at: offset) } catch {
+      let until = options.clock.monotonicNanoseconds() + Self.pauseNanoseconds
+      let isLost = state.withLock { state in
+        if error.kind != .missing { state.failure = (error, until) }
+        return error.kind == .missing && state.isVerified
+      }
+      guard isLost else { throw .remote(error) }
+      return nil
+    }
+  }
+}

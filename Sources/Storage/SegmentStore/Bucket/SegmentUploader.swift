@@ -1,0 +1,216 @@
+import Base
+
+/// Moves rolled segments to the bucket. Its steps run on one thread.
+final class SegmentUploader: @unchecked Sendable {
+  private struct Progress {
+    var problem = ""
+    /// Since when a rolled segment has waited.
+    var backlogSince: UInt64?
+    var isInterrupted = false
+  }
+
+  private static let checkInterval = Duration.seconds(60)
+  private static let sweepInterval = Duration.seconds(86_400)
+
+  let thread: ThreadPool
+  private let shared: Monitor<StoreState>
+  private let writer: SegmentWriter
+  private let reader: BucketReader
+  private let progress = Locked(Progress())
+  private var sweep: BucketSweep
+  /// Monotonic times. Nil makes the work due.
+  private var lastCheck: UInt64?
+  private var lastSweep: UInt64?
+  /// When the active segment was last seen empty.
+  private var lastEmpty: UInt64?
+  private let start: UInt64
+
+  private var options: BucketOptions { reader.options }
+  private var files: SegmentFiles { writer.files }
+  private var now: UInt64 { options.clock.monotonicNanoseconds() }
+  private var segments: [Segment] { shared.withLock { $0.segments } }
+  private var isStopped: Bool {
+    progress.withLock { $0.isInterrupted } || writer.queue.withLock { $0.isClosing }
+  }
+
+  init(_ reader: BucketReader, _ writer: SegmentWriter) throws(SegmentStoreError) {
+    (self.reader, self.writer, shared) = (reader, writer, writer.shared)
+    thread = try ThreadPool(threads: 1, maximumWaitingJobs: 4)
+    sweep = BucketSweep(options: reader.options, claim: BucketClaim(reader.options, writer.files))
+    start = reader.options.clock.monotonicNanoseconds()
+  }
+
+  var status: BucketStatus {
+    let progress = progress.withLock { $0 }
+    var status = BucketStatus(
+      name: options.bucket.name, backlogSeconds: progress.backlogSince.map { now - $0 } ?? 0,
+      requests: options.bucket.requests, problem: progress.problem)
+    status.backlogSeconds /= 1_000_000_000
+    for segment in segments where segment.sizeBytes > SegmentHeader.sizeBytes {
+      if segment.file.state.upload == nil {
+        status.backlogBytes += segment.sizeBytes
+      } else {
+        status.uploadedBytes += segment.sizeBytes
+      }
+    }
+    return status
+  }
+
+  /// Whether the bucket works, and has all rolled segments.
+  var isCaughtUp: Bool { progress.withLock { $0.problem.isEmpty } && waiting().isEmpty }
+
+  /// Ends the running step soon.
+  func interrupt() {
+    progress.withLock { $0.isInterrupted = true }
+    options.bucket.interrupt()
+  }
+
+  /// Does the work that is due.
+  ///
+  /// - Parameter sweeps: true sweeps now and false not at all; nil sweeps if that is due.
+  func step(sweeps: Bool?) throws(SegmentStoreError) -> BucketSweep.Outcome {
+    progress.withLock { $0.isInterrupted = false }
+    do {
+      let outcome = try failing { try work(sweeps: sweeps) }
+      progress.withLock { $0.problem = "" }
+      return outcome
+    } catch {
+      // An upload may have left an object.
+      (lastCheck, lastSweep) = (nil, nil)
+      progress.withLock { $0.problem = "\(error)" }
+      throw error
+    }
+  }
+
+  private func work(sweeps: Bool?) throws -> BucketSweep.Outcome {
+    let began = now
+    // A compaction drops records that later ones replace, so those must reach the bucket first.
+    let compacted = waiting().filter { $0.generation > 0 }
+    let isWritable = shared.withLock { $0.status } == .readWrite
+    if isWritable { try rollIfDue(isForced: !compacted.isEmpty) }
+    let all = waiting()
+    var due = all.filter { $0.generation == 0 }
+    if isWritable,
+      all.filter({ $0.generation > 0 }).elementsEqual(compacted, by: { $0.file === $1.file })
+    {
+      due += compacted.reversed()
+    }
+    if !all.isEmpty { progress.withLock { $0.backlogSince = $0.backlogSince ?? began } }
+    if reader.needsCheck || isDue(lastCheck, Self.checkInterval) { try check() }
+    for segment in due {
+      try upload(segment)
+      try evict()
+    }
+    progress.withLock { [rest = waiting()] in $0.backlogSince = rest.isEmpty ? nil : began }
+    try evict()
+    guard sweeps ?? isDue(lastSweep, Self.sweepInterval) else { return BucketSweep.Outcome() }
+    let outcome = try sweep.run(segments, retriesLocked: sweeps == true || lastSweep != nil) {
+      isStopped
+    }
+    lastSweep = now
+    return outcome
+  }
+
+  private func check() throws {
+    reader.setVerified(false)
+    if try sweep.claim.verify() == nil { _ = try sweep.claim.advance() }
+    // Reads need ranges.
+    _ = try hasByte(at: 1, in: BucketClaim.key)
+    reader.setVerified(true)
+    lastCheck = now
+  }
+
+  private func hasByte(at offset: UInt64, in key: String) throws -> Bool {
+    var byte: UInt8 = 0
+    do {
+      return try withUnsafeMutableBytes(of: &byte) {
+        try options.bucket.read(key, into: $0, at: offset) == 1
+      }
+    } catch let error as BucketError where error.kind == .missing { return false }
+  }
+
+  private func isDue(_ last: UInt64?, _ interval: Duration) -> Bool {
+    last.map { now - $0 >= interval.wholeNanoseconds } ?? true
+  }
+
+  /// A segment with a damaged header stays on the disk.
+  private func waiting() -> [Segment] {
+    segments.dropLast().filter { segment in
+      let state = segment.file.state
+      return segment.header != nil && state.isLocal && (state.upload == nil || state.isSuspect)
+    }
+  }
+
+  private func rollIfDue(isForced: Bool) throws {
+    let hasRecords = segments.last?.sizeBytes ?? 0 > SegmentHeader.sizeBytes
+    guard hasRecords else {
+      lastEmpty = now
+      return
+    }
+    guard isForced || isDue(lastEmpty, options.uploadAfter) else { return }
+    let outcome = Monitor<SegmentStoreError??>(nil)
+    let roll = PendingWrite(
+      action: .roll, completion: .rolled { error in outcome.withLockSignalling { $0 = error } })
+    let refusal = writer.queue.withLockSignalling { $0.accept([roll], writer.configuration) }
+    if let error = refusal ?? outcome.wait(for: { $0 }) { throw error }
+    lastEmpty = now
+  }
+
+  private func upload(_ segment: Segment) throws {
+    if isStopped { throw SegmentStoreError.closed }
+    guard let header = segment.header else { return }
+    let name = ObjectName(
+      segment: segment.identifier, revision: try sweep.claim.advance(),
+      nonce: SystemEntropy().uniform(below: .max))
+    let record = UploadRecord(
+      name: name, header: header, segmentSizeBytes: segment.sizeBytes,
+      nextSequence: segment.nextSequence)
+    try options.bucket.putVerified(name.segmentKey, from: segment.file, 0..<segment.sizeBytes)
+    let mark = record.encoded() + (files.hint(of: segment)?.encoded() ?? [])
+    try options.bucket.putVerified(name.markKey, from: BytesFile(mark), 0..<UInt64(mark.count))
+    if header.generation > 0 || segment.file.state.isSuspect { lastSweep = nil }
+    try segment.file.commit(record, at: now)
+  }
+
+  /// Removes the local files whose time is over, or as many as the disk needs.
+  private func evict() throws {
+    for segment in segments {
+      let state = segment.file.state
+      guard state.isLocal, !state.isSuspect, let upload = state.upload,
+        try isDue(state.uploadedAtNanoseconds ?? start, options.keepLocal)
+          || files.disk.freeSpaceBytes(files.directory) < options.leastFreeBytes,
+        // Each start reads a segment without hints.
+        files.hint(of: segment) != nil
+      else { continue }
+      if isStopped { throw SegmentStoreError.closed }
+      let isThere = try hasByte(at: segment.sizeBytes - 1, in: upload.name.segmentKey)
+      if isThere { try segment.file.evict() } else { segment.file.setSuspect(true) }
+    }
+  }
+}
+
+extension SegmentStore {
+  /// Nil if the store has no bucket.
+  public var bucketStatus: BucketStatus? { uploader?.status }
+
+  /// Uploads the segments that are due, removes their local files, and deletes replaced objects.
+  /// Call it every few seconds. Does nothing without a bucket.
+  ///
+  /// - Returns: whether the bucket has lost a segment. A scrub then finds the lost keys.
+  @discardableResult
+  public func synchronizeBucket() async throws -> Bool {
+    try await synchronizeBucket(sweeps: nil).lostSegments > 0
+  }
+
+  func synchronizeBucket(sweeps: Bool?) async throws -> BucketSweep.Outcome {
+    guard let uploader else { return BucketSweep.Outcome() }
+    try Task.checkCancellation()
+    return try await withTaskCancellationHandler {
+      try await on(uploader.thread) { () throws(SegmentStoreError) in
+        try uploader.step(sweeps: sweeps)
+      }
+    } onCancel: {
+      uploader.interrupt()
+    }
+  }
+}
