@@ -192,11 +192,13 @@ private final class Transfer {
 extension String {
   /// With only the unreserved characters of RFC 3986.
   public var percentEncoded: String {
-    utf8.map { byte in
-      let character = Character(Unicode.Scalar(byte))
-      let isPlain =
-        byte < 128 && (character.isLetter || character.isNumber || "-._~".contains(character))
-      return isPlain ? String(character) : "%" + [byte].hex.uppercased()
-    }.joined()
+    var encoded: [UInt8] = []
+    for byte in utf8 {
+      switch Unicode.Scalar(byte) {
+      case "0"..."9", "a"..."z", "A"..."Z", "-", ".", "_", "~": encoded.append(byte)
+      default: encoded += "%\([byte].hex.uppercased())".utf8
+      }
+    }
+    return String(decoding: encoded, as: UTF8.self)
   }
 }

@@ -35,7 +35,8 @@ public struct DicomJSON {
     }
     for element in elements {
       let (tag, name) = (element.tag, element.tag.hex)
-      var attribute: JSONObject = ["vr": .string(tag.vr.name)]
+      var attribute = JSONObject()
+      attribute.append(new: "vr", .string(tag.vr.name))
       switch element.value {
       case .items(let items):
         attribute["vr"] = "SQ"
@@ -114,6 +115,6 @@ public struct DicomJSON {
 
 extension ValueRepresentation {
   fileprivate var name: String {
-    String(decoding: [UInt8(rawValue >> 8), UInt8(rawValue & 0xFF)], as: UTF8.self)
+    withUnsafeBytes(of: rawValue.bigEndian) { String(decoding: $0, as: UTF8.self) }
   }
 }

@@ -90,7 +90,9 @@ def orthanc(sites):
     run(fetch)
     back = [decoded(client.get(f"instances/{one}/file").content)
             for one in client.get("instances").json()]
-    assert {one.SOPInstanceUID: one for one in back} == {one.SOPInstanceUID: one for one in objects}
+    # pydicom does not write group lengths.
+    sent = [decoded(encoded(one)) for one in objects]
+    assert {one.SOPInstanceUID: one for one in back} == {one.SOPInstanceUID: one for one in sent}
     print(f"  Orthanc has sent {len(objects)} slices, and has fetched them back with equal values")
 
 
@@ -106,11 +108,11 @@ def metadata(sites):
     url = "studies/{}/series/{}/metadata".format(*web.uids(pydicom.dcmread(files[0])))
     client, meters = web.http(*sites.home), [Meter(nodes(sites.cluster)), Meter({"orthanc": pid})]
     works = [lambda: len(client.get(url).json()), lambda: len(peer.get(f"dicom-web/{url}").json())]
-    before = _slave_bytes(sites)
     assert [work() for work in works] == [len(files), stored]
-    read, size = _slave_bytes(sites) - before, sum(file.stat().st_size for file in files)
+    before = _slave_bytes(sites)
     rounds = [[sum(meter.by_role(work, 1).values()) for meter, work in zip(meters, works)]
               for _ in range(5)]
+    read, size = (_slave_bytes(sites) - before) / 5, sum(file.stat().st_size for file in files)
     ours, theirs = map(statistics.median, zip(*rounds))
     print(f"  metadata of {len(files)} slices: {ours:.0f} ms of processor time, Orthanc"
           f" {theirs:.0f} ms; the slaves have read {read / 1e6:.2f} MB for {size / 1e6:.0f} MB")

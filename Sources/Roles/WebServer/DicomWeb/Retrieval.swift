@@ -119,7 +119,8 @@ struct Retrieval {
           var set = head.dataSet.explicit
           set.set(.availableSyntax, head.transferSyntax)
           let json = DicomJSON(bulkURL: visit.url(of: instance.uids) + "/bulk").object(set)
-          text += (exchange(&separator, with: ",\n") + json.line).utf8
+          text += exchange(&separator, with: ",\n").utf8
+          JSONValue.object(json).write(to: &text)
           if text.count >= 256 << 10 { try await write(exchange(&text, with: [])) }
         }
         try await write(text + "]".utf8)
