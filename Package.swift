@@ -71,11 +71,13 @@ package.targets += layer(
   .target(name: "CSandbox"),
   .target(name: "CKernels", cSettings: vectorized),
   .target(name: "CSQLite", linkerSettings: [library("sqlite3")]),
+  .target(name: "CPostgreSQL", linkerSettings: [library("pq")]),
   .target(name: "CArchive", linkerSettings: [library("archive")]),
   .target(name: "Base", dependencies: ["COpenSSL", "CSystem", logging], swiftSettings: fast),
   .target(name: "Secrets", dependencies: ["Base", crypto]),
   .target(name: "Processes", dependencies: ["Base"]),
   .target(name: "SQLite", dependencies: ["CSQLite"]),
+  .target(name: "PostgreSQL", dependencies: ["Base", "CPostgreSQL"]),
   .testTarget(name: "BaseTests", dependencies: ["Base", "TestScheduling", "TestSupport"]))
 
 // The messages of Protos/, TLS, RPC, HTTP and metrics.
@@ -230,7 +232,7 @@ package.targets += layer(
     "Enrollment", "Federation", "ImageCipher", "ImageEncoder", "ImagePipeline", "Keys", "Messages",
     "ModelRollout", "Monitoring", "PictureReading", "Processes", "RPC", "Similarity", logging]),
   .target(name: "Catalogue", dependencies: ["Base", "Dicom", "Enrollment", "ImageCipher",
-    "ImagePipeline", "Keys", "Messages", "RPC", "SQLite", "Similarity"]),
+    "ImagePipeline", "Keys", "Messages", "PostgreSQL", "RPC", "SQLite", "Similarity"]),
   .target(name: "ImageUser", dependencies: ["Base", "Catalogue", "DaemonSupport", "Dicom",
     "DicomWeb", "Enrollment", "ImageCipher", "ImageEncoder", "ImagePipeline", "Imaging", "Keys",
     "Messages", "ModelRollout", "Monitoring", "PictureReading", "RPC", "Similarity", logging]),

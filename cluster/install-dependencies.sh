@@ -6,7 +6,7 @@ set -euo pipefail
 
 packages=(
   libprotobuf-c-dev protobuf-c-compiler libssl-dev libopenblas-dev libisal-dev libzstd-dev
-  libsqlite3-dev libpng-dev libjpeg62-turbo-dev libdcmtk-dev zlib1g-dev
+  libsqlite3-dev libpq-dev libpng-dev libjpeg62-turbo-dev libdcmtk-dev zlib1g-dev
   libcharls-dev libopenjp2-7-dev libtiff-dev libnifti2-dev libpoppler-cpp-dev
   libmicrohttpd-dev libcurl4-openssl-dev libcjose-dev libarchive-dev libexpat1-dev
   curl ca-certificates # to fetch the encoder

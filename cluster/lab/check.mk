@@ -53,6 +53,14 @@ buckets: ## test slaves with real S3 servers; DATA=folder with pictures, STEPS=s
 	@PATH="$(CURDIR)/.build-servers/s3/bin:$$PATH" cluster/lab/buckets/check.py $(STEPS) \
 	  $(if $(DATA),--data '$(DATA)')
 
+postgresql: ## test the index in real PostgreSQL servers; STEPS=short ARGUMENTS=--help
+	@cluster/install-dependencies.sh
+	@cluster/lab/conda-environment.sh .build-servers/postgresql postgresql pgvector
+	@$(PROGRAMS)
+	$(if $(STEPS),,swift build --build-tests $(BUILD_OPTIONS))
+	@PATH="$(CURDIR)/.build-servers/postgresql/bin:$$PATH" cluster/lab/postgresql/check.py \
+	  $(STEPS) $(ARGUMENTS)
+
 PAGE_PACKAGES = chromium dcmtk glewlwyd fonts-liberation python3-venv
 page: ## test page, HTTP API and Python in Chromium; STEPS=short ARGUMENTS=--help
 	@cluster/install-dependencies.sh $(PAGE_PACKAGES)

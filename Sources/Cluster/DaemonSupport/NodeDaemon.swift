@@ -77,13 +77,15 @@ public struct NodeDaemon: Sendable {
   ///
   /// - Parameter load: a function that reads the file for `--check`, and before the node joins, so
   ///   that a wrong path is reported at once. `--check` prints its summary after "ok".
+  /// - Parameter more: what only `--check` tests, with its summary.
   public init<Loaded: Sendable>(
     _ role: Role, _ settings: CommonConfiguration,
     loading load: @escaping @Sendable () throws -> (Loaded, summary: String),
+    checking more: @escaping @Sendable () throws -> String? = { nil },
     _ setUp: @escaping @Sendable (Node, inout Router, Loaded) async throws -> any NodeService
   ) {
     self.init(settings) {
-      try load().summary
+      try [load().summary, more()].compactMap { $0 }.joined(separator: "; ")
     } start: { context in
       let loaded = try await offload { try load().0 }
       return try await RunningNode.start(Node.join(as: role, settings, context)) {

@@ -62,7 +62,7 @@ struct BenchCatalogueCommand: ToolCommand {
       }
       let message = ImageChanges(changes: changes).encoded()
       start += try await clock.measure { [keys = archive.keys] in
-        _ = try await index.apply(ImageChanges(decoding: message).changes, keys: keys)
+        _ = try await index.apply(ImageChanges(decoding: message), keys: keys)
       }
     }
     start += try await clock.measure { try await index.commit() }
@@ -114,7 +114,7 @@ struct BenchCatalogueCommand: ToolCommand {
     return times.sorted()[times.count / 2] / .milliseconds(1)
   }
 
-  private static func residentMiB() -> Double {
+  static func residentMiB() -> Double {
     let text = (try? RegularFile("/proc/self/status").next(1 << 16)) ?? []
     let words = String(decoding: text, as: UTF8.self).split(whereSeparator: \.isWhitespace)
     return (words.drop { $0 != "VmRSS:" }.dropFirst().first.flatMap { Double($0) } ?? 0) / 1024

@@ -19,7 +19,8 @@ package struct BenchCommand: AsyncParsableCommand {
       BenchEndToEndCommand.self, BenchRepairCommand.self, BenchCipherCommand.self,
       BenchShadowsCommand.self,
       BenchSegmentsCommand.self, BenchMetadataCommand.self, BenchFailoverCommand.self,
-      BenchModelCommand.self, BenchCatalogueCommand.self, BenchFillCommand.self,
+      BenchModelCommand.self, BenchCatalogueCommand.self, BenchVectorsCommand.self,
+      BenchFillCommand.self,
       BenchAuditCommand.self,
       BenchTheoremsCommand.self,
     ])

@@ -12,6 +12,7 @@ import Similarity
 struct SyntheticArchive {
   static let codeSpace = "radiology-1"
   static let owner = "mo-1"
+  static let encoder: UInt64 = 1
   private static let keyName = KeyName.image(CollectionName(owner: owner))
   private static let kinds = [
     ("CT", "CHEST"), ("CT", "ABDOMEN"), ("CT", "HEAD"), ("MR", "BRAIN"), ("MR", "KNEE"),
@@ -68,6 +69,38 @@ struct SyntheticArchive {
       study: token(dicom.studyUid), series: token(dicom.seriesUid),
       accession: token(dicom.accession))
     return record
+  }
+
+  /// A file whose frames have these descriptors and embeddings. Its labels `tenth` and `rare` are
+  /// those of 10 % and 0.5 % of the patients.
+  mutating func change(series: Int, pictures: [(descriptor: [UInt8], embedding: [UInt8])])
+    -> ImageChange
+  {
+    var record = ImageRecord(owner: Self.owner, collection: CollectionName.defaultName)
+    var (tags, patient) = (tags(series: series, file: 0), series / 2)
+    if patient % 10 == 0 { tags.labels.append(Label(key: "tenth", value: "yes")) }
+    if patient % 200 == 1 { tags.labels.append(Label(key: "rare", value: "yes")) }
+    tags.frames = UInt32(pictures.count)
+    self.seal(ImageIdentity(tags: tags), into: &record)
+    guard let id = ImageID(record.imageID) else { preconditionFailure("it was just made") }
+    func seal(_ text: [UInt8], _ part: SealedDescriptor.Part, _ place: SealedDescriptor.Place)
+      -> [UInt8]
+    {
+      SealedDescriptor.seal(
+        text, part, of: place, owner: Self.owner, under: key, keyVersion: version, entropy: entropy)
+    }
+    let token = Array(sha256(Array("\(patient)".utf8)).prefix(16))
+    record.pictures = zip(UInt32(0)..., pictures).map { frame, picture in
+      var sealed = SearchablePicture(codes: [MaskedCode(codeSpace: Self.codeSpace)])
+      (sealed.frame, sealed.encoder) = (frame, Self.encoder)
+      sealed.sealedDescriptor = seal(
+        picture.descriptor + token, .whole,
+        .init(imageID: id, frame: frame, codeSpace: Self.codeSpace))
+      sealed.sealedEmbedding = seal(
+        picture.embedding, .embedding, .init(imageID: id, frame: frame, encoder: Self.encoder))
+      return sealed
+    }
+    return ImageChange(imageID: record.imageID, record: record)
   }
 
   private mutating func bytes(_ count: Int) -> [UInt8] {

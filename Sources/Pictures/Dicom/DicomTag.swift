@@ -16,7 +16,13 @@ public struct DicomTag: Hashable, Comparable, Sendable, CustomStringConvertible 
 
   /// Eight hexadecimal capitals.
   package var hex: String {
-    String(String(1 << 32 | Int(number), radix: 16, uppercase: true).dropFirst())
+    String(unsafeUninitializedCapacity: 8) { digits in
+      for at in 0..<8 {
+        let digit = UInt8(number >> (28 - 4 * at) & 15)
+        digits[at] = digit + (digit < 10 ? UInt8(ascii: "0") : UInt8(ascii: "A") - 10)
+      }
+      return 8
+    }
   }
   public var description: String { "(\(hex.prefix(4)),\(hex.suffix(4)))" }
 

@@ -6,6 +6,12 @@ public struct DescriptorQuery: Sendable {
 
   var viewCount: Int { views.count / Descriptor.appearanceBytes }
 
+  /// The unchanged view and the mirrored one. All others are near the first.
+  package var distantViews: [ArraySlice<Int8>] {
+    let size = Descriptor.appearanceBytes
+    return [views.prefix(size)] + (viewCount > 1 ? [views.suffix(size)] : [])
+  }
+
   /// The descriptor of the unchanged picture.
   public var descriptor: Descriptor {
     Descriptor(appearance: views[..<Descriptor.appearanceBytes], content: content)

@@ -2,7 +2,7 @@
 public struct Search: Sendable {
   /// The query's side of the encoder.
   public struct Encoded: Sendable {
-    let embedding: Embedding
+    public let embedding: Embedding
     let spread: Float
     let head: Head?
 

@@ -17,10 +17,25 @@ public struct SeriesSet: Sendable {
   public init() {}
 
   public mutating func insert(_ series: UInt32) {
-    let word = Int(series / 64)
-    if word >= words.count { words += repeatElement(0, count: word + 1 - words.count) }
-    words[word] |= 1 << UInt64(series % 64)
+    insert(1 << UInt64(series % 64), asWord: Int(series / 64))
   }
+
+  /// Adds the numbers from 64 times `word` on that have a bit.
+  package mutating func insert(_ bits: UInt64, asWord word: Int) {
+    if word >= words.count { words += repeatElement(0, count: word + 1 - words.count) }
+    words[word] |= bits
+  }
+
+  package var count: Int { words.reduce(0) { $0 + $1.nonzeroBitCount } }
+
+  package var members: [UInt32] {
+    words.indices.filter { words[$0] != 0 }.flatMap {
+      (UInt32($0) * 64...UInt32($0) * 64 + 63).filter(contains)
+    }
+  }
+
+  /// The lowest bit of each byte comes first.
+  package var bitmap: [UInt8] { words.map(\.littleEndian).withUnsafeBytes(Array.init) }
 
   public func contains(_ series: UInt32) -> Bool {
     let word = Int(series / 64)
@@ -30,9 +45,9 @@ public struct SeriesSet: Sendable {
 
 /// The pictures that a search compares.
 public struct SearchScope: Sendable {
-  private let series: SeriesSet?
+  package let series: SeriesSet?
   /// A bit for each plane.
-  private let planes: UInt64
+  package let planes: UInt64
 
   private let doubted: UInt8
   /// Left out, because they are those of a stored query.

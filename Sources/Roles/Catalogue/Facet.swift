@@ -7,7 +7,7 @@ import Similarity
 
 /// A property of a series that a filter can ask for. Values are compared exactly.
 struct Facet: Hashable, Sendable {
-  enum Kind: Sendable {
+  enum Kind: String, Sendable {
     case everything, modality, plane, bodyPart, sex, age, ageDecade, site, owner, collection
     case patient, name, labelKey, label, consented, searchable
   }

@@ -5,157 +5,185 @@ import ImagePipeline
 import Keys
 import Messages
 import RPC
+import SQLite
 import Similarity
 
 /// The descriptors and the catalogue of all images that a user can open. Changes from the masters
 /// fill both.
 ///
-/// It has a thread of its own, because the catalogue blocks. After an error it must be discarded.
+/// It has a thread of its own, because its engine blocks. An index in memory must be discarded
+/// after an error. One in a database throws `IndexDatabaseFailed` and stays usable.
 package actor ImageIndex {
-  /// How many images the index has.
-  package struct Counts: Sendable {
-    /// Images that a search can find.
-    package var searchable = 0
-    /// Images without a descriptor that can be decrypted.
-    package var others = 0
-    /// Those of the others that have no picture, such as reports.
-    package var withoutPictures = 0
-    /// Pictures whose descriptors cannot be decrypted.
-    package var unreadablePictures: UInt64 = 0
-    /// The records that cannot be opened, by the site of their owner.
-    package var unopened: [String: Int] = [:]
-    /// Images that wait for the index's encoder.
-    package var toEmbed = 0
-    /// Whether images were left out, because too many of them cannot be decrypted.
-    package var isFull = false
-
-    package init() {}
-  }
-
   /// In the order of preference.
   package nonisolated let codeSpaces: [String]
   /// The encoder whose embeddings it keeps, or 0.
   package nonisolated let encoder: UInt64
+  /// Nil if the index is in memory.
+  package nonisolated let tables: SharedTables?
   private let thread = SerialThread()
-  private var tables: SpaceTables
-  private var engine: (any Catalogue)?
-  private var counts = Counts()
-  private var toEmbed: Set<ImageID> = []
-  /// The number of visible files of each pack.
-  private var packs: [ImageID: Int] = [:]
-  private var ledger = LabelLedger()
-  /// The images with a part that cannot be decrypted, and the number of such pictures.
-  private var unreadable: [ImageID: UInt64] = [:]
-  private var unopenedSites: [ImageID: String] = [:]
-  /// Invariant: every image of the catalogue is here or in `tables`.
-  private var others: [ImageID: Bool] = [:]
+  private var opened: SQLCatalogue?
+  private var progress = IndexProgress()
   /// Limits the memory, because a malicious master could send any number of images.
   private static let maximumUnreadable = 1_000_000
-  /// The masters' limit for a record (docs/formats/replicated-log.md).
-  private static let maximumPictures = 64
 
   package nonisolated var unownedExecutor: UnownedSerialExecutor {
     thread.asUnownedSerialExecutor()
   }
 
-  package init(codeSpaces: [String], encoder: UInt64 = 0) {
+  package init(codeSpaces: [String], encoder: UInt64 = 0, in database: IndexDatabase? = nil) {
+    precondition(!codeSpaces.isEmpty, "an index for no code space")
     (self.codeSpaces, self.encoder) = (codeSpaces, encoder)
-    tables = SpaceTables(codeSpaces: codeSpaces)
+    tables = database.map { SharedTables($0, codeSpaces: codeSpaces, encoder: encoder) }
   }
 
   deinit { thread.stop() }
 
+  private var catalogue: SQLCatalogue {
+    get throws {
+      if let opened { return opened }
+      let catalogue = SQLCatalogue(
+        try tables.map(PostgreSQLEngine.init) ?? EmbeddedEngine(spaces: codeSpaces.count))
+      opened = catalogue
+      return catalogue
+    }
+  }
+
+  private var engine: any IndexEngine { get throws { try catalogue.engine } }
+
   // MARK: Changes
 
-  /// Applying a change twice has no effect.
-  package func apply(_ changes: [ImageChange], keys: KeyRing) throws -> Counts {
-    let (opener, descriptors) = (ImageOpener(keys: keys), DescriptorOpener(keys))
-    for change in changes {
-      guard let id = ImageID(change.imageID) else { continue }
-      try remove(id)
-      // A record that is only sealed anew stays in its heads.
-      var labels: [Label] = []
-      defer { ledger.set(labels, of: id) }
-      guard let record = change.record, record.imageID == change.imageID else { continue }
-      let image = opener.entry(for: record)
-      if image.tags == nil, unreadable.count >= Self.maximumUnreadable {
-        counts.isFull = true
-        continue
-      }
-      try insert(record, id, image, descriptors)
-      guard encoder != 0, tables.contains(id) else { continue }
-      if record.coding.encoder != encoder {
-        toEmbed.insert(id)
-      } else if !record.withheld, record.pictures.contains(where: { !$0.sealedEmbedding.isEmpty }) {
-        labels = image.tags?.labels(sharedBy: record.pictures) ?? []
-      }
+  /// Reads how far the database is. Other daemons may have moved it on.
+  package func refresh() throws -> IndexProgress {
+    if let shared = try engine as? PostgreSQLEngine { progress = try shared.load() }
+    return progress
+  }
+
+  /// Applying a message twice has no effect. In a database it is one transaction.
+  ///
+  /// - Returns: nil if the database has changed since ``refresh()``. Nothing was applied then.
+  package func apply(_ message: ImageChanges, keys: KeyRing) throws -> IndexProgress? {
+    guard let shared = try engine as? PostgreSQLEngine else {
+      try change(message, keys)
+      return progress
     }
-    counts.toEmbed = toEmbed.count
-    return counts
+    let before = progress
+    guard message.startsAgain || !message.changes.isEmpty || message.position != before.position
+    else { return before }
+    do {
+      return try shared.update(startsAgain: message.startsAgain) {
+        try change(message, keys)
+        try catalogue.summariseChanges()
+        return progress
+      }
+    } catch {
+      progress = before
+      opened = SQLCatalogue(shared)
+      throw error
+    }
   }
 
-  private func remove(_ id: ImageID) throws {
-    let isWithoutPictures = others.removeValue(forKey: id)
-    guard isWithoutPictures != nil || tables.contains(id) else { return }
-    count(-(packs.removeValue(forKey: id) ?? 1), isWithoutPictures: isWithoutPictures)
-    counts.unreadablePictures -= unreadable.removeValue(forKey: id) ?? 0
-    if let site = unopenedSites.removeValue(forKey: id) { counts.unopened[site]? -= 1 }
-    tables.remove(id)
-    toEmbed.remove(id)
-    try catalogue().remove(id)
+  private func change(_ message: ImageChanges, _ keys: KeyRing) throws {
+    let endsListing = progress.follow(message)
+    let openers = (ImageOpener(keys: keys), DescriptorOpener(keys))
+    for change in message.changes {
+      guard let id = ImageID(change.imageID) else { continue }
+      try set(change.record.flatMap { $0.imageID == change.imageID ? $0 : nil }, of: id, openers)
+    }
+    // A database keeps its rows during a new listing. Those that were not listed go at its end.
+    var last: [UInt8] = []
+    while endsListing, progress.listing > 1 {
+      let ids = try engine.all(
+        "SELECT id FROM images WHERE id > ? AND listing < ? ORDER BY id LIMIT 1000",
+        [.blob(last), .integer(progress.listing)]
+      ) { $0.blob(0) }
+      guard let next = ids.last else { break }
+      for id in ids.compactMap(ImageID.init) { try set(nil, of: id, openers) }
+      try catalogue.summariseChanges()
+      last = next
+    }
   }
 
-  /// - Parameter isWithoutPictures: nil for files that a search can find.
-  private func count(_ files: Int, isWithoutPictures: Bool?) {
-    if isWithoutPictures == nil { counts.searchable += files } else { counts.others += files }
-    if isWithoutPictures == true { counts.withoutPictures += files }
+  private func set(
+    _ record: ImageRecord?, of id: ImageID, _ openers: (ImageOpener, DescriptorOpener)
+  )
+    throws
+  {
+    let (engine, key) = (try engine, DatabaseValue.blob(id.bytes))
+    let digest =
+      tables == nil ? nil : record.flatMap { Int64(bigEndian: sha256($0.encoded()), at: 0) }
+    let old = try engine.entry(of: id)
+    if let old, old.digest == digest, old.isReadable {
+      return try engine.run(
+        "UPDATE images SET listing = ? WHERE id = ?", [.integer(progress.listing), key])
+    }
+    try engine.removePictures(of: id, isKnown: old != nil)
+    if old != nil || record == nil { (engine as? PostgreSQLEngine)?.noteRemoval(of: id) }
+    if let old {
+      old.add(to: &progress.counts, -1)
+      try engine.run("DELETE FROM images WHERE id = ?", [key])
+      try catalogue.remove(id)
+    }
+    // A record that is only sealed anew stays in its heads.
+    var labels: [Label] = []
+    if let record, let entry = try insert(record, id, digest ?? 0, openers, labels: &labels) {
+      entry.add(to: &progress.counts, 1)
+      try engine.insert(entry, of: id, listing: progress.listing)
+    }
+    try progress.labels.set(labels, of: id, isNew: old == nil, in: engine)
   }
 
+  /// - Parameter labels: gets those from which heads learn.
   private func insert(
-    _ record: ImageRecord, _ id: ImageID, _ image: OwnImage, _ opener: DescriptorOpener
-  ) throws {
-    let pictures = record.pictures.prefix(Self.maximumPictures)
-    var pack: CataloguePack?
+    _ record: ImageRecord, _ id: ImageID, _ digest: Int64,
+    _ openers: (ImageOpener, DescriptorOpener), labels: inout [Label]
+  ) throws -> ImageEntry? {
+    let image = openers.0.entry(for: record)
+    var entry = ImageEntry(digest: digest, files: record.isPack ? record.visibleFiles : 1)
+    if image.tags == nil {
+      guard progress.counts.unreadableRecords < Self.maximumUnreadable else {
+        progress.counts.isFull = true
+        return nil
+      }
+      entry.flags.insert(.unopened)
+      entry.site = record.collectionName.site.shortened(toBytes: 63).filter { $0 != "\0" }
+    }
+    var file = CatalogueFile(id: id, image: image, slices: max(1, image.tags?.frames ?? 1))
     if record.isPack {
-      packs[id] = record.visibleFiles
+      entry.flags.insert(.pack)
       let files = Array(record.files.prefix(PackLimits.files))
-      pack = CataloguePack(
+      file.slices = UInt32(entry.files)
+      file.pack = CataloguePack(
         image: image, record: ImageRecord(fileCount: record.fileCount, files: files))
     }
-    let slices =
-      pictures.isEmpty ? 0 : packs[id].map(UInt32.init) ?? max(1, image.tags?.frames ?? 1)
+    if record.pictures.isEmpty {
+      (file.slices, entry.flags) = (0, entry.flags.union(.withoutPictures))
+    }
     let place = SeriesPlace(
-      series: try catalogue().insert(
-        CatalogueFile(id: id, image: image, slices: slices, pack: pack)),
+      series: try catalogue.insert(file, lastSeries: &progress.lastSeries),
       plane: Condition.number(ofPlane: image.tags?.dicom?.plane ?? ""),
       traits: Traits(image.tags?.dicom ?? DicomTags()).rawValue)
-    var failures: UInt64 = 0
-    for picture in pictures {
-      do throws(SealedRecordError) {
-        try tables.insert(
-          picture, of: id, in: record.collectionName, at: place, encoder: encoder, opener: opener)
-      } catch { failures += 1 }
+    let pictures = OpenedPictures(
+      record, id, at: place, owner: try engine.hash([record.collectionName.owner]),
+      codeSpaces: codeSpaces, encoder: encoder, opener: openers.1)
+    entry.failures = pictures.failures
+    guard !pictures.entries.isEmpty, try engine.insert(pictures.entries, space: pictures.space)
+    else {
+      entry.failures += pictures.entries.count
+      return entry
     }
-    if failures > 0 || image.tags == nil { unreadable[id] = failures }
-    counts.unreadablePictures += failures
-    if image.tags == nil {
-      let site = record.collectionName.site.shortened(toBytes: 63)
-      unopenedSites[id] = site
-      counts.unopened[site, default: 0] += 1
+    entry.flags.insert(.searchable)
+    guard encoder != 0 else { return entry }
+    if record.coding.encoder != encoder {
+      entry.flags.insert(.toEmbed)
+    } else if !record.withheld, record.pictures.contains(where: { !$0.sealedEmbedding.isEmpty }) {
+      labels = image.tags?.labels(sharedBy: record.pictures) ?? []
     }
-    if !tables.contains(id) { others[id] = pictures.isEmpty }
-    count(packs[id] ?? 1, isWithoutPictures: others[id])
+    return entry
   }
 
-  private func catalogue() throws -> any Catalogue {
-    let catalogue = try engine ?? SQLiteCatalogue()
-    engine = catalogue
-    return catalogue
-  }
-
-  private func committed() throws -> any Catalogue {
-    let catalogue = try catalogue()
-    try catalogue.commit()
+  private func committed() throws -> SQLCatalogue {
+    let catalogue = try catalogue
+    if try catalogue.summariseChanges() { try (catalogue.engine as? EmbeddedEngine)?.commit() }
     return catalogue
   }
 
@@ -164,37 +192,47 @@ package actor ImageIndex {
 
   // MARK: Reads
 
-  /// The pictures of the series that meet the condition, as they are now.
+  /// The pictures of the series that meet the condition.
   package func pictures(meeting condition: Condition) throws -> SearchedPictures {
-    let series = condition.admitsAll ? nil : try committed().numbers(meeting: condition)
-    return tables.pictures(
-      in: SearchScope(
+    let series = condition.admitsAll ? nil : try committed().engine.numbers(meeting: condition)
+    return SearchedPictures(
+      codeSpaces: codeSpaces, source: try engine.candidates,
+      scope: SearchScope(
         series: series, planes: condition.planes, doubted: condition.doubted.rawValue))
   }
 
   /// A picture of the image, or nil if searches do not find it.
-  package func picture(of id: ImageID) -> DescriptorSet.Entry? { tables.entries(of: id).first }
+  package func picture(of id: ImageID) throws -> DescriptorSet.Entry? {
+    try engine.pictures(of: id).first
+  }
 
-  package var labelStamps: [String: LabelLedger.Stamp] { ledger.stamps }
+  package var labelStamps: [String: LabelLedger.Stamp] { progress.labels.stamps }
 
   /// The key slices that have a label of this key, in the order of their ids, which are random. It
   /// stops when there are enough for a head.
-  package func labelledPictures(of key: String, without owners: Set<String>) -> (
+  package func labelledPictures(of key: String, without owners: Set<String>) throws -> (
     LabelLedger.Stamp, [LabelledPicture]
   )? {
-    guard let stamp = ledger.stamps[key], let values = ledger.values[key] else { return nil }
-    var (pictures, numbers): ([LabelledPicture], [String: Int]) = ([], [:])
-    for (id, value) in values.sorted(by: { $0.key < $1.key })
-    where pictures.count < Head.maximumPictures {
-      if !owners.isEmpty, owners.contains((try? slice(id))?.file.owner ?? "") { continue }
-      let label = numbers[value] ?? numbers.count
-      numbers[value] = label
-      for entry in tables.entries(of: id) {
-        guard let embedding = entry.embedding else { continue }
-        pictures.append(
-          LabelledPicture(
-            embedding: embedding, descriptor: entry.descriptor, patient: entry.patient, label: label
-          ))
+    guard let stamp = labelStamps[key] else { return nil }
+    var (pictures, numbers, last): ([LabelledPicture], [String: Int], [UInt8]) = ([], [:], [])
+    while pictures.count < Head.maximumPictures {
+      let page = try engine.all(
+        "SELECT id, value FROM labels WHERE key = ? AND id > ? ORDER BY id LIMIT 500",
+        [.text(key), .blob(last)]
+      ) { (id: ImageID($0.blob(0)), value: $0.text(1)) }
+      guard let next = page.last?.id else { break }
+      last = next.bytes
+      for case (let id?, let value) in page where pictures.count < Head.maximumPictures {
+        if !owners.isEmpty, try owners.contains(committed().file(id)?.owner ?? "") { continue }
+        let label = numbers[value] ?? numbers.count
+        numbers[value] = label
+        for entry in try engine.pictures(of: id) {
+          guard let embedding = entry.embedding else { continue }
+          pictures.append(
+            LabelledPicture(
+              embedding: embedding, descriptor: entry.descriptor, patient: entry.patient,
+              label: label))
+        }
       }
     }
     return (stamp, pictures)
@@ -230,9 +268,11 @@ package actor ImageIndex {
 
   package func slice(_ id: ImageID) throws -> CatalogueSlice? { try committed().slice(id) }
 
-  package var hasPacks: Bool { !packs.isEmpty }
+  package var hasPacks: Bool { progress.counts.packs > 0 }
 
-  package func isPack(_ id: ImageID) -> Bool { packs[id] != nil }
+  package func isPack(_ id: ImageID) throws -> Bool {
+    try hasPacks && engine.entry(of: id)?.flags.contains(.pack) == true
+  }
 
   /// The id of the file that has a picture: the image itself, or a file of that pack.
   package func file(at frame: UInt32, of id: ImageID) throws -> ImageID? {
@@ -250,8 +290,8 @@ package actor ImageIndex {
 }
 
 extension ImageIndex {
-  package init(for models: ModelSet) {
-    self.init(codeSpaces: models.searchedSpaces, encoder: models.encoder?.id ?? 0)
+  package init(for models: ModelSet, in database: IndexDatabase? = nil) {
+    self.init(codeSpaces: models.searchedSpaces, encoder: models.encoder?.id ?? 0, in: database)
   }
 
   /// Whether it has the descriptors and embeddings of these models.

@@ -55,7 +55,7 @@ struct CatalogueView: Sendable {
     {
       offset += rows.count
       for row in rows {
-        guard let id = ImageID(row.imageID), await index.isPack(id) else {
+        guard let id = ImageID(row.imageID), try await index.isPack(id) else {
           files.append(row)
           continue
         }

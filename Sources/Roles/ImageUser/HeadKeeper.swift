@@ -74,7 +74,8 @@ actor HeadKeeper {
     let thread = SerialThread()
     defer { thread.stop() }
     for key in keys {
-      guard let (stamp, pictures) = await index.labelledPictures(of: key, without: suspects) else {
+      guard let (stamp, pictures) = try? await index.labelledPictures(of: key, without: suspects)
+      else {
         continue
       }
       let result = await withTaskExecutorPreference(thread) {

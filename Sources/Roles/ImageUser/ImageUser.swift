@@ -1,4 +1,5 @@
 import Base
+import Catalogue
 import Enrollment
 import ImagePipeline
 import Keys
@@ -51,6 +52,7 @@ public final class ImageUser: Sendable {
     models: ModelSource, readers: ReaderPool, keys: KeySource, master: ServiceClient,
     anyMaster: ServiceClient? = nil, shelf: Shelf,
     limits: ImageUserLimits = ImageUserLimits(), indexPath: String? = nil,
+    database: IndexDatabase? = nil,
     summaryLabels: Set<String> = [], pageURL: String? = nil,
     audit: (any AuditTrail)? = nil, logger: Logger
   ) {
@@ -82,7 +84,7 @@ public final class ImageUser: Sendable {
       models: models, keys: keys, master: master)
     listing = ImageListing(masters: reads, keys: keys)
     index = PictureIndex(
-      models: models, keys: keys, path: indexPath,
+      models: models, keys: keys, path: indexPath, database: database,
       sources: Self.sources(leader: master, any: anyMaster), logger: logger)
   }
 
@@ -101,11 +103,22 @@ public final class ImageUser: Sendable {
       return .idle
     }
     shelf.start(on: workers)
+    workers.start(Worker("database", every: .seconds(30), after: .seconds(5))) { [self] in
+      let snapshot = await index.snapshot
+      guard let tables = snapshot.index.tables else { return .done }
+      if case let outage = await index.outage, !outage.isEmpty {
+        throw RPCError(.indexDatabaseFailed, outage)
+      }
+      // Indexes would only slow down the initial fill.
+      guard snapshot.isComplete else { return .after(.seconds(5)) }
+      try await tables.maintain()
+      return .idle
+    }
   }
 
-  /// Writes the index file anew, without the records of erased images and retired keys.
+  /// Removes the records of erased images and retired keys from the files of index and shelf.
   public func purge(through logIndex: UInt64) async throws -> [String] {
-    try await index.listAgain()
+    let remarks = try await index.purge()
     let snapshot = await index.snapshot
     _ = await heads(of: snapshot, models.set)
     recentFiles.withLock { $0 = RecentFiles() }
@@ -117,7 +130,7 @@ public final class ImageUser: Sendable {
     try await shelf.purge(
       keeping: CatalogueView(index: snapshot.index, user: self, context: context),
       followsErasure: logIndex > 0)
-    return []
+    return remarks.map { "\(identity.node): \($0)" }
   }
 
   /// See ``HeadKeeper``. During the initial fill there are no heads.
@@ -191,6 +204,7 @@ public final class ImageUser: Sendable {
         let (set, snapshot) = (models.set, await index.current(timeout: .seconds(1)))
         if set.encoder != nil { reply.heads = await heads(of: snapshot, set, waits: true).statuses }
       }
+      if reply.problem.isEmpty { reply.problem = await index.outage }
       if reply.problem.isEmpty { reply.problem = await index.unopenedText(of: site) ?? "" }
       await index.describe(in: &reply)
       return reply

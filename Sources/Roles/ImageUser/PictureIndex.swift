@@ -25,7 +25,7 @@ actor PictureIndex {
 
   private struct Filling {
     let index: ImageIndex
-    var counts = ImageIndex.Counts()
+    var counts = IndexProgress.Counts()
 
     var images: Int { counts.searchable + counts.others }
   }
@@ -40,6 +40,7 @@ actor PictureIndex {
   private let keys: KeySource
   private let sources: [Source]
   private let file: ChangeFile?
+  private let database: IndexDatabase?
   private let logger: Logger
 
   private var latest: Filling
@@ -61,19 +62,29 @@ actor PictureIndex {
   private var replacements = 0
   /// Keys that records needed and this node lacked. If one arrives, the index is listed again.
   private var missingKeys: Set<KeyID> = []
+  /// Whether another daemon has changed the database during this update.
+  private var wasOvertaken = false
+  /// Why the database cannot be read. Empty if it can.
+  private(set) var outage = ""
+  private var hasRetriedKeys = false
   private var nextListingNanoseconds: UInt64 = 0
   private static let listingInterval = Duration.seconds(600)
 
   /// - Parameters:
   ///   - path: file for the cache. Nil keeps everything in memory.
+  ///   - database: it replaces the file.
   ///   - sources: the first one is the leader. The others are used if it does not answer.
   init(
-    models: ModelSource, keys: KeySource, path: String?, sources: [Source], logger: Logger
+    models: ModelSource, keys: KeySource, path: String?, database: IndexDatabase?,
+    sources: [Source], logger: Logger
   ) {
     (self.models, self.keys, self.sources, self.logger) = (models, keys, sources, logger)
-    latest = Filling(index: ImageIndex(for: models.set))
+    self.database = database
+    latest = Filling(index: ImageIndex(for: models.set, in: database))
     do {
-      file = try path.map { try ChangeFile(path: $0) }
+      // The file of an earlier configuration would outlive erasures.
+      if database != nil, let path { try Files.removeTree(path) }
+      file = database != nil ? nil : try path.map { try ChangeFile(path: $0) }
     } catch {
       file = nil
       logger.warning(
@@ -113,7 +124,7 @@ actor PictureIndex {
     let searched = previous ?? latest
     return Snapshot(
       index: searched.index, images: searched.counts.searchable,
-      isComplete: isComplete || previous != nil, storedImages: searchableImages,
+      isComplete: outage.isEmpty && (isComplete || previous != nil), storedImages: searchableImages,
       unreadablePictures: latest.counts.unreadablePictures,
       imagesToEmbed: searched.index.encoder == models.set.encoder?.id ?? 0
         ? searched.counts.toEmbed : searched.counts.searchable,
@@ -138,16 +149,25 @@ actor PictureIndex {
 
   // MARK: - Updating
 
-  /// Returns when the file has nothing from before this call.
-  func listAgain() async throws(RPCError) {
+  /// Returns when the file or the database has nothing that was deleted before this call.
+  ///
+  /// - Returns: sentences about what may be left.
+  func purge() async throws -> [String] {
     // A listing in progress may have begun before the call.
-    _ = await current(timeout: Self.roundTimeout)
+    let first = await current(timeout: Self.roundTimeout)
+    if let tables = first.index.tables {
+      guard first.isComplete, first.problem.isEmpty else {
+        throw RPCError(.catalogueBehind, "the index is not up to date: \(first.problem)")
+      }
+      return try await tables.purge()
+    }
     let before = replacements
     mustListAgain = true
     let snapshot = await current(timeout: Self.roundTimeout)
     guard replacements > before else {
       throw RPCError(.unavailable, "the index is not written anew yet: \(snapshot.problem)")
     }
+    return []
   }
 
   private func startCatchingUp() {
@@ -178,6 +198,40 @@ actor PictureIndex {
   private func follow(_ source: Source, within timeout: Duration, isLeader: Bool = true)
     async throws
   {
+    // Other daemons of the site may be faster, but rarely several times in a row.
+    for _ in 0..<10 {
+      do { return try await followOnce(source, within: timeout, isLeader: isLeader) } catch {
+        guard exchange(&wasOvertaken, with: false) else { throw error }
+        try await adoptDatabase()
+      }
+    }
+    throw RPCError(.catalogueBehind, Self.catchingUp)
+  }
+
+  /// Continues where the database is.
+  private func adoptDatabase() async throws {
+    if !latest.index.suits(models.set) {
+      if isComplete { previous = latest }
+      latest = Filling(index: ImageIndex(for: models.set, in: database))
+    }
+    let progress = try await latest.index.refresh()
+    adopt(progress)
+    // The missing keys of an earlier run are not known.
+    if !exchange(&hasRetriedKeys, with: true), progress.counts.unreadableRecords > 0 {
+      mustListAgain = true
+    }
+  }
+
+  private func adopt(_ progress: IndexProgress) {
+    (latest.counts, position) = (progress.counts, progress.position)
+    (storedImages, isComplete) = (progress.storedImages, progress.isComplete)
+    // The rows of the last listing stay in a database until the next one ends.
+    if progress.wasComplete || previous?.index === latest.index {
+      previous = progress.wasComplete && !isComplete ? latest : nil
+    }
+  }
+
+  private func followOnce(_ source: Source, within timeout: Duration, isLeader: Bool) async throws {
     let listsAgain = isLeader && mustListAgain
     try await source(
       StreamChangesRequest(position: listsAgain ? ChangePosition() : position), timeout
@@ -195,6 +249,13 @@ actor PictureIndex {
 
   private func catchUp() async {
     guard let leader = sources.first else { return }
+    if database != nil {
+      do { try await adoptDatabase() } catch {
+        outage = RPCError(answering: error).message
+        return note(problem: outage)
+      }
+      if problem == exchange(&outage, with: "") { problem = "" }
+    }
     if missingKeys.contains(where: { keys.ring.key($0.name, version: $0.version) != nil }) {
       mustListAgain = true
     }
@@ -228,12 +289,13 @@ actor PictureIndex {
         return
       }
       if !wasAway { await followOthers() }
-      let reason = RPCError(answering: error).message
-      if problem != reason {
-        logger.warning("the index cannot follow the masters", metadata: ["reason": "\(reason)"])
-      }
-      problem = reason
+      note(problem: RPCError(answering: error).message)
     }
+  }
+
+  private func note(problem reason: String) {
+    guard exchange(&problem, with: reason) != reason else { return }
+    logger.warning("the index cannot follow the masters", metadata: ["reason": "\(reason)"])
   }
 
   private static let catchingUp = "the index is catching up with the masters"
@@ -250,7 +312,7 @@ actor PictureIndex {
     let now = SystemClock().monotonicNanoseconds()
     guard isIncomplete, now >= nextListingNanoseconds else { return }
     nextListingNanoseconds = now + UInt64(Self.listingInterval.components.seconds) * 1_000_000_000
-    position = ChangePosition()
+    if database == nil { position = ChangePosition() } else { mustListAgain = true }
     logger.warning(
       "the index does not match the stored images and is fetched again",
       metadata: ["indexed": "\(latest.images)", "stored": "\(storedImages)"])
@@ -304,6 +366,14 @@ actor PictureIndex {
 
   /// Applies a message. Applying it twice has no effect.
   private func apply(_ message: ImageChanges) async throws {
+    if database != nil {
+      if message.startsAgain { (missingKeys, completedAtMilliseconds) = ([], 0) }
+      guard let progress = try await latest.index.apply(message, keys: keysOpening(message)) else {
+        wasOvertaken = true
+        throw RPCError(.catalogueBehind, Self.catchingUp)
+      }
+      return adopt(progress)
+    }
     if message.startsAgain {
       if isComplete { previous = latest }
       latest = Filling(index: ImageIndex(for: models.set))
@@ -315,7 +385,8 @@ actor PictureIndex {
     let isListed = hasReplayed && next.index > 0
     do {
       if !message.changes.isEmpty {
-        latest.counts = try await index.apply(message.changes, keys: keysOpening(message))
+        let progress = try await index.apply(message, keys: keysOpening(message))
+        latest.counts = progress?.counts ?? latest.counts
       }
       if isListed, next.listedThrough.isEmpty, hasNews(message) { try await index.commit() }
     } catch {

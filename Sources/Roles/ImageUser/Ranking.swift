@@ -98,23 +98,28 @@ extension ImageUser {
     var condition = try Condition(filter)
     if !header.anyKind, let dicom = query.tags.dicom { condition.prefer(regionOf: dicom) }
     let snapshot = await index.current(timeout: Self.catchUpTimeout)
-    var index = snapshot.index
     ranking.summary.ownKind = kind
     ranking.summary.storedImages = max(snapshot.storedImages, UInt64(snapshot.images))
     ranking.summary.rankedImages = UInt64(snapshot.images)
     ranking.summary.unreadablePictures = snapshot.unreadablePictures
     ranking.summary.problem = snapshot.problem
-    if !snapshot.isComplete {
-      // The records that are nearest by code replace the index during the initial fill.
-      let records = try await nearestByCode(analysed, Self.preselected, header, context)
-      index = ImageIndex(for: analysed.models)
-      let changes = records.compactMap(\.record).map {
-        ImageChange(imageID: $0.imageID, record: $0)
+    if snapshot.isComplete {
+      var whole = ranking
+      (whole.index, whole.isCurrent) = (snapshot.index, snapshot.problem.isEmpty)
+      do {
+        try await rank(into: &whole, query, condition, snapshot, header, context)
+        return whole
+      } catch let error as RPCError where error.reason == .indexDatabaseFailed {
+        ranking.summary.problem = error.message
       }
-      ranking.summary.rankedImages = UInt64(
-        try await index.apply(changes, keys: keys.ring).searchable)
     }
-    (ranking.index, ranking.isCurrent) = (index, snapshot.problem.isEmpty)
+    // The records that are nearest by code replace the index during its initial fill or an outage.
+    let records = try await nearestByCode(analysed, Self.preselected, header, context)
+    let changes = records.compactMap(\.record).map { ImageChange(imageID: $0.imageID, record: $0) }
+    let index = ImageIndex(for: analysed.models)
+    let progress = try await index.apply(ImageChanges(changes: changes), keys: keys.ring)
+    ranking.summary.rankedImages = UInt64(progress?.counts.searchable ?? 0)
+    (ranking.index, ranking.isCurrent) = (index, ranking.summary.problem.isEmpty)
     try await rank(into: &ranking, query, condition, snapshot, header, context)
     return ranking
   }
@@ -127,7 +132,7 @@ extension ImageUser {
     let (analysed, index) = (query.analysed, ranking.index ?? snapshot.index)
     var pictures = try await index.pictures(meeting: condition)
     let unit: ResultUnit = header.everySeries ? .series : .patient
-    if let stored = query.stored, let own = await index.picture(of: stored.record) {
+    if let stored = query.stored, let own = try await index.picture(of: stored.record) {
       if unit == .series {
         pictures.scope.omittedSeries = own.place.series
       } else {
@@ -144,9 +149,9 @@ extension ImageUser {
         Search.Encoded(embedding, spread: $0.configuration.spread, head: head)
       }
     }
-    let (count, search) = (
-      Int(header.count) + Self.spares, pictures.search(for: analysed.descriptor)
-    )
+    let count = Int(header.count) + Self.spares
+    let search = try await pictures.search(
+      for: analysed.descriptor, encoded?.embedding, count: count, of: unit)
     let result = try await offload { search.nearest(count, oneFor: unit, encoded: encoded) }
     var matches = result.matches
     if let region = analysed.region, result.usesEmbeddings {
@@ -191,11 +196,12 @@ extension ImageUser {
       case let own = condition.narrowed(toSeries: uid, at: site),
       try await !index.series(meeting: own, limit: 1).isEmpty
     else { return nil }
-    let search = try await index.pictures(meeting: own).search(for: query.analysed.descriptor)
+    let search = try await index.pictures(meeting: own).search(
+      for: query.analysed.descriptor, encoded?.embedding, count: 1, of: .picture)
     let match = try await offload {
       search.nearest(1, oneFor: .picture, encoded: encoded, isGuarded: false).matches.first
     }
-    guard let match, await index.isPack(match.image) else { return nil }
+    guard let match, try await index.isPack(match.image) else { return nil }
     return match
   }
 

@@ -105,6 +105,9 @@ extension ImageUser {
     let timeout = Duration.seconds(20)
     var snapshot = await index.current(timeout: timeout)
     if snapshot.problem.isEmpty, snapshot.isComplete { return snapshot.index }
+    if case let outage = await index.outage, !outage.isEmpty {
+      throw RPCError(.indexDatabaseFailed, outage)
+    }
     // Wait for an election like any other read, or for a master whose state is young enough.
     _ = try await reads.ask(maximumAgeMilliseconds: age, within: context) {
       try await $0.unary(

@@ -1,4 +1,5 @@
 import Base
+import Catalogue
 import DaemonSupport
 import ImagePipeline
 import Logging
@@ -20,13 +21,23 @@ extension NodeDaemon {
     let limits = try ImageUserLimits(file)
     let summaryLabels = Set(try file.has("summary_labels") ? file.strings("summary_labels") : [])
     let pageURL = try file.optionalOrigin("page_url")
+    let index = try file.table("index")
+    let database = try index.optionalString("database").map { url in
+      if let problem = IndexDatabase.problem(withURL: url) {
+        throw index.invalid("database", problem)
+      }
+      return IndexDatabase(
+        url: url, site: "\(settings.cluster)/\(Identity.site(of: settings.node))")
+    }
     try file.finish()
     @Sendable func load() throws -> (ModelSource, summary: String) {
       let models = try ModelSource(modelPath: modelPath, encoderPath: encoderPath)
       try ReaderPool.check()
       return (models, models.summary)
     }
-    return NodeDaemon(.imageUser, settings, loading: load) { node, router, models in
+    @Sendable func check() throws -> String? { try database?.check() }
+    return NodeDaemon(.imageUser, settings, loading: load, checking: check) {
+      node, router, models in
       let (leader, anyMaster) = node.clients(of: masters)
       let follower = try await ModelFollower(node, models: models, configuredPath: modelPath)
       let readers = ReaderPool(workers: limits.workers, logger: node.logger)
@@ -41,7 +52,8 @@ extension NodeDaemon {
           node.certificates.identity.expiresAtMilliseconds
         }, models: models, readers: readers, keys: keys, master: leader,
         anyMaster: anyMaster, shelf: shelf, limits: limits,
-        indexPath: settings.stateDirectory + "/pictures.index", summaryLabels: summaryLabels,
+        indexPath: settings.stateDirectory + "/pictures.index", database: database,
+        summaryLabels: summaryLabels,
         pageURL: pageURL, audit: node.audit, logger: node.logger)
       user.register(on: &router)
       follower.register(on: &router)

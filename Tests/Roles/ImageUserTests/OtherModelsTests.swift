@@ -76,7 +76,9 @@ import Testing
     let images = try (0..<4).map { try ImageDecoder.decode(TestImages.png($0)).image }
     let analysed = try await fixture.user.analyse(.whole(query), .init(), previewSide: 0, for: nil)
     let matches = try await fixture.user.index.current(timeout: .seconds(300)).index
-      .pictures(meeting: Condition(SeriesFilter())).search(for: analysed.descriptor).nearest(
+      .pictures(meeting: Condition(SeriesFilter())).search(
+        for: analysed.descriptor, nil, count: 9, of: .picture
+      ).nearest(
         9, oneFor: .picture
       ).matches
     for (index, id, model) in [(1, onlyOld, old), (2, both, new), (3, onlyNew, new)] {

@@ -3,6 +3,7 @@ import Enrollment
 import ImageCipher
 import ImagePipeline
 import ImageTestSupport
+import Imaging
 import Keys
 import Messages
 import RPC
@@ -61,7 +62,8 @@ import Testing
   }
 
   @Test func theIndexFollowsGrantMoveAndWithdrawal() async throws {
-    let fixture = try UserFixture(network: network, node: "north/mu-1")
+    let fixture = try UserFixture(
+      keys: TestImages.keys(collections: ["research"]), network: network, node: "north/mu-1")
     let shared = try await fixture.store(TestImages.png(0), into: "research")
     let closed = try await fixture.store(TestImages.png(1))
     #expect(await indexed(fixture) == 0)
@@ -71,7 +73,8 @@ import Testing
     #expect(await indexed(fixture) == 2)
     try await move(shared, to: "default", fixture)
     #expect(await indexed(fixture) == 1)
-    #expect(try await fixture.query(TestImages.png(0)).map(\.file) == [TestImages.png(1)])
+    let clean = try #require(CleanPicture(TestImages.png(1))).file
+    #expect(try await fixture.query(TestImages.png(0)).map(\.file) == [clean])
     // The user still has the key.
     try await network.publish(TestImages.keys())
     #expect(await indexed(fixture) == 0)

@@ -1,4 +1,5 @@
 import Base
+import Catalogue
 import DaemonSupport
 import Enrollment
 import ImageEncoder
@@ -49,13 +50,20 @@ final class UserFixture: Sendable {
         configuration: ServiceClient.mastersConfiguration(ConnectionLimits())),
       shelf: try Shelf(
         stateDirectory: self.folder.path, keys: source, logger: self.network.log.logger),
-      limits: limits, indexPath: indexPath, pageURL: "https://cases.example",
+      limits: limits, indexPath: indexPath,
+      database: indexPath == nil ? Self.database(site: self.folder.path) : nil,
+      pageURL: "https://cases.example",
       audit: self.network.audit,
       logger: self.network.log.logger)
     self.user = user
     (server, client) = try self.network.serve(.imageUser, node, interceptors: user.interceptors) {
       user.register(on: &$0)
     }
+  }
+
+  /// `make check WHAT=postgresql` runs all tests again with this engine.
+  static func database(site: String) -> IndexDatabase? {
+    ServiceManager.environment("SFMEDIR_TEST_DATABASE").map { IndexDatabase(url: $0, site: site) }
   }
 
   /// Stops all servers. Checks first that no call has left any work, memory or call to the master.

@@ -16,8 +16,8 @@ from checks import main, noise_png, require, wait_for  # noqa: E402
 from servers import Proxy, Server, metadata_service  # noqa: E402
 
 AT_ONCE = {"upload_after_seconds": 1, "keep_local_seconds": 0}
-# Each image needs all slaves, so no other slave can hide a loss.
-NO_SPARE = ("--slaves", 3, "--threshold", 3, "--shadows", 3, "--no-repair", "--masters", 1)
+# Each slave has a shadow of each image, and repair cannot hide a loss.
+NO_SPARE = ("--slaves", 3, "--threshold", 2, "--shadows", 3, "--no-repair", "--masters", 1)
 
 
 def kinds(run):
@@ -231,7 +231,11 @@ def kills(run):
         was_killed = next(counter) > step
         wait_for("restart", lambda: killed or not was_killed)
         cluster.command("status", "--wait", 120)
+        # Without scs-3, each image needs the shadow of scs-1.
+        cluster.dev("kill", "scs-3")
         require_all(run, cluster, stored)
+        cluster.up()
+        cluster.command("status", "--wait", 120)
         return was_killed
 
     def store(step):

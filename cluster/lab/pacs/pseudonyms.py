@@ -62,6 +62,8 @@ def marked_files():
             uid.JPEG2000Lossless]):
         # Groups 0000 and 0002 are not allowed at the top level.
         data = markers()[0x00030000:]
+        # With the attributes of a capture device, the file would stay at its site.
+        del data[0x00181010:0x00181024]
         data.SharedFunctionalGroupsSequence = [markers()]
         data.SharedFunctionalGroupsSequence[0].PixelMeasuresSequence = [markers()]
         data.SOPClassUID, data.Modality, data.BodyPartExamined = uid.CTImageStorage, "CT", "CHEST"

@@ -99,6 +99,9 @@ def store(hospital, data):
     folders = [data / "native", data / "compressed"]
     files = [file for folder in folders for file in sorted(folder.iterdir())]
     show("echoscu", f"{seconds('echoscu', '-aec', 'SFMEDIR', HOST, hospital.port):.2f} s")
+    # The gateway refuses a data set whose UID is not the one in the request.
+    files = [file for file in files
+             if head(file).file_meta.MediaStorageSOPInstanceUID == head(file).SOPInstanceUID]
     # Some files are copies of one instance, and only one copy is stored at a time.
     copies, same = {}, 0
     for file in files:

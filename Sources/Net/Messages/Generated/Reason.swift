@@ -79,6 +79,8 @@ public enum Reason: String, Sendable, CustomStringConvertible {
   case listFull = "ListFull"
   /// the OpenID Connect provider does not answer as the standard says
   case providerFailed = "ProviderFailed"
+  /// the user's PostgreSQL fails
+  case indexDatabaseFailed = "IndexDatabaseFailed"
   /// the catalogue lacks changes, or is being filled
   case catalogueBehind = "CatalogueBehind"
   /// the bytes that were sent or rebuilt differ from those announced
@@ -483,6 +485,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .noSuchFrame: .notFound
     case .listFull: .failedPrecondition
     case .providerFailed: .failedPrecondition
+    case .indexDatabaseFailed: .unavailable
     case .catalogueBehind: .unavailable
     case .digestMismatch: .dataLoss
     case .sealMismatch: .invalidArgument
@@ -696,6 +699,7 @@ public enum Reason: String, Sendable, CustomStringConvertible {
     case .noSuchList: "'sfmedir lists' shows your lists"
     case .listFull: "start another list, or delete one"
     case .providerFailed: "check the issuer's URL, and that the web server can reach it and trusts its certificate"
+    case .indexDatabaseFailed: "'sfmedir status' shows why"
     case .catalogueBehind: "wait until 'sfmedir status' shows a complete index, and try again"
     case .patientWithheld: "'sfmedir admin study release' ends this, if the patient agrees"
     case .quotaExceeded: "removed images count until they are erased; 'sfmedir admin quota set' raises the quota"

@@ -1,32 +1,5 @@
 import Base
 import Messages
-import Similarity
-
-/// What is known about the stored files, with a row for each series (docs/design/catalogue.md).
-///
-/// Calls may block, and one thread makes all of them. After an error the catalogue is discarded.
-protocol Catalogue: AnyObject {
-  /// Adds a file that is not in the catalogue. Returns the number of its series.
-  func insert(_ file: CatalogueFile) throws -> UInt32
-  /// Does nothing if the file is not in the catalogue.
-  func remove(_ id: ImageID) throws
-  /// Updates the rows of changed series. Call it between a change and a read.
-  func commit() throws
-
-  /// The latest studies come first, and series without a date last.
-  /// - Parameter position: that of the last row of the previous page, or 0.
-  func series(meeting condition: Condition, after position: Int64, limit: Int) throws -> [SeriesRow]
-  func numbers(meeting condition: Condition) throws -> SeriesSet
-  func counts(meeting condition: Condition) throws -> FilterCounts
-  /// Files and packs, in the order of their first instance numbers.
-  func files(ofSeries number: UInt32, from offset: Int, limit: Int) throws -> [OwnImage]
-  /// Of the files in a pack, it knows only those that its record names.
-  func file(_ id: ImageID) throws -> OwnImage?
-  func slice(_ id: ImageID) throws -> CatalogueSlice?
-  func fileID(_ number: UInt32, ofPack id: ImageID) throws -> ImageID?
-  /// - Parameter file: its description; nil finds it among those that the record names.
-  func slice(_ number: UInt32, ofPack id: ImageID, file: OwnImage?) throws -> CatalogueSlice?
-}
 
 /// A series in a list.
 package struct SeriesRow: Sendable {
@@ -94,7 +67,7 @@ struct CatalogueFile {
   let id: ImageID
   let image: OwnImage
   /// The number of its frames, or 0 if searches do not find it.
-  let slices: UInt32
+  var slices: UInt32
   var pack: CataloguePack?
 
   var tags: ImageTags { image.tags ?? ImageTags() }

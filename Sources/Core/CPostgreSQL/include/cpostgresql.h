@@ -1,0 +1,2 @@
+// libpq, the client of PostgreSQL.
+#include <postgresql/libpq-fe.h>

@@ -1,0 +1,237 @@
+import Base
+import CPostgreSQL
+import Glibc
+
+/// The server has refused a statement, or cannot be reached.
+package struct PostgreSQLError: Error, CustomStringConvertible {
+  /// The SQLSTATE; empty if the server has not answered.
+  package let state: String
+  package let description: String
+
+  package init(state: String = "", _ problem: String) {
+    self.state = state
+    description = "PostgreSQL: " + problem.split(whereSeparator: \.isNewline).prefix(1).joined()
+  }
+}
+
+/// One connection with its prepared statements. It connects when it is needed, and again after a
+/// failure. Calls block, and only one thread at a time may make them.
+package final class Connection: @unchecked Sendable {
+  package enum Value: Sendable {
+    case integer(Int64)
+    /// Zero bytes are dropped, because the server refuses them.
+    case text(String)
+    case bytes([UInt8])
+    /// The binary form of the type that the statement implies.
+    case other([UInt8])
+
+    fileprivate var encoded: (type: Oid, bytes: [UInt8]) {
+      switch self {
+      case .integer(let number): (20, withUnsafeBytes(of: number.bigEndian, Array.init))
+      case .text(let text): (25, text.utf8.filter { $0 != 0 })
+      case .bytes(let bytes): (17, bytes)
+      case .other(let bytes): (0, bytes)
+      }
+    }
+  }
+
+  /// It is valid only inside the function that receives it. NULL reads as 0 or as empty.
+  package struct Row {
+    fileprivate let result: OpaquePointer
+    fileprivate let number: Int32
+
+    package func bytes(_ column: Int32) -> [UInt8] { Array(raw(column)) }
+    package func text(_ column: Int32) -> String { String(decoding: raw(column), as: UTF8.self) }
+
+    /// Of a BIGINT, or of a smaller type if it is not negative.
+    package func integer(_ column: Int32) -> Int64 { raw(column).reduce(0) { $0 << 8 | Int64($1) } }
+
+    private func raw(_ column: Int32) -> UnsafeRawBufferPointer {
+      UnsafeRawBufferPointer(
+        start: PQgetvalue(result, number, column), count: Int(PQgetlength(result, number, column)))
+    }
+  }
+
+  private let url: String
+  private let setUp: String
+  private let timeout: Duration
+  private let isCancelled = Locked(false)
+  private var handle: OpaquePointer?
+  private var prepared: [String: String] = [:]
+  private var isInTransaction = false
+
+  /// - Parameters:
+  ///   - setUp: statements for each new session.
+  ///   - timeout: the limit for each statement.
+  package init(url: String, setUp: String = "", timeout: Duration = .seconds(30)) {
+    (self.url, self.timeout) = (url, timeout)
+    self.setUp = """
+      SET statement_timeout = \(timeout.components.seconds * 1000);
+      SET idle_in_transaction_session_timeout = '60s'; SET client_connection_check_interval = '5s';
+      SET client_min_messages = error; \(setUp)
+      """
+  }
+
+  deinit { close() }
+
+  /// Why the URL cannot be used; nil if it can.
+  package static func problem(withURL url: String) -> String? {
+    guard url.hasPrefix("postgres"), let options = PQconninfoParse(url, nil) else {
+      return "is not \"postgresql://USER@HOST/DATABASE\""
+    }
+    defer { PQconninfoFree(options) }
+    var option = options
+    while let keyword = option.pointee.keyword {
+      if String(cString: keyword).hasSuffix("password"), option.pointee.val != nil {
+        return "has a password; put it into a file, and add ?passfile=PATH"
+      }
+      option += 1
+    }
+    return nil
+  }
+
+  /// Makes the running call and all later ones fail. Any thread may call it.
+  package func cancel() { isCancelled.withLock { $0 = true } }
+
+  /// Runs statements without values.
+  package func execute(_ sql: String) throws(PostgreSQLError) {
+    try connected { handle throws(PostgreSQLError) in try finish(PQsendQuery(handle, sql)) }
+  }
+
+  /// Runs one statement whose values are $1, $2 and so on.
+  ///
+  /// - Parameter isReused: keeps its plan. Only for statements of a small, fixed set.
+  package func query(
+    _ sql: String, _ values: [Value] = [], isReused: Bool = false, _ row: (Row) -> Void = { _ in }
+  ) throws(PostgreSQLError) {
+    var (types, lengths, bytes): ([Oid], [Int32], [UInt8]) = ([], [], [])
+    for (type, encoded) in values.map(\.encoded) {
+      types.append(type)
+      lengths.append(Int32(encoded.count))
+      bytes += encoded
+    }
+    // A null pointer would mean NULL.
+    bytes.append(0)
+    let (count, binary) = (Int32(values.count), values.map { _ in Int32(1) })
+    try connected { handle throws(PostgreSQLError) in
+      if isReused, prepared[sql] == nil {
+        let name = "s\(prepared.count)"
+        try finish(PQsendPrepare(handle, name, sql, count, types))
+        prepared[sql] = name
+      }
+      let sent = bytes.withUnsafeBytes { all in
+        var next = all.baseAddress!.assumingMemoryBound(to: CChar.self)
+        let starts: [UnsafePointer<CChar>?] = lengths.map { exchange(&next, with: next + Int($0)) }
+        return prepared[sql].map {
+          PQsendQueryPrepared(handle, $0, count, starts, lengths, binary, 1)
+        }
+          ?? PQsendQueryParams(handle, sql, count, types, starts, lengths, binary, 1)
+      }
+      try finish(sent, row)
+    }
+  }
+
+  /// Returns a value for each row.
+  package func all<Result>(_ sql: String, _ values: [Value] = [], _ read: (Row) -> Result)
+    throws(PostgreSQLError) -> [Result]
+  {
+    var found: [Result] = []
+    try query(sql, values) { found.append(read($0)) }
+    return found
+  }
+
+  /// Runs `body` in a transaction, which is rolled back if `body` throws.
+  package func transaction<Result>(_ body: () throws -> Result) throws -> Result {
+    try execute("BEGIN")
+    isInTransaction = true
+    defer { isInTransaction = false }
+    do {
+      let result = try body()
+      try execute("COMMIT")
+      return result
+    } catch {
+      close()
+      throw error
+    }
+  }
+
+  private func close() {
+    PQfinish(handle.take())
+    prepared = [:]
+  }
+
+  /// Repeats the body once if the server has closed an idle connection.
+  private func connected(_ body: (OpaquePointer) throws(PostgreSQLError) -> Void)
+    throws(PostgreSQLError)
+  {
+    if let handle {
+      do { return try body(handle) } catch {
+        if self.handle == nil || PQstatus(handle) == CONNECTION_OK { throw error }
+        close()
+        if isInTransaction { throw error }
+      }
+    }
+    guard !isInTransaction else { throw PostgreSQLError("the transaction was lost") }
+    try body(connect())
+  }
+
+  private func connect() throws(PostgreSQLError) -> OpaquePointer {
+    let settings = [
+      ("connect_timeout", "5"), ("fallback_application_name", "sfmedir"), ("dbname", url),
+      ("client_encoding", "UTF8"),
+    ]
+    let (keys, values) = (settings.map { strdup($0.0) }, settings.map { strdup($0.1) })
+    defer { for text in keys + values { free(text) } }
+    handle = PQconnectdbParams(
+      keys.map { UnsafePointer($0) } + [nil], values.map { UnsafePointer($0) } + [nil], 1)
+    do throws(PostgreSQLError) {
+      guard let handle, PQstatus(handle) == CONNECTION_OK, PQsetnonblocking(handle, 1) == 0 else {
+        throw failure
+      }
+      PQsetNoticeProcessor(handle, { _, _ in }, nil)
+      try finish(PQsendQuery(handle, setUp))
+      return handle
+    } catch {
+      close()
+      throw error
+    }
+  }
+
+  private var failure: PostgreSQLError { PostgreSQLError(String(cString: PQerrorMessage(handle))) }
+
+  /// Waits for all results of what was sent.
+  private func finish(_ sent: Int32, _ row: (Row) -> Void = { _ in }) throws(PostgreSQLError) {
+    guard sent == 1 else { throw failure }
+    // The server's own limit gives the better message.
+    let deadline = ContinuousClock.now + timeout + .seconds(2)
+    var problem: PostgreSQLError?
+    while true {
+      do { try wait(until: deadline) } catch { throw problem ?? error }
+      guard let result = PQgetResult(handle) else { break }
+      defer { PQclear(result) }
+      if [PGRES_TUPLES_OK, PGRES_COMMAND_OK].contains(PQresultStatus(result)) {
+        for number in 0..<PQntuples(result) { row(Row(result: result, number: number)) }
+      } else if problem == nil {
+        // Only the primary message, because the details may quote a row.
+        let fields = ["C", "M"].map { code in
+          PQresultErrorField(result, Int32(code.utf8.first!)).map { String(cString: $0) }
+        }
+        problem = fields[1].map { PostgreSQLError(state: fields[0] ?? "", $0) } ?? failure
+      }
+    }
+    if let problem { throw problem }
+  }
+
+  private func wait(until deadline: ContinuousClock.Instant) throws(PostgreSQLError) {
+    while case let unsent = PQflush(handle), unsent != 0 || PQisBusy(handle) == 1 {
+      guard unsent >= 0 else { throw failure }
+      guard .now < deadline, !isCancelled.withLock({ $0 }) else {
+        close()
+        throw PostgreSQLError("the server does not answer in time")
+      }
+      var socket = pollfd(
+        fd: PQsocket(handle), events: Int16(POLLIN | (unsent == 1 ? POLLOUT : 0)), revents: 0)
+      guard poll(&socket, 1, 500) <= 0 || PQconsumeInput(handle) == 1 else { throw failure }
+    }
+  }
+}

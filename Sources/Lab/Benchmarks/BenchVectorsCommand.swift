@@ -1,0 +1,162 @@
+import ArgumentParser
+import Base
+import Catalogue
+import Messages
+import SearchBench
+import Similarity
+import Terminal
+
+struct BenchVectorsCommand: ToolCommand {
+  static let configuration = CommandConfiguration(
+    commandName: "vectors",
+    abstract: "Compare searches in PostgreSQL with the exact scan, on clustered embeddings.",
+    discussion: """
+      Each patient has two series of ten key slices. Recall is the share of the ten nearest \
+      patients of the exact scan. Times are medians, from the filter to the ranking.
+
+      EXAMPLE
+        sfmedir-lab bench vectors --database postgresql://sfmedir@db/sfmedir --json
+
+      JSON: a line {"type":"fill"} for each database with fill_seconds, index_seconds, and \
+      memory_mib after a tenth and after all pictures; a line {"type":"search"} for each engine \
+      and filter with recall and ms.
+      """)
+
+  @OptionGroup var outputOptions: OutputOptions
+  @Option(help: "The URL of a database; repeatable.") var database: [String]
+  @Option(help: "Number of key slices.") var pictures = 1_000_000
+  @Option(help: "Number of queries for each filter.") var queries = 30
+
+  func validate() throws {
+    try (1000...20_000_000).check(pictures, of: "--pictures")
+    try (1...10_000).check(queries, of: "--queries")
+  }
+
+  private static let filters: KeyValuePairs<String, [Label]> = [
+    "all": [], "10 %": [Label(key: "tenth", value: "")], "0.5 %": [Label(key: "rare", value: "")],
+  ]
+
+  func execute(_ output: Output) async throws -> ExitStatus {
+    output.warnOfDebugBuild()
+    let site = SystemEntropy().bytes(8).hex
+    var indexes: [ImageIndex] = []
+    // The exact scan comes last, so that its memory does not count.
+    for url in database + [nil] as [String?] {
+      let index = ImageIndex(
+        codeSpaces: [SyntheticArchive.codeSpace], encoder: SyntheticArchive.encoder,
+        in: url.map { IndexDatabase(url: $0, site: site) })
+      try await fill(index, output)
+      indexes.append(index)
+    }
+    var table = Table([
+      .init("engine"), .init("filter"), .init("recall", .right), .init("ms", .right),
+    ])
+    for (filter, labels) in Self.filters {
+      var truth: [Set<ImageID>] = []
+      for (index, engine) in zip(indexes, database + ["exact"]).reversed() {
+        let (found, milliseconds) = try await search(index, Condition(SeriesFilter(labels: labels)))
+        if truth.isEmpty { truth = found }
+        let hits = zip(found, truth).reduce(0) { $0 + $1.0.intersection($1.1).count }
+        let recall = Double(hits) / Double(truth.reduce(0) { $0 + $1.count })
+        table.add([
+          engine, filter, Units.fixed(recall, digits: 3), Units.fixed(milliseconds, digits: 0),
+        ])
+        output.emit([
+          "type": "search", "engine": .string(engine), "filter": .string(filter),
+          "recall": JSONValue(recall), "ms": JSONValue(milliseconds),
+        ])
+      }
+    }
+    output.print(table)
+    return .success
+  }
+
+  private func fill(_ index: ImageIndex, _ output: Output) async throws {
+    var (archive, cloud, memory) = (SyntheticArchive(), ClusteredPictures(seed: 1), [Double]())
+    let (series, start) = (pictures / 10, ContinuousClock.now)
+    _ = try await index.refresh()
+    for first in stride(from: 0, to: series, by: 100) {
+      try Task.checkCancellation()
+      let changes = (first..<min(first + 100, series)).map { number in
+        if number % 2 == 0 { cloud.nextPatient() }
+        return archive.change(series: number, pictures: (0..<10).map { _ in cloud.nextPicture() })
+      }
+      _ = try await index.apply(ImageChanges(changes: changes), keys: archive.keys)
+      if memory.isEmpty, first >= series / 10 { memory = [BenchCatalogueCommand.residentMiB()] }
+    }
+    memory.append(BenchCatalogueCommand.residentMiB())
+    guard let tables = index.tables else { return }
+    let filled = ContinuousClock.now
+    try await tables.maintain()
+    let seconds = [filled - start, .now - filled].map { $0 / .seconds(1) }
+    output.emit([
+      "type": "fill", "fill_seconds": JSONValue(seconds[0]), "index_seconds": JSONValue(seconds[1]),
+      "memory_mib": .array(memory.map { JSONValue($0) }),
+    ])
+    output.print("filled in \(Int(seconds[0])) s, indexed in \(Int(seconds[1])) s")
+  }
+
+  /// Returns the best image of the ten nearest patients for each query, and the median time.
+  private func search(_ index: ImageIndex, _ condition: Condition) async throws -> (
+    [Set<ImageID>], Double
+  ) {
+    var (cloud, found, times) = (ClusteredPictures(seed: 2), [Set<ImageID>](), [Duration]())
+    for _ in 0..<queries {
+      cloud.nextPatient()
+      let (picture, start) = (cloud.nextPicture(), ContinuousClock.now)
+      guard let descriptor = Descriptor(bytes: picture.descriptor),
+        let embedding = Embedding(bytes: picture.embedding)
+      else { preconditionFailure("the values are within their limits") }
+      let search = try await index.pictures(meeting: condition).search(
+        for: { _ in DescriptorQuery(descriptor) }, embedding, count: 42, of: .patient)
+      let result = search.nearest(
+        10, oneFor: .patient, encoded: .init(embedding, spread: 1), isGuarded: false)
+      times.append(.now - start)
+      found.append(Set(result.matches.map(\.image)))
+    }
+    return (found, times.sorted()[times.count / 2] / .milliseconds(1))
+  }
+}
+
+/// 20 kinds, patients around them, and slices around each patient: 32 true dimensions and noise.
+private struct ClusteredPictures {
+  private static let dimensions = 32
+  private static let width = Embedding.count + Descriptor.byteCount
+
+  /// Values of a normal distribution, from which all else is drawn.
+  private let normal: [Float]
+  private var random: SplitMix64
+  private var centre: [Float] = []
+
+  init(seed: UInt64) {
+    var fixed = SplitMix64(seed: 0)
+    normal = (0..<1 << 18).map { _ in
+      (0..<12).reduce(-6) { sum, _ in sum + .random(in: 0..<1, using: &fixed) }
+    }
+    random = SplitMix64(seed: seed)
+  }
+
+  private mutating func draw(_ count: Int) -> ArraySlice<Float> {
+    normal[Int.random(in: 0..<normal.count - count, using: &random)...].prefix(count)
+  }
+
+  mutating func nextPatient() {
+    let kind = normal[(Int.random(in: 0..<20, using: &random) * Self.dimensions)...]
+    centre = zip(kind, draw(Self.dimensions)).map { $0 + 0.8 * $1 }
+  }
+
+  mutating func nextPicture() -> (descriptor: [UInt8], embedding: [UInt8]) {
+    var values = draw(Self.width).map { 0.15 * $0 }
+    let hidden = zip(centre, draw(Self.dimensions)).map { ($0 + 0.35 * $1) / 5.66 }
+    values.withUnsafeMutableBufferPointer { values in
+      normal.withUnsafeBufferPointer { normal in
+        for (row, weight) in hidden.enumerated() {
+          let mix = normal.baseAddress! + (row + 1) * 1000
+          for at in 0..<Self.width { values[at] += weight * mix[at] }
+        }
+      }
+    }
+    let bytes = values.map { UInt8(bitPattern: Int8(max(-127, min(127, 24 * $0)).rounded())) }
+    return (Array(bytes.prefix(Descriptor.byteCount)), Array(bytes.suffix(Embedding.count)))
+  }
+}

@@ -1,0 +1,115 @@
+import Base
+import SQLite
+import Similarity
+
+extension Database.Row: SQLRow {}
+
+/// An SQLite database and tables of descriptors, both in memory. After an error it is discarded.
+///
+/// One FTS5 index has the words and the facets of all series, and its row ids are their positions
+/// in a list. So any filter is an intersection of sorted lists, which ends when a page is full.
+final class EmbeddedEngine: IndexEngine {
+  private let database: Database
+  /// One for each code space.
+  private var tables: [DescriptorTable]
+
+  init(spaces: Int) throws {
+    tables = Array(repeating: DescriptorTable(), count: spaces)
+    database = try Database.inMemory()
+    try database.execute(
+      IndexSchema.text(
+        replacing: ["FILE_ROW": "rowid INTEGER PRIMARY KEY", "NO_ROW": "WITHOUT ROWID"])
+          + """
+          CREATE VIRTUAL TABLE search USING fts5 (
+            facets, words, content = '', columnsize = 0,
+            tokenize = 'porter unicode61 remove_diacritics 2');
+          """)
+    // Changes share one transaction, because a commit in memory visits every page.
+    try database.begin()
+  }
+
+  /// FTS5 merges its changes at a commit.
+  func commit() throws {
+    try database.commit()
+    try database.begin()
+  }
+
+  func query(_ sql: String, _ values: [DatabaseValue], _ row: (any SQLRow) -> Void) throws {
+    try database.query(sql, values) { row($0) }
+  }
+
+  func hash(_ parts: [String]) -> Int64 { Int64(parts.hashValue) }
+
+  // MARK: Series
+
+  func index(_ position: Int64, _ terms: () throws -> (facets: String, words: String)) throws {
+    try change(position, terms(), command: "NULL")
+  }
+
+  /// An index without content deletes a row by the same texts that have added it.
+  func unindex(_ position: Int64, _ terms: () throws -> (facets: String, words: String)) throws {
+    try change(position, terms(), command: "'delete'")
+  }
+
+  private func change(_ position: Int64, _ terms: (facets: String, words: String), command: String)
+    throws
+  {
+    try run(
+      "INSERT INTO search (search, rowid, facets, words) VALUES (\(command), ?, ?, ?)",
+      [.integer(position), .text(terms.facets), .text(terms.words)])
+  }
+
+  func matching(_ condition: Condition, in positions: ClosedRange<Int64>) -> (
+    sql: String, values: [DatabaseValue]
+  ) {
+    let hasTerms = !condition.groups.isEmpty || !condition.words.isEmpty
+    let groups = hasTerms ? condition.groups : [[Facet(.everything)]]
+    // Quotes make each word a plain phrase, whatever it contains.
+    let terms =
+      groups.map { "(\($0.map(token).joined(separator: " OR ")))" }
+      + condition.words.map { "words : \"\($0.replacing("\"", with: "\"\""))\"" }
+    return (
+      """
+      SELECT rowid AS place FROM search WHERE search MATCH ?1 AND rowid BETWEEN ?2 AND ?3
+      AND (?4 = '[]' OR NOT EXISTS (
+        SELECT 1 FROM series, json_each(?4)
+        WHERE number = ~search.rowid & \(UInt32.max) AND NOT instr(names, value)))
+      ORDER BY rowid
+      """,
+      [
+        .text(terms.joined(separator: " AND ")), .integer(positions.lowerBound),
+        .integer(positions.upperBound), .text(JSONValue(condition.fragments).text),
+      ]
+    )
+  }
+
+  func numbers(meeting condition: Condition) throws -> SeriesSet {
+    var numbers = SeriesSet()
+    guard let all = SeriesPosition.all(meeting: condition, after: 0) else { return numbers }
+    let (sql, values) = matching(condition, in: all)
+    try database.query(sql, values) {
+      numbers.insert(UInt32(SeriesPosition.number(at: $0.integer(0))))
+    }
+    return numbers
+  }
+
+  // MARK: Pictures
+
+  func insert(_ pictures: [DescriptorSet.Entry], space: Int) -> Bool {
+    let count = tables.reduce(pictures.count) { $0 + $1.pictures.count }
+    guard count <= DescriptorTable.maximumCount else { return false }
+    for picture in pictures { tables[space].insert(picture) }
+    return true
+  }
+
+  func removePictures(of image: ImageID, isKnown: Bool) {
+    for place in tables.indices where isKnown { tables[place].remove(image) }
+  }
+
+  func pictures(of image: ImageID) -> [DescriptorSet.Entry] {
+    tables.flatMap { $0.entries(of: image) }
+  }
+
+  /// All pictures as they are now, so the search is exact.
+  var candidates: CandidateSource { { [sets = tables.map(\.pictures)] _ in sets } }
+}

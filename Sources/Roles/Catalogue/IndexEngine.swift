@@ -1,0 +1,93 @@
+import Base
+import SQLite
+import Similarity
+
+/// Keeps the tables of an index: in this process, or in PostgreSQL (docs/design/catalogue.md).
+///
+/// Calls may block, and one thread makes all of them.
+protocol IndexEngine: AnyObject {
+  /// Runs a statement that both dialects understand, with `?` for each value.
+  func query(_ sql: String, _ values: [DatabaseValue], _ row: (any SQLRow) -> Void) throws
+  /// It has a secret seed, so an owner cannot make two values collide.
+  func hash(_ parts: [String]) -> Int64
+
+  /// Makes a series findable under its position.
+  func index(_ position: Int64, _ terms: () throws -> (facets: String, words: String)) throws
+  /// - Parameter terms: those that it was indexed with.
+  func unindex(_ position: Int64, _ terms: () throws -> (facets: String, words: String)) throws
+  /// A query for the column `place`: the positions of the matching series, in ascending order.
+  func matching(_ condition: Condition, in positions: ClosedRange<Int64>) -> (
+    sql: String, values: [DatabaseValue]
+  )
+  func numbers(meeting condition: Condition) throws -> SeriesSet
+
+  /// Returns false if there is no room.
+  ///
+  /// - Parameter space: the place of their code space in the index's list.
+  func insert(_ pictures: [DescriptorSet.Entry], space: Int) throws -> Bool
+  /// - Parameter isKnown: false if the catalogue does not have the image.
+  func removePictures(of image: ImageID, isKnown: Bool) throws
+  func pictures(of image: ImageID) throws -> [DescriptorSet.Entry]
+  /// Any task may call it later.
+  var candidates: CandidateSource { get }
+}
+
+/// Returns for each code space the pictures that a search must compare.
+typealias CandidateSource = @Sendable (CandidateQuery) async throws -> [DescriptorSet]
+
+struct CandidateQuery: Sendable {
+  let descriptor: DescriptorQuery
+  let embedding: Embedding?
+  let scope: SearchScope
+  /// The search wants this many different units.
+  let count: Int
+  let unit: ResultUnit
+}
+
+/// It is valid only inside the function that receives it.
+protocol SQLRow {
+  func integer(_ column: Int32) -> Int64
+  func text(_ column: Int32) -> String
+  func blob(_ column: Int32) -> [UInt8]
+}
+
+extension IndexEngine {
+  func run(_ sql: String, _ values: [DatabaseValue] = []) throws { try query(sql, values) { _ in } }
+
+  func all<Value>(_ sql: String, _ values: [DatabaseValue], _ read: (any SQLRow) -> Value) throws
+    -> [Value]
+  {
+    var found: [Value] = []
+    try query(sql, values) { found.append(read($0)) }
+    return found
+  }
+
+  func first<Value>(_ sql: String, _ values: [DatabaseValue], _ read: (any SQLRow) -> Value) throws
+    -> Value?
+  {
+    try all(sql, values, read).first
+  }
+
+  /// Ends with a digit, so that a stemmer leaves it alone.
+  func token(_ facet: Facet) -> String {
+    String(UInt64(bitPattern: hash([facet.kind.rawValue, facet.value])), radix: 36) + "0"
+  }
+}
+
+/// The place of a series in all lists. Its upper 32 bits fall with the date, and the lower ones
+/// with the number.
+enum SeriesPosition {
+  static func all(on date: UInt32) -> ClosedRange<Int64> {
+    let first = Int64(Condition.lastDate + 1 - date) << 32
+    return first...first + Int64(UInt32.max)
+  }
+
+  /// Nil if there are none.
+  static func all(meeting condition: Condition, after position: Int64) -> ClosedRange<Int64>? {
+    let dates = condition.dates ?? 0...Condition.lastDate
+    let (first, last) = (all(on: dates.upperBound).lowerBound, all(on: dates.lowerBound).upperBound)
+    return position < last ? max(position + 1, first)...last : nil
+  }
+
+  static func number(at position: Int64) -> Int64 { ~position & Int64(UInt32.max) }
+}

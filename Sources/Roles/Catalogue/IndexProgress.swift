@@ -1,0 +1,115 @@
+import Base
+import Messages
+import SQLite
+
+/// What an index has, and how far it has followed the masters.
+package struct IndexProgress: Codable, Sendable {
+  package struct Counts: Codable, Sendable {
+    /// Images that a search can find.
+    package var searchable = 0
+    /// Images without a descriptor that can be decrypted.
+    package var others = 0
+    /// Those of the others that have no picture, such as reports.
+    package var withoutPictures = 0
+    /// Pictures whose descriptors cannot be decrypted, and the records with such a part.
+    package var unreadablePictures: UInt64 = 0
+    package var unreadableRecords = 0
+    /// The records that cannot be opened, by the site of their owner.
+    package var unopened: [String: Int] = [:]
+    /// Images that wait for the index's encoder.
+    package var toEmbed = 0
+    /// Whether images were left out, because too many of them cannot be decrypted.
+    package var isFull = false
+    var packs = 0
+
+    package init() {}
+  }
+
+  package internal(set) var counts = Counts()
+  /// The number of images according to the masters.
+  package private(set) var storedImages: UInt64 = 0
+  /// Whether the present listing has ended, and whether any has.
+  package private(set) var isComplete = false
+  package private(set) var wasComplete = false
+  /// The number of the present listing.
+  private(set) var listing: Int64 = 0
+  var lastSeries: UInt32 = 0
+  var labels = LabelLedger()
+  private var encodedPosition: [UInt8] = []
+
+  package var position: ChangePosition {
+    (try? ChangePosition(decoding: encodedPosition)) ?? ChangePosition()
+  }
+
+  /// Returns whether the message ends a listing.
+  mutating func follow(_ message: ImageChanges) -> Bool {
+    let next = message.position ?? ChangePosition()
+    if message.startsAgain { (listing, isComplete, counts.isFull) = (listing + 1, false, false) }
+    (encodedPosition, storedImages) = (next.encoded(), message.images)
+    let wasListing = !exchange(&isComplete, with: next.listedThrough.isEmpty)
+    wasComplete = wasComplete || isComplete
+    return wasListing && isComplete
+  }
+}
+
+/// What one record adds to the counts: a row of the table `images`.
+struct ImageEntry {
+  struct Flags: OptionSet {
+    let rawValue: Int64
+
+    static let searchable = Flags(rawValue: 1)
+    static let withoutPictures = Flags(rawValue: 2)
+    static let pack = Flags(rawValue: 4)
+    static let toEmbed = Flags(rawValue: 8)
+    static let unopened = Flags(rawValue: 16)
+  }
+
+  /// Of the record. An unchanged one is not indexed again.
+  var digest: Int64
+  /// The visible files.
+  var files: Int
+  var flags: Flags = []
+  /// Pictures that cannot be decrypted.
+  var failures = 0
+  /// Only for an unopened record.
+  var site = ""
+
+  var isReadable: Bool { failures == 0 && !flags.contains(.unopened) }
+
+  /// - Parameter sign: 1 or -1.
+  func add(to counts: inout IndexProgress.Counts, _ sign: Int) {
+    if flags.contains(.searchable) {
+      counts.searchable += sign * files
+    } else {
+      counts.others += sign * files
+    }
+    if flags.contains(.withoutPictures) { counts.withoutPictures += sign * files }
+    if flags.contains(.pack) { counts.packs += sign }
+    if flags.contains(.toEmbed) { counts.toEmbed += sign }
+    if flags.contains(.unopened) { counts.unopened[site, default: 0] += sign }
+    if counts.unopened[site] == 0 { counts.unopened[site] = nil }
+    if !isReadable { counts.unreadableRecords += sign }
+    counts.unreadablePictures &+= UInt64(truncatingIfNeeded: sign * failures)
+  }
+}
+
+extension IndexEngine {
+  func entry(of id: ImageID) throws -> ImageEntry? {
+    try first(
+      "SELECT digest, files, flags, failures, site FROM images WHERE id = ?", [.blob(id.bytes)]
+    ) {
+      ImageEntry(
+        digest: $0.integer(0), files: Int($0.integer(1)), flags: .init(rawValue: $0.integer(2)),
+        failures: Int($0.integer(3)), site: $0.text(4))
+    }
+  }
+
+  func insert(_ entry: ImageEntry, of id: ImageID, listing: Int64) throws {
+    let numbers = [
+      listing, entry.digest, Int64(entry.files), entry.flags.rawValue, Int64(entry.failures),
+    ]
+    try run(
+      "INSERT INTO images VALUES (?, ?, ?, ?, ?, ?, ?)",
+      [.blob(id.bytes)] + numbers.map(DatabaseValue.integer) + [.text(entry.site)])
+  }
+}

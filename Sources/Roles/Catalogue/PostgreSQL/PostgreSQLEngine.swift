@@ -1,0 +1,209 @@
+import Base
+import FoundationEssentials
+import PostgreSQL
+import SQLite
+import Similarity
+
+extension Connection.Row: SQLRow {
+  func blob(_ column: Int32) -> [UInt8] { bytes(column) }
+}
+
+/// The tables of an index in PostgreSQL. Several daemons can fill and read them.
+final class PostgreSQLEngine: IndexEngine {
+  private let tables: SharedTables
+  private let connection: Connection
+  private var seed: [UInt8] = []
+  /// A new random number after each update.
+  private var revision: Int64 = 0
+  private var hasShards = false
+  /// What the running update has done to each part.
+  private var changes: [Int: (pictures: Int64, removals: Int64)] = [:]
+  private var translated: [String: String] = [:]
+
+  /// A tsvector has at most a megabyte.
+  private static let maximumWordBytes = 200_000
+
+  init(_ tables: SharedTables) { (self.tables, connection) = (tables, tables.connect()) }
+
+  // MARK: Progress
+
+  /// Creates the tables if they do not exist.
+  func load() throws -> IndexProgress {
+    try translating {
+      do { return try read() } catch let error as PostgreSQLError where error.state == "42P01" {
+        try tables.create(on: connection)
+        return try read()
+      }
+    }
+  }
+
+  private func read() throws -> IndexProgress {
+    var stored: [UInt8] = []
+    try connection.query("SELECT seed, revision, shards, progress FROM state", isReused: true) {
+      (seed, revision, hasShards) = ($0.bytes(0), $0.integer(1), $0.integer(2) > 0)
+      stored = $0.bytes(3)
+    }
+    return (try? JSONDecoder().decode(IndexProgress.self, from: Data(stored))) ?? IndexProgress()
+  }
+
+  /// Commits the changes of `body` together with the progress that it returns. Returns nil if
+  /// somebody else has changed the tables since they were loaded.
+  func update(startsAgain: Bool, _ body: () throws -> IndexProgress) throws -> IndexProgress? {
+    let next = Int64.random(in: 1 ... .max)
+    defer { changes = [:] }
+    let progress: IndexProgress? = try translating {
+      try connection.transaction {
+        guard try first("SELECT revision FROM state FOR UPDATE", [], { $0.integer(0) }) == revision
+        else { return nil }
+        // The rows of an older copy of the database may be those of erased images.
+        if startsAgain, revision != 0 { try run("UPDATE parts SET removals = removals + 1") }
+        let progress = try body()
+        for (part, change) in changes {
+          try run(
+            "UPDATE parts SET pictures = pictures + ?, removals = removals + ? WHERE number = ?",
+            [.integer(change.pictures), .integer(change.removals), .integer(Int64(part))])
+        }
+        try run(
+          "UPDATE state SET revision = ?, progress = ?",
+          [.integer(next), .blob(Array(JSONEncoder().encode(progress)))])
+        return progress
+      }
+    }
+    if progress != nil { revision = next }
+    return progress
+  }
+
+  /// Makes the next purge rewrite the files that may have this image.
+  func noteRemoval(of image: ImageID) {
+    changes[PictureRows.part(of: image), default: (0, 0)].removals += 1
+  }
+
+  // MARK: Series
+
+  func query(_ sql: String, _ values: [DatabaseValue], _ row: (any SQLRow) -> Void) throws {
+    // The best plan for a filter depends on its values.
+    let isReused = !sql.contains(" AS place ")
+    let text = translated[sql] ?? Self.numbered(sql)
+    if isReused { translated[sql] = text }
+    let values: [Connection.Value] = values.map {
+      switch $0 {
+      case .integer(let number): .integer(number)
+      case .text(let text): .text(text)
+      case .blob(let bytes): .bytes(bytes)
+      }
+    }
+    try translating { try connection.query(text, values, isReused: isReused) { row($0) } }
+  }
+
+  private static func numbered(_ sql: String) -> String {
+    sql.split(separator: "?", omittingEmptySubsequences: false).enumerated()
+      .map { $0 == 0 ? String($1) : "$\($0)\($1)" }.joined()
+  }
+
+  func hash(_ parts: [String]) -> Int64 {
+    var bytes = seed
+    for part in parts {
+      bytes.append(bigEndian: UInt32(part.utf8.count))
+      bytes += part.utf8
+    }
+    return Int64(bigEndian: sha256(bytes), at: 0) ?? 0
+  }
+
+  func index(_ position: Int64, _ terms: () throws -> (facets: String, words: String)) throws {
+    let words = try Self.plain(terms().words.shortened(toBytes: Self.maximumWordBytes))
+    try run(
+      "UPDATE series SET terms = to_tsvector('words', \(Self.withoutAccents)) WHERE number = ?",
+      [.text(words), .integer(SeriesPosition.number(at: position))])
+  }
+
+  func unindex(_ position: Int64, _ terms: () throws -> (facets: String, words: String)) {}
+
+  private static let withoutAccents =
+    #"regexp_replace(normalize(?, NFD), '[\u0300-\u036f]', '', 'g')"#
+
+  /// The server's parser would treat paths, hosts and numbers as words of their own kind.
+  private static func plain(_ text: String) -> String {
+    var bytes: [UInt8] = []
+    for scalar in text.lowercased().unicodeScalars {
+      switch scalar.value {
+      case 0x30...0x39, 0x61...0x7A: bytes.append(UInt8(scalar.value))
+      case ..<0x80: bytes.append(0x20)
+      default:
+        let properties = scalar.properties
+        let isPart =
+          properties.isAlphabetic || properties.numericType != nil || properties.isGraphemeExtend
+        bytes += isPart ? Array(scalar.utf8) : [0x20]
+      }
+    }
+    return String(decoding: bytes, as: UTF8.self)
+  }
+
+  func matching(_ condition: Condition, in positions: ClosedRange<Int64>) -> (
+    sql: String, values: [DatabaseValue]
+  ) {
+    let (rules, values) = rules(of: condition, in: positions)
+    return ("SELECT position AS place FROM series WHERE \(rules) ORDER BY position", values)
+  }
+
+  func numbers(meeting condition: Condition) throws -> SeriesSet {
+    var numbers = SeriesSet()
+    guard let all = SeriesPosition.all(meeting: condition, after: 0) else { return numbers }
+    let (rules, values) = rules(of: condition, in: all)
+    try query(
+      """
+      SELECT number / 64 AS place , bit_or(1::bigint << (number % 64)::int) FROM series
+      WHERE \(rules) GROUP BY 1
+      """, values
+    ) { numbers.insert(UInt64(bitPattern: $0.integer(1)), asWord: Int($0.integer(0))) }
+    return numbers
+  }
+
+  private func rules(of condition: Condition, in positions: ClosedRange<Int64>) -> (
+    String, [DatabaseValue]
+  ) {
+    let rules: [(String, DatabaseValue)] =
+      [
+        ("position >= ?", .integer(positions.lowerBound)),
+        ("position <= ?", .integer(positions.upperBound)),
+      ]
+      + condition.groups.map {
+        (
+          "string_to_array(facets, ' ') && string_to_array(?, ' ')",
+          .text($0.map(token).joined(separator: " "))
+        )
+      }
+      + condition.words.map {
+        ("terms @@ phraseto_tsquery('words', \(Self.withoutAccents))", .text(Self.plain($0)))
+      } + condition.fragments.map { ("strpos(names, ?) > 0", .text($0)) }
+    return (rules.map(\.0).joined(separator: " AND "), rules.map(\.1))
+  }
+
+  // MARK: Pictures
+
+  func insert(_ pictures: [DescriptorSet.Entry], space: Int) throws -> Bool {
+    let part = PictureRows.part(of: pictures[0].image)
+    let (sql, values) = PictureRows.insertion(of: pictures, space: space)
+    try connection.query(Self.numbered(sql), values, isReused: true)
+    changes[part, default: (0, 0)].pictures += Int64(pictures.count)
+    return true
+  }
+
+  func removePictures(of image: ImageID, isKnown: Bool) throws {
+    // Shards commit first, so they may have the rows of an update that has failed.
+    guard isKnown || hasShards else { return }
+    let part = PictureRows.part(of: image)
+    try query("DELETE FROM pictures_\(part) WHERE image = ? RETURNING 1", [.blob(image.bytes)]) {
+      _ in
+      if isKnown { changes[part, default: (0, 0)].pictures -= 1 }
+    }
+  }
+
+  func pictures(of image: ImageID) throws -> [DescriptorSet.Entry] {
+    try all(
+      "SELECT \(PictureRows.columns) FROM pictures_\(PictureRows.part(of: image)) WHERE image = ?",
+      [.blob(image.bytes)]
+    ) { PictureRows.read($0)?.entry }.compactMap { $0 }
+  }
+
+  var candidates: CandidateSource { { [tables] in try await tables.candidates(for: $0) } }
+}

@@ -1,0 +1,241 @@
+import Base
+import PostgreSQL
+import RPC
+import Similarity
+
+/// The schema of one site and one set of models. Searches and maintenance have connections of their
+/// own, so that lists never wait for them.
+package final class SharedTables: Sendable {
+  private let database: IndexDatabase
+  private let schema: String
+  private let spaces: Int
+  private let idle = Locked<[Connection]>([])
+  private let searches = AdmissionGate(
+    name: "searches in PostgreSQL", places: 4, bytes: 1, queueLimit: 4096)
+
+  /// Changes with the tables, so that another version fills its own.
+  private static let format = 1
+  /// A smaller part is scanned as a whole.
+  private static let leastIndexedPictures = 2000
+  private static let catalogueTables = ["series", "files", "named", "reports", "images", "labels"]
+
+  init(_ database: IndexDatabase, codeSpaces: [String], encoder: UInt64) {
+    (self.database, spaces) = (database, codeSpaces.count)
+    let models = "\(Self.format) \(encoder) \(codeSpaces)"
+    schema = database.prefix + sha256(Array(models.utf8)).hex.prefix(12)
+  }
+
+  /// The index is a cache, so a crash may lose its last updates.
+  func connect(timeout: Duration = .seconds(30)) -> Connection {
+    Connection(
+      url: database.url,
+      setUp: """
+        SET search_path = \(schema), public; SET synchronous_commit = off; SET jit = off;
+        SET ivfflat.probes = 12; SET ivfflat.iterative_scan = relaxed_order;
+        SET random_page_cost = 1.1
+        """, timeout: timeout)
+  }
+
+  func create(on connection: Connection) throws {
+    let shards = try IndexDatabase.shards(connection)
+    try connection.transaction {
+      try connection.execute("SELECT pg_advisory_xact_lock(hashtext('\(schema)'))")
+      let others = try connection.all("SELECT FROM pg_namespace WHERE nspname = '\(schema)'") { _ in
+        1
+      }
+      guard others.isEmpty else { return }
+      try connection.execute("CREATE SCHEMA \(schema); \(Self.catalogue)")
+      for shard in shards {
+        try connection.execute(
+          "DROP SCHEMA IF EXISTS \(schema) CASCADE; CREATE SCHEMA \(schema)", on: shard)
+      }
+      for part in 0..<PictureRows.parts {
+        let (table, shard) = (name(of: part), shards.isEmpty ? nil : shards[part % shards.count])
+        try connection.execute(
+          """
+          CREATE TABLE \(table) (\(PictureRows.definition));
+          CREATE INDEX ON \(table) (image); CREATE INDEX ON \(table) (series);
+          \(Self.withoutStatistics(table, "image, patient, descriptor, appearance"))
+          """, on: shard)
+        if let shard {
+          try connection.execute(
+            "CREATE FOREIGN TABLE \(table) (\(PictureRows.definition)) SERVER \"\(shard)\"")
+        }
+        try connection.query(
+          "INSERT INTO parts (number, shard) VALUES ($1, $2)",
+          [.integer(Int64(part)), .text(shard ?? "")])
+      }
+      try connection.query(
+        "INSERT INTO state VALUES ($1, 0, $2, '')",
+        [.bytes(SystemEntropy().bytes(32)), .integer(Int64(shards.count))])
+    }
+  }
+
+  private func name(of part: Int) -> String { "\(schema).pictures_\(part)" }
+
+  private static let catalogue =
+    IndexSchema.text(replacing: [
+      "FILE_ROW": "rowid INTEGER GENERATED ALWAYS AS IDENTITY PRIMARY KEY", "NO_ROW": "",
+      "INTEGER": "BIGINT", "BLOB": "BYTEA",
+    ]) + """
+      CREATE TABLE state (seed BYTEA, revision BIGINT, shards BIGINT, progress BYTEA);
+      -- The counts of pictures and removals, and what they were at the last indexing and purge.
+      CREATE TABLE parts (
+        number BIGINT PRIMARY KEY, shard TEXT, pictures BIGINT DEFAULT 0, indexed BIGINT DEFAULT 0,
+        removals BIGINT DEFAULT 0, purged BIGINT DEFAULT 0);
+      CREATE TEXT SEARCH DICTIONARY stems (TEMPLATE = snowball, LANGUAGE = english);
+      CREATE TEXT SEARCH CONFIGURATION words (COPY = simple);
+      ALTER TEXT SEARCH CONFIGURATION words ALTER MAPPING FOR asciiword WITH stems;
+      ALTER TABLE series ADD terms TSVECTOR;
+      CREATE INDEX ON series (position); CREATE INDEX ON series USING gin (terms);
+      CREATE INDEX ON series USING gin (string_to_array(facets, ' '));
+      """
+    + [
+      ("series", "central, entry, facets, words, counted, names, terms"), ("named", "id"),
+      ("files", "id, pack, image"), ("reports", "text"), ("images", "id"), ("labels", "id, value"),
+    ].map(withoutStatistics).joined()
+
+  /// The planner's statistics keep samples, which no erasure would reach.
+  private static func withoutStatistics(_ table: String, _ columns: String) -> String {
+    let names = columns.split(separator: ", ") + (table.contains("pictures") ? ["embedding"] : [])
+    let changes = names.map { "ALTER \($0) SET STATISTICS 0" }
+    return "ALTER TABLE \(table) \(changes.joined(separator: ", "));"
+  }
+
+  func candidates(for query: CandidateQuery) async throws -> [DescriptorSet] {
+    try await searches.run(for: nil) {
+      try await offloadToOwnThread { [self] in
+        let connection = idle.withLock { $0.popLast() } ?? connect(timeout: .seconds(10))
+        defer { idle.withLock { $0.append(connection) } }
+        return try translating {
+          try PictureRows.candidates(for: query, spaces: spaces, on: connection)
+        }
+      }
+    }
+  }
+
+  // MARK: Maintenance
+
+  private typealias Part = (
+    number: Int, shard: String?, pictures: Int64, indexed: Int64, removals: Int64, purged: Int64
+  )
+
+  /// Runs long statements. Only one daemon at a time does so.
+  private func maintaining<Value: Sendable>(
+    waits: Bool, _ body: @escaping @Sendable (Connection, [Part]) throws -> Value
+  ) async throws -> Value? {
+    let connection = connect(timeout: .seconds(6 * 3600))
+    return try await withTaskCancellationHandler {
+      try await offloadToOwnThread { [schema] in
+        try translating {
+          let lock = "(hashtext('\(schema) maintenance'))"
+          if waits { try connection.execute("SELECT pg_advisory_lock\(lock)") }
+          guard
+            try connection.all("SELECT pg_try_advisory_lock\(lock)", [], { $0.integer(0) }) == [1]
+          else { return nil }
+          let parts: [Part] = try connection.all(
+            "SELECT number, shard, pictures, indexed, removals, purged FROM parts ORDER BY number"
+          ) {
+            (
+              Int($0.integer(0)), $0.text(1).isEmpty ? nil : $0.text(1), $0.integer(2),
+              $0.integer(3), $0.integer(4), $0.integer(5)
+            )
+          }
+          return try body(connection, parts)
+        }
+      }
+    } onCancel: {
+      connection.cancel()
+    }
+  }
+
+  /// Checks the shards, and indexes the vectors of each part that has doubled. IVFFlat learns its
+  /// lists from the rows, so an old index becomes slow.
+  package func maintain() async throws {
+    _ = try await maintaining(waits: false) { [self] connection, parts in
+      _ = try IndexDatabase.shards(connection)
+      for part in parts
+      where part.pictures >= max(Int64(Self.leastIndexedPictures), 2 * part.indexed) {
+        let (table, lists) = (name(of: part.number), Int(Double(part.pictures).squareRoot()))
+        for (column, distance) in [("embedding", "cosine"), ("appearance", "l2")] {
+          let index = "\(column)_\(part.number)"
+          // A session of a shard lasts for one statement, so the recipe sets the memory there.
+          if part.shard == nil { try connection.execute("SET maintenance_work_mem = '512MB'") }
+          for sql in [
+            "DROP INDEX IF EXISTS \(schema).\(index)_new",
+            "CREATE INDEX CONCURRENTLY \(index)_new ON \(table) "
+              + "USING ivfflat (\(column) halfvec_\(distance)_ops) WITH (lists = \(lists))",
+            "DROP INDEX IF EXISTS \(schema).\(index); "
+              + "ALTER INDEX \(schema).\(index)_new RENAME TO \(index)",
+          ] {
+            try connection.execute(sql, on: part.shard)
+          }
+        }
+        try connection.execute("ANALYZE \(table)", on: part.shard)
+        try connection.execute(
+          "UPDATE parts SET indexed = \(part.pictures) WHERE number = \(part.number)")
+      }
+    }
+  }
+
+  /// Removes the bytes of deleted rows from all files of the servers.
+  ///
+  /// - Returns: sentences about what may be left.
+  package func purge() async throws -> [String] {
+    try await maintaining(waits: true) { [self] connection, parts in
+      let servers = [nil] + Set(parts.compactMap(\.shard)).sorted()
+      let due = parts.filter { $0.removals != $0.purged }
+      for server in servers { try connection.execute(preparation, on: server) }
+      for part in due {
+        try connection.execute("VACUUM FULL \(name(of: part.number))", on: part.shard)
+      }
+      if !due.isEmpty {
+        try connection.execute("VACUUM FULL \(Self.catalogueTables.joined(separator: ", "))")
+      }
+      for part in due {
+        try connection.execute(
+          "UPDATE parts SET purged = \(part.removals) WHERE number = \(part.number)")
+      }
+      return try servers.compactMap { server in
+        do {
+          for sql in [Self.switchLog, "CHECKPOINT", "CHECKPOINT", Self.checkLog] {
+            try connection.execute(sql, on: server)
+          }
+          return nil
+        } catch let error as PostgreSQLError where ["42501", "P0001"].contains(error.state) {
+          return "the write-ahead log may keep deleted rows. \(error)"
+        }
+      }
+    } ?? []
+  }
+
+  /// Drops the indexes of earlier models, and waits for transactions that still see deleted rows.
+  private var preparation: String {
+    """
+    DO $$ DECLARE other TEXT; start XID := pg_current_xact_id()::xid; BEGIN
+      FOR second IN 0..60 LOOP
+        PERFORM pg_stat_clear_snapshot();
+        EXIT WHEN NOT EXISTS (SELECT FROM pg_stat_activity WHERE datname = current_database()
+          AND pid <> pg_backend_pid() AND backend_type IS DISTINCT FROM 'autovacuum worker'
+          AND greatest(age(backend_xmin), age(backend_xid)) > age(start));
+        IF second = 60 THEN RAISE 'an old transaction keeps deleted rows'; END IF;
+        PERFORM pg_sleep(1);
+      END LOOP;
+      FOR other IN SELECT nspname FROM pg_namespace
+        WHERE starts_with(nspname, '\(database.prefix)') AND nspname <> '\(schema)' LOOP
+        EXECUTE format('DROP SCHEMA %I CASCADE', other);
+      END LOOP;
+    END $$
+    """
+  }
+
+  private static let switchLog = "DO $$ BEGIN PERFORM pg_switch_wal(); END $$"
+  private static let checkLog = """
+    DO $$ BEGIN
+      IF current_setting('wal_recycle') = 'on' THEN RAISE 'set wal_recycle = off';
+      ELSIF current_setting('archive_mode') <> 'off' OR current_setting('wal_keep_size') <> '0'
+        OR EXISTS (SELECT FROM pg_replication_slots) THEN RAISE 'it is archived or replicated';
+      END IF;
+    END $$
+    """
+}
