@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Checks the manifests against the schemas of Kubernetes, builds the image from the packages in
-# .build-deb (or SFMEDIR_PACKAGES), and follows README.md for Compose and for Kubernetes. Images
-# stay in .build-containers. Needs root.
+# Builds the image from the packages in .build-deb (or SFMEDIR_PACKAGES), and follows README.md.
+# Images stay in .build-containers. Needs root.
+#   check.sh save FILE TAG...    only writes the image into a file
 set -euo pipefail
 SFMEDIR_PACKAGES=$(realpath "${SFMEDIR_PACKAGES:-$(dirname "$0")/../../.build-deb}")
 export SFMEDIR_PACKAGES
@@ -18,15 +18,7 @@ say() { printf 'containers: %s\n' "$*" >&2; }
 install_tools() {
   [ -x "$tools/podman-compose" ] && return
   python3 -m venv "$work/tools"
-  "$tools/pip" install --quiet kubernetes-validate==1.37.0 podman-compose==1.6.0
-}
-
-# The validator knows no lists, so it gets the items.
-check_manifests() {
-  "$tools/python" -c 'import sys, yaml
-yaml.safe_dump_all(yaml.safe_load(sys.stdin)["items"], sys.stdout)' <kubernetes.yaml |
-    "$tools/kubernetes-validate" --strict --quiet --kubernetes-version 1.31 -
-  say "kubernetes.yaml is valid"
+  "$tools/pip" install --quiet podman-compose==1.6.0
 }
 
 configure_podman() {
@@ -91,15 +83,7 @@ check_compose() {
   say "its page accepts a link"
 }
 
-check_pods() {
-  podman network create pods
-  follow '## Kubernetes'
-  kubectl exec operator-1 -- bash -euc 'cd; sfmedir dev phantom --out pictures --count 1
-    sfmedir upload pictures; sfmedir query pictures/* -k 1 --out found; cmp found/* pictures/*'
-  say "the pods of kubernetes.yaml store and find a picture"
-}
-
-run_clusters() {
+run_cluster() {
   ip link set lo up
   # Podman must not find its name server or locks of an earlier check.
   mount -t tmpfs tmpfs /dev/shm
@@ -109,7 +93,6 @@ run_clusters() {
   mkdir -p "$work/copy/containers"
   cp -r ../config "$work/copy"
   cp README.md ./*.sh ./*.yaml "$work/copy/containers"
-  ln -sf "$PWD/kubectl.py" "$tools/kubectl"
   PATH=$tools:$PATH
   cd "$work/copy/containers"
   ./configure.sh
@@ -117,23 +100,25 @@ run_clusters() {
   remove_containers
   trap remove_containers EXIT
   check_compose
-  remove_containers
-  check_pods
 }
 
 case ${1:-start} in
-  start)
+  start | save)
     mkdir -p "$work"
-    install_tools
-    check_manifests
+    [ $# -gt 0 ] || install_tools
     configure_podman
-    exec unshare --mount --propagation private ./check.sh image
+    exec unshare --mount --propagation private ./check.sh image "${@:2}"
     ;;
   image)
     # Podman refuses control groups of both versions, which some machines have.
     umount /sys/fs/cgroup/unified 2>/dev/null || true
     build_image
-    exec unshare --net --pid --fork --kill-child --mount-proc ./check.sh cluster
+    [ $# -gt 1 ] || exec unshare --net --pid --fork --kill-child --mount-proc ./check.sh cluster
+    names=("${@:3}")
+    names=("${names[@]/#/$SFMEDIR_IMAGE:}")
+    podman tag "$SFMEDIR_IMAGE" "${names[@]}"
+    podman save --quiet --output "$2" "${names[@]}"
+    podman untag "$SFMEDIR_IMAGE" "${names[@]}"
     ;;
-  cluster) run_clusters ;;
+  cluster) run_cluster ;;
 esac

@@ -6,12 +6,12 @@ mkdir -p nodes
 cp ../config/cli.toml nodes/operator-1.toml
 for node in kce-1 witness-1 mcs-{1,2} scs-{1..5} mo-1 mu-1 web-1 coordinator-1; do
   example=../config/${node%-*}.toml
-  # Serve metrics, which are also the answer to health checks.
+  # Serve metrics.
   sed -e "0,/^node = /s/^node = .*/node = \"$node\"/" \
     -e "s/^\(join_file = .*\/\).*/\1$node.join\"/" -e 's/^#\[metrics\]/[metrics]/' \
     -e 's/^#listen = "127.0.0.1:9464"/listen = "0.0.0.0:9464"/' "$example" >"nodes/$node.toml"
 done
-# Only compose.yaml has a coordinator and a web server. first-day.sh makes the latter's certificate.
+# first-day.sh makes the web server's certificate.
 sed 's/^#web/web/' ../config/cli.toml >nodes/operator-with-web.toml
 sed -i -e 's/^http_listen = .*/http_listen = "0.0.0.0:7480"/' \
   -e 's|^url = .*|url = "https://localhost:7480"|' \

@@ -4,7 +4,7 @@
     boot.py USER_DATA_FOLDER PACKAGES_FOLDER
 
 The user data comes from check.py. Moto simulates S3 and the Parameter Store, and this file the
-metadata service. Permissions, firewall and the tokens of the metadata service are not simulated.
+metadata service. Permissions, firewall, volumes and the slaves' buckets are not simulated.
 """
 
 import http.server
@@ -32,12 +32,15 @@ AWS = f"""#!/bin/sh
 export AWS_ACCESS_KEY_ID=none AWS_SECRET_ACCESS_KEY=none
 exec /usr/bin/aws --endpoint-url http://{GATEWAY}:5000 "$@"
 """
+# It keeps what a machine reports to its stack.
+CURL = "#!/bin/sh\ncat >/run/report\n"
 # Debian's image has the user admin. No firmware tells cloud-init that it runs on EC2.
 IMAGE = """
 datasource_list: [Ec2]
 datasource: {Ec2: {strict_id: false}}
 locale: false
 network: {config: disabled}
+bootcmd: [mkdir -p /var/lib/sfmedir, mount --bind /var/lib/sfmedir /var/lib/sfmedir]
 ssh_deletekeys: false
 ssh_genkeytypes: [ed25519]
 system_info: {default_user: {name: admin}}
@@ -83,6 +86,7 @@ def follow_guide(machines, user_data, packages):
         machine.write("usr/local/bin/aws", AWS, 0o755)
         machine.write("etc/cloud/cloud.cfg.d/image.cfg", IMAGE)
         machine.write("etc/apt/sources.list", "")
+        machine.write("usr/local/bin/curl", CURL, 0o755)
     admin = machines["admin"]
     admin.write("etc/cloud/cloud-init.disabled", "")
     admin.write("etc/ssh/ssh_config.d/user.conf", "User admin\n")
@@ -99,6 +103,8 @@ def follow_guide(machines, user_data, packages):
         machines[node].boot()
     for node in user_data:
         admin.run(f"until ssh {node} true; do sleep 2; done")
+    for node in user_data:
+        admin.run(f"ssh {node} 'until [ -s /run/report ]; do sleep 1; done; grep SUCC /run/report'")
     for step in STEPS:
         admin.run(script(HERE / "README.md", step))
         say(f"{time.monotonic() - began:6.1f} s after power-on: {step.lstrip('# ')}")
@@ -107,11 +113,16 @@ def follow_guide(machines, user_data, packages):
         raise MachineFailed(f"tokens were not deleted: {left}")
 
 
+def without_bucket(file):
+    """The user data of a machine. `make check WHAT=buckets` tests the role and the bucket."""
+    return file.read_text().replace("[[ $1 != scs && ", "[[ ")
+
+
 def main(data_folder, packages_folder):
     check_namespaces()
     nodes = re.search(r'nodes="([^"]*)"', (HERE / "README.md").read_text())[1]
     nodes = [node.split(":")[0] for node in nodes.split()]
-    user_data = {node: (data_folder / f"{node}.yaml").read_text() for node in nodes}
+    user_data = {node: without_bucket(data_folder / f"{node}.yaml") for node in nodes}
     packages = sorted(packages_folder.glob("*.deb"))
     system = debian(installed=["awscli", "cloud-init", "sudo", *dependencies(packages)])
 

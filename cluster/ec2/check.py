@@ -19,7 +19,7 @@ HERE = pathlib.Path(__file__).resolve().parent
 # The ports that each security group opens.
 PORTS = {
     "Administrators": set(),
-    "Node": {22},
+    "Node": {22, 9464},
     "Operator": set(),
     "KeyControl": {7400},
     "ImageOwner": {7403},
@@ -27,7 +27,12 @@ PORTS = {
     "Master": {7410},
     "Witness": {7410},
     "Slave": {7431},
+    "WebServer": {7406, 7480},
+    "Gateway": {7405, 2762, 11112},
+    "Coordinator": {7407},
 }
+# The hospital's network may call these.
+PUBLIC_PORTS = {7480, 2762, 11112}
 IMAGE = "/aws/service/debian/release/12/latest/amd64"
 
 
@@ -54,7 +59,8 @@ def firewall_problems(shared):
         found = {rule["FromPort"] for rule in rules} | {rule["ToPort"] for rule in rules}
         if found != ports:
             yield f"{name} opens the ports {sorted(found)} instead of {sorted(ports)}"
-        if any(rule["IpRanges"] or rule["Ipv6Ranges"] for rule in rules):
+        private = [rule for rule in rules if rule["FromPort"] not in PUBLIC_PORTS]
+        if any(rule["IpRanges"] or rule["Ipv6Ranges"] for rule in private):
             yield f"{name} opens a port to addresses instead of roles"
 
 
@@ -66,8 +72,8 @@ def machine_problems(node, machine, zone):
         yield f"{node} is not in the zone {zone}"
     disks = [disk["Ebs"]["VolumeId"] for disk in machine["BlockDeviceMappings"]]
     volumes = ec2.describe_volumes(VolumeIds=disks)["Volumes"]
-    if not volumes or not all(volume["Encrypted"] for volume in volumes):
-        yield f"{node} has a disk that is not encrypted"
+    if len(volumes) != 2 or not all(volume["Encrypted"] for volume in volumes):
+        yield f"{node} does not have two encrypted disks"
 
 
 def write_user_data(folder, node, machine):

@@ -4,7 +4,7 @@ Description: "SFMedIR: one node. Each has a stack of its own, so no change touch
 Parameters:
   Role:
     Type: String
-    AllowedValues: [kce, mcs, witness, scs, mo, mu, operator]
+    AllowedValues: [kce, mcs, witness, scs, mo, mu, web, gateway, coordinator, operator]
   Node:
     Type: String
     AllowedPattern: "[a-z]+-[0-9]+"
@@ -12,18 +12,69 @@ Parameters:
   Zone:
     Type: String
     AllowedValues: [a, b, c]
-  DiskGiB:
-    Type: Number
-    Default: 100
+  Size:
+    Type: String
+    AllowedValues: [small, full]
+    Default: full
+    Description: As in cluster.yaml
   InstanceType:
     Type: String
-    Default: c7i.large
+    Default: ""
+    Description: Empty takes the one for the role and the size
+  DiskGiB:
+    Type: Number
+    Default: 50
+  KeptVolume:
+    Type: String
+    Default: ""
+    Description: The volume that an earlier stack of this node has left
+  KeptBucket:
+    Type: String
+    Default: ""
+    Description: The bucket that an earlier stack of this node has left
   Image:
     Type: AWS::SSM::Parameter::Value<AWS::EC2::Image::Id>
     Default: /aws/service/debian/release/12/latest/amd64
 
+Mappings:
+  Sizes:
+    small: {Light: t2.small, Heavy: m7a.medium, Slaves: a b c}
+    full: {Light: t3a.small, Heavy: m7a.large, Slaves: a b c a b}
+
+Conditions:
+  HasType: !Not [!Equals [!Ref InstanceType, ""]]
+  IsHeavy: !Or [!Equals [!Ref Role, mcs], !Equals [!Ref Role, mo], !Equals [!Ref Role, mu]]
+  IsSlave: !Equals [!Ref Role, scs]
+  # For shadows, or for backups.
+  HasBucket: !Or [!Condition IsSlave, !Equals [!Ref Role, operator]]
+  NeedsBucket: !And [!Condition HasBucket, !Equals [!Ref KeptBucket, ""]]
+  NeedsVolume: !Equals [!Ref KeptVolume, ""]
+
 Resources:
-  # The machine may read the packages, and read and delete its own join token.
+  # The data outlive the stack.
+  Volume:
+    Type: AWS::EC2::Volume
+    Condition: NeedsVolume
+    DeletionPolicy: RetainExceptOnCreate
+    UpdateReplacePolicy: Retain
+    Properties:
+      AvailabilityZone: {"Fn::ImportValue": !Sub "sfmedir-place-${Zone}"}
+      Size: !Ref DiskGiB
+      VolumeType: gp3
+      Encrypted: true
+      Tags:
+      - {Key: Name, Value: !Ref Node}
+      # A slave is rebuilt from its bucket.
+      - {Key: sfmedir-snapshots, Value: !If [IsSlave, none, daily]}
+  Bucket:
+    Type: AWS::S3::Bucket
+    Condition: NeedsBucket
+    DeletionPolicy: RetainExceptOnCreate
+    UpdateReplacePolicy: Retain
+    Properties:
+      Tags: [{Key: Name, Value: !Ref Node}]
+
+  # The machine may read the packages, read and delete its own join token, and use its own bucket.
   Permissions:
     Type: AWS::IAM::Role
     Properties:
@@ -47,6 +98,18 @@ Resources:
             - !Sub
               - "arn:${AWS::Partition}:s3:::${Bucket}/*"
               - {Bucket: !ImportValue sfmedir-packages}
+          - !If
+            - HasBucket
+            - Effect: Allow
+              Action: [s3:ListBucket*, s3:GetObject*, s3:PutObject, s3:DeleteObject*]
+              Resource:
+              - !Sub
+                - "arn:${AWS::Partition}:s3:::${Own}"
+                - {Own: !If [NeedsBucket, !Ref Bucket, !Ref KeptBucket]}
+              - !Sub
+                - "arn:${AWS::Partition}:s3:::${Own}/*"
+                - {Own: !If [NeedsBucket, !Ref Bucket, !Ref KeptBucket]}
+            - !Ref AWS::NoValue
   Profile:
     Type: AWS::IAM::InstanceProfile
     Properties: {Roles: [!Ref Permissions]}
@@ -58,7 +121,11 @@ Resources:
     UpdateReplacePolicy: Retain
     Properties:
       ImageId: !Ref Image
-      InstanceType: !Ref InstanceType
+      InstanceType: !If
+      - HasType
+      - !Ref InstanceType
+      - !If [IsHeavy, !FindInMap [Sizes, !Ref Size, Heavy], !FindInMap [Sizes, !Ref Size, Light]]
+      DisableApiTermination: true
       KeyName: sfmedir
       IamInstanceProfile: !Ref Profile
       MetadataOptions: {HttpTokens: required, HttpPutResponseHopLimit: 1}
@@ -66,7 +133,7 @@ Resources:
       SecurityGroupIds: [!ImportValue sfmedir-node, {"Fn::ImportValue": !Sub "sfmedir-${Role}"}]
       BlockDeviceMappings:
       - DeviceName: /dev/xvda
-        Ebs: {VolumeType: gp3, VolumeSize: !Ref DiskGiB, Encrypted: true}
+        Ebs: {VolumeType: gp3, VolumeSize: 10, Encrypted: true}
       Tags: [{Key: Name, Value: !Ref Node}]
       UserData:
         Fn::Base64: !Sub
@@ -74,8 +141,6 @@ Resources:
           #cloud-config
           hostname: ${Node}
           manage_etc_hosts: localhost
-          package_update: true
-          packages: [awscli]
           write_files:
           - path: /root/join.sh
             permissions: "0700"
@@ -84,34 +149,92 @@ Resources:
               # Installs the packages and configures the daemon. To run it again, make a new token.
               set -euo pipefail
               export AWS_DEFAULT_REGION=${AWS::Region} DEBIAN_FRONTEND=noninteractive
-              role=${Role} token=/sfmedir/join/${Node}
+              report() { # STATUS REASON
+                printf '{"Status": "%s", "Reason": "%s", "UniqueId": "1", "Data": ""}' "$@" |
+                  curl -sS --retry 5 -X PUT -H Content-Type: --data-binary @- '${Report}' || true
+              }
+              trap 'report FAILURE "line $LINENO of /root/join.sh has failed"' ERR
+              role=${Role} token=/sfmedir/join/${Node} bucket=${OwnBucket} state=/var/lib/sfmedir
+              [ $role != gateway ] || role=pacs
               join=/etc/credstore/sfmedir-$role.join file=/etc/sfmedir/$role.toml example=$role
               if [ $role = operator ]; then
                 join=~admin/${Node}.join file=~admin/.config/sfmedir/cli.toml example=cli
                 sudo -u admin mkdir -p -m 700 ~admin/.config/sfmedir
               fi
 
-              aws s3 sync --delete --only-show-errors s3://${Bucket} /var/cache/sfmedir
+              if ! mountpoint -q $state; then
+                nvme=/dev/disk/by-id/nvme-Amazon_Elastic_Block_Store_$(tr -d - <<<${OwnVolume})
+                timeout 600 sh -c "until [ -e $nvme ] || [ -e /dev/xvdf ]; do sleep 2; done"
+                disk=$nvme
+                [ -e "$disk" ] || disk=/dev/xvdf
+                # Status 2 means that it has no file system. A kept volume is never formatted.
+                kept='${KeptVolume}'
+                blkid --probe "$disk" || { [ $? = 2 ] && [ -z "$kept" ] && mkfs.ext4 "$disk"; }
+                mkdir -p $state
+                echo "$disk $state ext4 noatime 0 2" >>/etc/fstab
+                mount $state
+              fi
+
+              apt-get update -qq
+              apt-get install -qq awscli
+              aws s3 sync --delete --only-show-errors s3://${Packages} /var/cache/sfmedir
               apt-get install -qq /var/cache/sfmedir/*.deb
+              # Users get other numbers on another machine.
+              [ ! -d $state/$role ] || chown -R sfmedir-$role: $state/$role
+              report SUCCESS installed
 
               # Write the token before the configuration: the daemon may start when that exists.
-              if [ $role != kce ]; then
+              if [ $role != kce ] && [ ! -e $state/$role/identity ]; then
                 until (umask 077 && aws ssm get-parameter --name $token --with-decryption \
                   --query Parameter.Value --output text >$join.new); do sleep 10; done
                 mv $join.new $join
                 aws ssm delete-parameter --name $token
               fi
-              sed '0,/^\[/s/^node = .*/node = "${Node}"/; s/\.example:/.hospital.internal:/
-                s#/home/operator/operator-1#/home/admin/${Node}#; s#/home/operator#/home/admin#' \
-                /usr/share/doc/sfmedir*/examples/$example.toml >$file
+              configure() { # EXAMPLE
+                sed '0,/^\[/s/^node = .*/node = "${Node}"/; s/\.example:/.hospital.internal:/
+                  s#/home/operator/operator-1#/home/admin/${Node}#; s#/home/operator#/home/admin#
+                  s/^#\[metrics/[metrics/; s/^#listen = .*:9464"/listen = "0.0.0.0:9464"/' \
+                  /usr/share/doc/sfmedir*/examples/"$1".toml |
+                  awk -v RS= -v ORS='\n\n' '!/^(#[^\n]*\n)*\[\[slaves/'
+                number=0 zones='${Slaves}'
+                [ "$1" != mcs ] || for zone in $zones; do
+                  number=$((number + 1))
+                  printf '[[slaves]]\nnode = "%s"\naddress = "%s"\nzone = "%s"\n' \
+                    scs-$number scs-$number.hospital.internal:7431 "$zone"
+                done
+                [[ $1 != scs && $1 != backup ]] ||
+                  printf '[bucket]\nurl = "%s"\nregion = "%s"\n' \
+                    "https://$bucket.s3.${AWS::Region}.${AWS::URLSuffix}" ${AWS::Region}
+              }
+              configure $example >$file
 
-              # The others need keys or a log first, which a person creates once.
+              # The others need keys, a log or settings first, which a person provides once.
               case $role in
-                scs | mo | mu) systemctl start --no-block sfmedir-$role ;;
-                operator) chown admin: $join $file ;;
+                scs | mo | mu | coordinator) systemctl start --no-block sfmedir-$role ;;
+                operator)
+                  chown admin: $join $file
+                  configure backup >~admin/backup.toml
+                  ;;
               esac
           runcmd: [/root/join.sh]
-        - {Bucket: !ImportValue sfmedir-packages}
+        - Packages: !ImportValue sfmedir-packages
+          OwnBucket: !If [NeedsBucket, !Ref Bucket, !Ref KeptBucket]
+          OwnVolume: !If [NeedsVolume, !Ref Volume, !Ref KeptVolume]
+          Slaves: !FindInMap [Sizes, !Ref Size, Slaves]
+  Attachment:
+    Type: AWS::EC2::VolumeAttachment
+    Properties:
+      InstanceId: !Ref Machine
+      VolumeId: !If [NeedsVolume, !Ref Volume, !Ref KeptVolume]
+      Device: /dev/sdf
+
+  # The stack fails unless the machine reports that it has its volume and its packages.
+  Report:
+    Type: AWS::CloudFormation::WaitConditionHandle
+  Installation:
+    Type: AWS::CloudFormation::WaitCondition
+    DependsOn: Attachment
+    Properties: {Handle: !Ref Report, Timeout: "1200"}
   Name:
     Type: AWS::Route53::RecordSet
     Properties:
@@ -123,3 +246,5 @@ Resources:
 
 Outputs:
   Machine: {Value: !Ref Machine}
+  Volume: {Value: !If [NeedsVolume, !Ref Volume, !Ref KeptVolume]}
+  Bucket: {Condition: HasBucket, Value: !If [NeedsBucket, !Ref Bucket, !Ref KeptBucket]}

@@ -144,6 +144,15 @@ containers: deb ## build the container image, and store a picture in a cluster o
 	  catatonit mmdebstrap python3-venv
 	@cluster/containers/check.sh
 
+kubernetes: ## install, drain and upgrade the Helm chart on a real Kubernetes; needs root
+	@cluster/install-dependencies.sh podman crun mmdebstrap containerd runc \
+	  containernetworking-plugins iproute2 gcc
+	@cluster/lab/conda-environment.sh .build-servers/kubernetes kubernetes-server kubernetes-node \
+	  kubernetes-client kubernetes-helm etcd coredns
+	@cluster/python-environment.sh .build-servers/client cluster/lab/kubernetes/requirements.txt
+	@[ -n "$$SFMEDIR_PACKAGES" ] || $(MAKE) deb
+	@cluster/lab/kubernetes/check.sh
+
 machines: deb ## install, restart and break a cluster on booted machines, as the guide says; needs root
 	@cluster/install-dependencies.sh systemd-container mmdebstrap iproute2 procps
 	@cluster/machines/run.py $(ARGUMENTS)

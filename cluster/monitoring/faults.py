@@ -140,6 +140,13 @@ def fill_disk(cluster):
     cluster.upload(2)
 
 
+@fault("give a slave a bucket that is away", "SfmedirBucketBacklog scs-1")
+def lose_bucket(cluster):
+    cluster.upload(2)
+    with cluster.stopped("scs-1"), open(cluster.folder / "cluster/config/scs-1.toml", "a") as file:
+        file.write('[bucket]\nurl = "https://127.0.0.1:1/shadows"\nupload_after_seconds = 1\n')
+
+
 @fault("kill two of five slaves", "SfmedirSlaveUnhealthy scs-3", "SfmedirImagesEndangered")
 def kill_two_slaves(cluster):
     cluster.kill("scs-3", "scs-4")
@@ -255,6 +262,7 @@ SCENARIOS = {
     "witness": [slow_disk, damage_journal, kill_voters],
     "disks": [use_disk, fill_disk, cut_masters],
     "slaves": [restore_master, kill_two_slaves, kill_more_slaves, damage_slave],
+    "bucket": [lose_bucket],
     "state": [change_state, raise_term],
     "restore": [restore_voters, age_backup, kill_daemons],
     "keys": [rotate_key, restore_key_store, block_renewal],

@@ -307,6 +307,19 @@ tests:
           - exp_labels: { node: mu-1, severity: critical, runbook: audit-fails }
             exp_annotations: { summary: "mu-1 cannot write or export its audit journal." }
 
+  - name: one bucket is away, and uploads to another one end
+    interval: 1m
+    input_series:
+      - { series: 'sfmedir_bucket_backlog_seconds{node="scs-1"}', values: "1+60x40" }
+      - { series: 'sfmedir_bucket_backlog_seconds{node="scs-2"}', values: "1+60x20 0x20" }
+    alert_rule_test:
+      - { eval_time: 29m, alertname: SfmedirBucketBacklog }
+      - eval_time: 31m
+        alertname: SfmedirBucketBacklog
+        exp_alerts:
+          - exp_labels: { node: scs-1, severity: warning, runbook: bucket-backlog }
+            exp_annotations: { summary: "scs-1 does not keep up with the uploads to its bucket." }
+
   - name: a job keeps failing, and another one recovers
     interval: 1m
     input_series:

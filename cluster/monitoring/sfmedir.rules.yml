@@ -170,6 +170,12 @@ groups:
         labels: { severity: warning, runbook: job-fails }
         annotations:
           summary: "A background job of {{ $labels.node }} keeps failing."
+      - alert: SfmedirBucketBacklog
+        expr: sfmedir_bucket_backlog_seconds > 0
+        for: 30m
+        labels: { severity: warning, runbook: bucket-backlog }
+        annotations:
+          summary: "{{ $labels.node }} does not keep up with the uploads to its bucket."
       - alert: SfmedirCertificateExpires
         # Nodes renew a certificate of 7 days when 2.3 to 2.1 days are left.
         expr: sfmedir_certificate_expires_timestamp_seconds - time() < 2 * 86400

@@ -23,6 +23,8 @@ public protocol NodeService: Sendable {
   func stop() async
   /// Adds the role's figures to an answer to GET /metrics.
   func collect(into page: inout MetricsPage) async
+  /// Why the cluster cannot count on this node yet, for GET /ready; nil if it can.
+  func obstacle() async -> String?
 
   /// Called with the stored bulletin before the start, and with each new one.
   func follow(_ bulletin: Bulletin)
@@ -50,6 +52,7 @@ extension NodeService {
   public func leaderReport(erasure: ErasureOrder?) async -> LeaderReport? { nil }
   public func purge(through logIndex: UInt64) async throws -> [String] { [] }
   public func collect(into page: inout MetricsPage) async {}
+  public func obstacle() async -> String? { nil }
 }
 
 /// Describes the daemon of a role: its settings, check and start.
@@ -224,6 +227,8 @@ public final class RunningNode: RunningDaemon {
           server.collect(into: &page)
           await service.collect(into: &page)
           return page
+        } obstacle: {
+          await service.obstacle()
         }
       } catch {
         throw RPCError(.unavailable, "metrics: \(error)")

@@ -5,21 +5,29 @@ import Transport
 extension HTTPServer {
   package static let maximumMetricsConnections = 16
 
-  /// A server that answers GET /metrics, without encryption. The lookup of its host may block.
+  /// A server that answers GET /metrics and /ready, without encryption. The lookup of its host may
+  /// block.
+  ///
+  /// - Parameter obstacle: says why the node is not ready; nil if it is.
   package static func metrics(
-    address: Address, loop: EventLoop, collect: @escaping @Sendable () async -> MetricsPage
+    address: Address, loop: EventLoop, collect: @escaping @Sendable () async -> MetricsPage,
+    obstacle: @escaping @Sendable () async -> String?
   ) throws -> HTTPServer {
     let pages = MetricsCache(collect)
     return try HTTPServer(
       address: address, loop: loop, maximumConnections: maximumMetricsConnections
     ) { request in
-      guard request.path == "/metrics" else {
+      guard ["/metrics", "/ready"].contains(request.path) else {
         return HTTPResponse(status: 404, text: "not found\n")
       }
       guard ["GET", "HEAD"].contains(request.method) else {
         var refusal = HTTPResponse(status: 405)
         refusal.fields["Allow"] = "GET, HEAD"
         return refusal
+      }
+      if request.path == "/ready" {
+        let obstacle = await obstacle()
+        return HTTPResponse(status: obstacle == nil ? 200 : 503, text: "\(obstacle ?? "ready")\n")
       }
       return HTTPResponse(type: "text/plain; version=0.0.4; charset=utf-8", text: await pages.text)
     }

@@ -29,6 +29,9 @@ extension SlaveService: NodeService {
   public var facts: Logger.Metadata { ["data": "\(directory)"] }
 
   public func start() async { startMaintenance() }
+  public func obstacle() -> String? {
+    wasPolled.withLock { $0 } ? nil : "no master has called it yet"
+  }
   /// Reopens a store that became read-only, after the operator repaired the disk.
   public func reload() async { await reopen() }
 }

@@ -18,6 +18,8 @@ public final class SlaveService: Sendable {
   private let marks: MasterMarks
   /// Nil without a key control entity.
   private let bulletin = Locked<Bulletin?>(nil)
+  /// Whether a master has reached this process.
+  let wasPolled = Locked(false)
   private let massDeletion: LossAlarm
   private let clock: any Clock
   private let shadowsInMemory: AdmissionGate
@@ -99,7 +101,10 @@ public final class SlaveService: Sendable {
       self.maintenance.wakeup.signal()
       return Empty()
     }
-    router.unary(SlaveCloudMethods.slaveStatus) { _, _ in await self.status() }
+    router.unary(SlaveCloudMethods.slaveStatus) { _, context in
+      if context.identity.role == .master { self.wasPolled.withLock { $0 = true } }
+      return await self.status()
+    }
     router.unary(SlaveCloudMethods.keepMark) { mark, context in
       guard self.marks.see(mark, from: context.identity.node) else { throw self.noVoter(context) }
       do { try await self.marks.save(in: self.store) } catch let error as SegmentStoreError {

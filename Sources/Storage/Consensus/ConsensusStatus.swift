@@ -28,6 +28,8 @@ public struct ConsensusStatus: Sendable {
   public var lostEntriesThrough: Index?
   /// No file of the journal contains an entry up to this index.
   public var purgedThrough: Index = 0
+  /// Whether it leads, or has all that was committed two seconds ago.
+  public var isCaughtUp = false
 }
 
 /// Why this node did not carry out a command or a read.

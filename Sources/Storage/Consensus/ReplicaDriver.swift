@@ -431,6 +431,9 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
           .init(member: $0, match: peer.match, millisecondsSinceHeard: peer.ticksSinceHeard)
         }
       }, haltReason: replica.haltReason, lostEntriesThrough: raft.lostEntriesThrough,
-      purgedThrough: journal.purgedThrough)
+      purgedThrough: journal.purgedThrough,
+      isCaughtUp: replica.haltReason == nil
+        && (raft.leadership.role == .leader
+          || raft.staleness(at: now).map { $0.ticks <= 2000 && $0.index <= raft.commit } == true))
   }
 }

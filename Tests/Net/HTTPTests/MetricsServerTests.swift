@@ -11,9 +11,10 @@ import Transport
   private let group = EventLoopGroup(count: 1)
   private let request = "GET /metrics HTTP/1.0\r\n\r\n"
 
-  private func start(_ collect: @escaping @Sendable () async -> MetricsPage) throws -> HTTPServer {
+  private func start(obstacle: String? = nil, _ collect: @escaping @Sendable () async -> MetricsPage) throws -> HTTPServer {
     let server = try HTTPServer.metrics(
-      address: Address(host: "127.0.0.1", port: 0), loop: group.nextLoop(), collect: collect)
+      address: Address(host: "127.0.0.1", port: 0), loop: group.nextLoop(), collect: collect
+    ) { obstacle }
     server.start()
     return server
   }
@@ -35,6 +36,14 @@ import Transport
       let answer = try await PlainClient.ask("\(line) HTTP/1.0\r\n\r\n", port: server.port)
       #expect(answer.hasPrefix("HTTP/1.1 \(status) ") && !answer.contains("gauge"))
     }
+  }
+
+  @Test(arguments: [(nil, 200), ("behind", 503)] as [(String?, Int)])
+  func readinessNamesItsObstacle(obstacle: String?, status: Int) async throws {
+    let server = try start(obstacle: obstacle) { Self.page() }
+    defer { server.close() }
+    let answer = try await PlainClient.ask("GET /ready HTTP/1.0\r\n\r\n", port: server.port)
+    #expect(answer.hasPrefix("HTTP/1.1 \(status)") && answer.hasSuffix("\(obstacle ?? "ready")\n"))
   }
 
   @Test func silentClientsMakeRoomForOthers() async throws {

@@ -232,7 +232,7 @@ def restores(run):
     shutil.rmtree(master)
     shutil.move(copies / "mcs-1", master)
     cluster.up(check=False)
-    cluster.command("admin", "accept-state", "--yes")
+    cluster.command("admin", "node", "accept-state", "--yes")
     wait_for("list of the restored masters", lambda: listed(cluster) == set(stored))
 
 

@@ -2,10 +2,22 @@ import Base
 import Consensus
 import DaemonSupport
 import RPC
+import Raft
 import SQLite
 
-extension MasterService: NodeService {}
-extension WitnessService: NodeService {}
+extension MasterService: NodeService {
+  public func obstacle() async -> String? { await voter.driver.status().obstacle }
+}
+
+extension WitnessService: NodeService {
+  public func obstacle() async -> String? { await voter.driver.status().obstacle }
+}
+
+extension ConsensusStatus {
+  var obstacle: String? {
+    leadership.leader == nil ? "no master leads" : isCaughtUp ? nil : "it is behind the leader"
+  }
+}
 
 extension MasterSettings {
   /// Creates the master or the witness.

@@ -1,0 +1,41 @@
+#!/usr/bin/env bash
+# Makes the keys, and the secret `join` with a token for each pod, once in the life of a cluster.
+#   first-day.sh POD:NODE:ROLES...
+set -euo pipefail
+config=/etc/sfmedir/kce-1.toml
+cd /var/lib/sfmedir
+[ ! -e admitted ] || exit 0
+
+# secrets PATH OPTION...: prints the status of a call to Kubernetes.
+secrets() {
+  curl --silent --show-error --max-time 30 --output /dev/null --write-out '%{http_code}' \
+    --cacert /run/api/ca.crt --header @<(echo "Authorization: Bearer $(</run/api/token)") "${@:2}" \
+    "https://$KUBERNETES_SERVICE_HOST:$KUBERNETES_SERVICE_PORT/api/v1/namespaces/$NAMESPACE/secrets$1"
+}
+
+admit() {
+  local entry pod node roles voters='' data=''
+  [ -e kce/key-store ] || sfmedir-kce init --config $config
+  for entry in "$@"; do
+    IFS=: read -r pod node roles <<<"$entry"
+    rm -f token
+    sfmedir-kce token --config $config --role "$roles" --node "$node" --out token
+    data+="\"$pod\": \"$(base64 --wrap 0 token)\", "
+    [[ $pod != voter-* ]] || voters+=$node$'\n'
+  done
+  rm token
+  data+="\"first-voters\": \"$(base64 --wrap 0 <<<"$voters")\""
+  status=$(printf '{"metadata": {"name": "join"}, "data": {%s}}' "$data" |
+    secrets '' --header 'Content-Type: application/json' --data-binary @-)
+}
+
+status=$(secrets /join)
+[ "$status" != 404 ] || admit "$@"
+if [[ $status != 20? ]]; then
+  echo "Kubernetes answers $status for the secret 'join'" >&2
+  exit 1
+fi
+# New keys would open no image.
+[ -e kce/key-store ] || echo "this cluster has had keys: restore /var/lib/sfmedir/kce/key-store" >&2
+until [ -e kce/key-store ]; do sleep 5; done
+touch admitted

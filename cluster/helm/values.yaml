@@ -1,0 +1,83 @@
+# The cluster's name in all certificates. It cannot change.
+cluster: hospital
+
+image:
+  # The image of cluster/containers, in a registry of yours.
+  repository: ""
+  # Default: the chart's version.
+  tag: ""
+  pullSecrets: []
+
+# Default: the cluster's. Volumes must be block devices that can move between machines.
+storageClass: ""
+
+# Pod voter-1 runs the first one, and so on. A voter that has lost its volume needs a new name.
+voters: [mcs-1, mcs-2, witness-1]
+
+# Each role has:
+#   replicas     0 leaves it out.
+#   storage      the size of each volume.
+#   memory       what is reserved, and the limit.
+#   ports        TCP ports outside of the cluster that it may call.
+#   settings     lines for the start of its configuration (cluster/config).
+#   tables       tables for the end of it.
+#   secret       a secret whose files appear in /run/credentials/own.
+kce: {storage: 10Gi, memory: [256Mi, 1Gi], ports: [443, 6443]}
+voter: {storage: 100Gi, memory: [1Gi, 8Gi]}
+mo: {storage: 50Gi, memory: [1Gi, 4Gi]}
+operator: {storage: 1Gi, memory: [64Mi, 1Gi]}
+coordinator: {replicas: 0, storage: 10Gi, memory: [256Mi, 2Gi]}
+
+scs:
+  replicas: 5
+  storage: 500Gi
+  memory: [256Mi, 4Gi]
+  ports: [443]
+  # The table [bucket] of each slave (docs/buckets.md), such as
+  #   scs-1: {url: "https://s3.example/shadows", region: eu-central-1}
+  buckets: {}
+  # A secret with a file of credentials for each of these slaves, under the slave's name.
+  bucketSecret: ""
+
+mu:
+  storage: 50Gi
+  memory: [1Gi, 8Gi]
+  ports: [5432]
+  # The URL of PostgreSQL (docs/postgresql.md), and a secret whose key `password` opens it.
+  database: ""
+  databaseSecret: ""
+
+web:
+  replicas: 1
+  storage: 10Gi
+  memory: [128Mi, 2Gi]
+  ports: [443]
+  # The address in browsers, and a secret of the type kubernetes.io/tls for its host.
+  url: ""
+  secret: web-tls
+  serviceType: ClusterIP
+
+# It needs [[pacs]] or [[senders]] in `tables` (docs/pacs.md).
+gateway:
+  replicas: 0
+  storage: 30Gi
+  memory: [128Mi, 1Gi]
+  ports: [104, 2762, 4242, 11112]
+  serviceType: LoadBalancer
+
+# It runs each hour. Its `tables` can have a [bucket].
+backup:
+  storage: 100Gi
+  memory: [64Mi, 1Gi]
+  ports: [443]
+  # The text of safe.key.pub, from `sfmedir admin backup --make-key safe.key`.
+  publicKey: ""
+
+networkPolicy:
+  enabled: true
+  # The namespace of Prometheus.
+  monitoring: monitoring
+  # All roles may export their audit journals to this port.
+  syslogPort: 6514
+  # The networks that may call the page and the gateway.
+  hospital: [0.0.0.0/0]

@@ -1,0 +1,14 @@
+#!/usr/bin/env bash
+# Builds the image, and runs check.py in a real Kubernetes. Needs root.
+set -euo pipefail
+cd "$(dirname "$0")/../../.."
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+chmod 755 "$work"
+version=$(sed -n 's/^appVersion: "\(.*\)"/\1/p' cluster/helm/Chart.yaml)
+cluster/containers/check.sh save "$work/image.tar" "$version" next
+# The README needs the command line on this machine.
+PATH=$PWD/.build-servers/kubernetes/bin:${SFMEDIR_BIN:-$PWD/.build/release}:$PATH
+mkdir "$work/check"
+cluster/lab/kubernetes/cluster.sh "$work" "$work/image.tar" \
+  .build-servers/client/bin/python cluster/lab/kubernetes/check.py "$work/check"
