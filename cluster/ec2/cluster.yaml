@@ -6,7 +6,7 @@ Parameters:
     Type: String
     AllowedValues: [small, full]
     Default: full
-    Description: small has three slaves, machines with one vCPU, and one NAT gateway
+    Description: small has four slaves, machines with one vCPU, and one NAT gateway
   HospitalNetwork:
     Type: String
     AllowedPattern: "[0-9.]+/[0-9]+"

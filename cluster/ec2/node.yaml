@@ -30,7 +30,7 @@ Parameters:
     Description: The volume that an earlier stack of this node has left
   KeptBucket:
     Type: String
-    Default: ""
+    Default: none
     Description: The bucket that an earlier stack of this node has left
   Image:
     Type: AWS::SSM::Parameter::Value<AWS::EC2::Image::Id>
@@ -38,7 +38,7 @@ Parameters:
 
 Mappings:
   Sizes:
-    small: {Light: t2.small, Heavy: m7a.medium, Slaves: a b c}
+    small: {Light: t2.small, Heavy: m7a.medium, Slaves: a b c a}
     full: {Light: t3a.small, Heavy: m7a.large, Slaves: a b c a b}
 
 Conditions:
@@ -47,7 +47,7 @@ Conditions:
   IsSlave: !Equals [!Ref Role, scs]
   # For shadows, or for backups.
   HasBucket: !Or [!Condition IsSlave, !Equals [!Ref Role, operator]]
-  NeedsBucket: !And [!Condition HasBucket, !Equals [!Ref KeptBucket, ""]]
+  NeedsBucket: !And [!Condition HasBucket, !Equals [!Ref KeptBucket, none]]
   NeedsVolume: !Equals [!Ref KeptVolume, ""]
 
 Resources:

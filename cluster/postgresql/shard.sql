@@ -12,6 +12,6 @@ CREATE SERVER :name FOREIGN DATA WRAPPER postgres_fdw OPTIONS (
   extensions 'vector', use_remote_estimate 'true', async_capable 'true', batch_size '64',
   fetch_size '1024', parallel_commit 'true',
   options '-c ivfflat.probes=12 -c ivfflat.iterative_scan=relaxed_order -c jit=off
-    -c random_page_cost=1.1 -c maintenance_work_mem=512MB');
+    -c random_page_cost=1.1 -c maintenance_work_mem=2GB');
 CREATE USER MAPPING FOR sfmedir SERVER :name OPTIONS (user 'sfmedir', password :'password');
 GRANT USAGE ON FOREIGN SERVER :name TO sfmedir;

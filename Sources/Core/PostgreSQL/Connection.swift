@@ -59,6 +59,8 @@ package final class Connection: @unchecked Sendable {
   private var handle: OpaquePointer?
   private var prepared: [String: String] = [:]
   private var isInTransaction = false
+  /// For two seconds after a timeout, calls fail at once. Otherwise each would wait in turn.
+  private var silence: (error: PostgreSQLError, until: ContinuousClock.Instant)?
 
   /// - Parameters:
   ///   - setUp: statements for each new session.
@@ -172,12 +174,18 @@ package final class Connection: @unchecked Sendable {
       }
     }
     guard !isInTransaction else { throw PostgreSQLError("the transaction was lost") }
-    try body(connect())
+    if let silence, .now < silence.until { throw silence.error }
+    let began = ContinuousClock.now
+    do { try body(connect()) } catch {
+      if handle == nil, began + .seconds(4) < .now { silence = (error, .now + .seconds(2)) }
+      throw error
+    }
   }
 
   private func connect() throws(PostgreSQLError) -> OpaquePointer {
     let settings = [
-      ("connect_timeout", "5"), ("fallback_application_name", "sfmedir"), ("dbname", url),
+      ("connect_timeout", "5"), ("fallback_application_name", "sfmedir"),
+      ("sslmode", "verify-full"), ("dbname", url),
       ("client_encoding", "UTF8"),
     ]
     let (keys, values) = (settings.map { strdup($0.0) }, settings.map { strdup($0.1) })
@@ -227,7 +235,9 @@ package final class Connection: @unchecked Sendable {
       guard unsent >= 0 else { throw failure }
       guard .now < deadline, !isCancelled.withLock({ $0 }) else {
         close()
-        throw PostgreSQLError("the server does not answer in time")
+        let error = PostgreSQLError("the server does not answer in time")
+        silence = (error, .now + .seconds(2))
+        throw error
       }
       var socket = pollfd(
         fd: PQsocket(handle), events: Int16(POLLIN | (unsent == 1 ? POLLOUT : 0)), revents: 0)

@@ -87,6 +87,7 @@ package actor ImageIndex {
     let openers = (ImageOpener(keys: keys), DescriptorOpener(keys))
     for change in message.changes {
       guard let id = ImageID(change.imageID) else { continue }
+      if let record = change.record { progress.noteKeys(of: record, missingIn: keys) }
       try set(change.record.flatMap { $0.imageID == change.imageID ? $0 : nil }, of: id, openers)
     }
     // A database keeps its rows during a new listing. Those that were not listed go at its end.

@@ -1,4 +1,6 @@
 import Base
+import Enrollment
+import Keys
 import Messages
 import SQLite
 
@@ -35,20 +37,55 @@ package struct IndexProgress: Codable, Sendable {
   private(set) var listing: Int64 = 0
   var lastSeries: UInt32 = 0
   var labels = LabelLedger()
+  /// Keys that records of this listing have needed in vain.
+  private var missing: Set<MissingKey> = []
   private var encodedPosition: [UInt8] = []
+
+  package init() {}
 
   package var position: ChangePosition {
     (try? ChangePosition(decoding: encodedPosition)) ?? ChangePosition()
   }
 
+  private struct MissingKey: Codable, Hashable {
+    let owner: String
+    let collection: String
+    let version: UInt32
+  }
+
+  /// Whether one of the missing keys has arrived, so that a new listing would open more.
+  package func wouldOpenMore(with keys: KeyRing) -> Bool {
+    missing.contains {
+      keys.key(.image(CollectionName(owner: $0.owner, name: $0.collection)), version: $0.version)
+        != nil
+    }
+  }
+
+  mutating func noteKeys(of record: ImageRecord, missingIn keys: KeyRing) {
+    for key in record.neededKeys where keys.key(key.name, version: key.version) == nil {
+      guard missing.count < 1000, let name = key.name.collection,
+        name.owner.utf8.count + name.name.utf8.count < 200
+      else { continue }
+      missing.insert(MissingKey(owner: name.owner, collection: name.name, version: key.version))
+    }
+  }
+
   /// Returns whether the message ends a listing.
   mutating func follow(_ message: ImageChanges) -> Bool {
     let next = message.position ?? ChangePosition()
-    if message.startsAgain { (listing, isComplete, counts.isFull) = (listing + 1, false, false) }
+    if message.startsAgain {
+      (listing, isComplete, counts.isFull, missing) = (listing + 1, false, false, [])
+    }
     (encodedPosition, storedImages) = (next.encoded(), message.images)
     let wasListing = !exchange(&isComplete, with: next.listedThrough.isEmpty)
     wasComplete = wasComplete || isComplete
     return wasListing && isComplete
+  }
+}
+
+extension ImageRecord {
+  package var neededKeys: [KeyID] {
+    [KeyID(.image(collectionName), imageKeyVersion), siteKey].compactMap { $0 }
   }
 }
 

@@ -110,8 +110,7 @@ public final class ImageUser: Sendable {
         throw RPCError(.indexDatabaseFailed, outage)
       }
       // Indexes would only slow down the initial fill.
-      guard snapshot.isComplete else { return .after(.seconds(5)) }
-      try await tables.maintain()
+      try await tables.maintain(buildsIndexes: snapshot.isComplete)
       return .idle
     }
   }

@@ -25,8 +25,9 @@ actor PictureIndex {
 
   private struct Filling {
     let index: ImageIndex
-    var counts = IndexProgress.Counts()
+    var progress = IndexProgress()
 
+    var counts: IndexProgress.Counts { progress.counts }
     var images: Int { counts.searchable + counts.others }
   }
 
@@ -60,13 +61,10 @@ actor PictureIndex {
   private var mustListAgain = false
   /// How often the file was replaced for ``mustListAgain``.
   private var replacements = 0
-  /// Keys that records needed and this node lacked. If one arrives, the index is listed again.
-  private var missingKeys: Set<KeyID> = []
   /// Whether another daemon has changed the database during this update.
   private var wasOvertaken = false
   /// Why the database cannot be read. Empty if it can.
   private(set) var outage = ""
-  private var hasRetriedKeys = false
   private var nextListingNanoseconds: UInt64 = 0
   private static let listingInterval = Duration.seconds(600)
 
@@ -214,16 +212,11 @@ actor PictureIndex {
       if isComplete { previous = latest }
       latest = Filling(index: ImageIndex(for: models.set, in: database))
     }
-    let progress = try await latest.index.refresh()
-    adopt(progress)
-    // The missing keys of an earlier run are not known.
-    if !exchange(&hasRetriedKeys, with: true), progress.counts.unreadableRecords > 0 {
-      mustListAgain = true
-    }
+    adopt(try await latest.index.refresh())
   }
 
   private func adopt(_ progress: IndexProgress) {
-    (latest.counts, position) = (progress.counts, progress.position)
+    (latest.progress, position) = (progress, progress.position)
     (storedImages, isComplete) = (progress.storedImages, progress.isComplete)
     // The rows of the last listing stay in a database until the next one ends.
     if progress.wasComplete || previous?.index === latest.index {
@@ -256,9 +249,7 @@ actor PictureIndex {
       }
       if problem == exchange(&outage, with: "") { problem = "" }
     }
-    if missingKeys.contains(where: { keys.ring.key($0.name, version: $0.version) != nil }) {
-      mustListAgain = true
-    }
+    if latest.progress.wouldOpenMore(with: keys.ring) { mustListAgain = true }
     if !latest.index.suits(models.set) { mustListAgain = true }
     // If the leader was unreachable, first read from the other masters. They have most of the
     // changes.
@@ -319,7 +310,7 @@ actor PictureIndex {
   }
 
   private var isIncomplete: Bool {
-    position.listedThrough.isEmpty && !latest.counts.isFull && UInt64(latest.images) != storedImages
+    position.listedThrough.isEmpty && !latest.counts.isFull && latest.images != storedImages
   }
 
   /// Marks the index as complete if no listing is in progress. A master may end a listing early,
@@ -367,7 +358,7 @@ actor PictureIndex {
   /// Applies a message. Applying it twice has no effect.
   private func apply(_ message: ImageChanges) async throws {
     if database != nil {
-      if message.startsAgain { (missingKeys, completedAtMilliseconds) = ([], 0) }
+      if message.startsAgain { completedAtMilliseconds = 0 }
       guard let progress = try await latest.index.apply(message, keys: keysOpening(message)) else {
         wasOvertaken = true
         throw RPCError(.catalogueBehind, Self.catchingUp)
@@ -377,7 +368,7 @@ actor PictureIndex {
     if message.startsAgain {
       if isComplete { previous = latest }
       latest = Filling(index: ImageIndex(for: models.set))
-      (missingKeys, isComplete, completedAtMilliseconds) = ([], false, 0)
+      (isComplete, completedAtMilliseconds) = (false, 0)
     }
     let (index, next) = (latest.index, message.position ?? ChangePosition())
     // The file may be much older than the masters' state, so the index is complete only after the
@@ -386,7 +377,7 @@ actor PictureIndex {
     do {
       if !message.changes.isEmpty {
         let progress = try await index.apply(message, keys: keysOpening(message))
-        latest.counts = progress?.counts ?? latest.counts
+        latest.progress = progress ?? latest.progress
       }
       if isListed, next.listedThrough.isEmpty, hasNews(message) { try await index.commit() }
     } catch {
@@ -399,16 +390,8 @@ actor PictureIndex {
 
   /// The keys for a message. Fetches newer keys if a record needs them.
   private func keysOpening(_ message: ImageChanges) async -> KeyRing {
-    let needed = message.changes.compactMap(\.record).flatMap {
-      [KeyID(.image($0.collectionName), $0.imageKeyVersion), $0.siteKey]
-    }
-    for case let key? in Set(needed) {
-      let ring = await keys.ring(holding: key.name, version: key.version)
-      if ring.key(key.name, version: key.version) == nil, missingKeys.count < 1000,
-        key.name.collection != nil
-      {
-        missingKeys.insert(key)
-      }
+    for key in Set(message.changes.compactMap(\.record).flatMap(\.neededKeys)) {
+      _ = await keys.ring(holding: key.name, version: key.version)
     }
     return keys.ring
   }

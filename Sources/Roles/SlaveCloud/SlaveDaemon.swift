@@ -13,10 +13,12 @@ extension NodeDaemon {
     return NodeDaemon(.slave, settings.common, summary: try settings.check()) { node, router in
       // Opening may read every segment, which must not block an event loop.
       let service = try await offload {
-        try SlaveService(
+        let service = try SlaveService(
           node: settings.common.node, directory: settings.dataDirectory,
           configuration: settings.segments, maintenance: settings.maintenance,
           audit: node.audit, workers: node.workers)
+        if settings.segments.bucket != nil { try PrivateFile.write([], to: settings.bucketMark) }
+        return service
       }
       service.register(on: &router)
       return service
@@ -30,7 +32,7 @@ extension SlaveService: NodeService {
 
   public func start() async { startMaintenance() }
   public func obstacle() -> String? {
-    wasPolled.withLock { $0 } ? nil : "no master has called it yet"
+    readyAt.withLock { $0 } <= .now ? nil : "no master has called it yet"
   }
   /// Reopens a store that became read-only, after the operator repaired the disk.
   public func reload() async { await reopen() }
@@ -40,6 +42,9 @@ extension SlaveService: NodeService {
 private struct SlaveSettings: Sendable {
   var common: CommonConfiguration
   var dataDirectory: String
+
+  /// Says that this node has had segments. A mistyped or unmounted folder must not fence them.
+  var bucketMark: String { common.stateDirectory + "/has-segments" }
 
   var segments = SegmentStoreConfiguration()
   var maintenance = MaintenanceConfiguration()
@@ -79,6 +84,10 @@ private struct SlaveSettings: Sendable {
       try table.integer("keep_local_seconds", default: 3600, in: 0...366 * 86_400))
     options.leastFreeBytes =
       2 * maintenance.reserveBytes + 4 * UInt64(segments.maximumSegmentSizeBytes)
+    if PrivateFile.exists(bucketMark) {
+      options.objectionToRebuild =
+        "\(dataDirectory) is empty; mount it, or delete \(bucketMark) to rebuild it from the bucket"
+    }
     return options
   }
 

@@ -18,8 +18,8 @@ public final class SlaveService: Sendable {
   private let marks: MasterMarks
   /// Nil without a key control entity.
   private let bulletin = Locked<Bulletin?>(nil)
-  /// Whether a master has reached this process.
-  let wasPolled = Locked(false)
+  /// It is ready when a master has reached it. A slave that no master knows must not block others.
+  let readyAt = Locked(ContinuousClock.now + .seconds(60))
   private let massDeletion: LossAlarm
   private let clock: any Clock
   private let shadowsInMemory: AdmissionGate
@@ -102,7 +102,7 @@ public final class SlaveService: Sendable {
       return Empty()
     }
     router.unary(SlaveCloudMethods.slaveStatus) { _, context in
-      if context.identity.role == .master { self.wasPolled.withLock { $0 = true } }
+      if context.identity.role == .master { self.readyAt.withLock { $0 = min($0, .now) } }
       return await self.status()
     }
     router.unary(SlaveCloudMethods.keepMark) { mark, context in
@@ -247,6 +247,7 @@ public final class SlaveService: Sendable {
       try checkCount(request.packs)
       for name in request.packs { try check(name) }
       try await trash.overwrite(in: Set(request.packs), by: order, where: isOrdered)
+      try await store.uploadDeletions()
       await checkTrash(after: master)
       return DeleteShadowsReply(deleted: try await remainingPacks(of: request))
     }
@@ -254,6 +255,7 @@ public final class SlaveService: Sendable {
     // Shadows may have expired since the last check.
     await checkTrash(after: master)
     let destroyed = try await trash.destroy(ordered)
+    if !ordered.isEmpty { try await store.uploadDeletions() }
     let added = try await trash.add(names.subtracting(ordered), at: clock.wallMilliseconds())
     segments.scrub.withLock { $0.badNames.subtract(names) }
     // If the caller does not lead, the leader takes the shadows back.
@@ -369,7 +371,11 @@ public final class SlaveService: Sendable {
       reply.readOnly = true
       reply.readOnlyReason = "\(reason)"
     }
-    reply.bucket = store.bucketStatus.map {
+    let bucket = store.bucketStatus
+    if let bucket, bucket.isFenced {
+      (reply.readOnly, reply.readOnlyReason) = (true, bucket.problem)
+    }
+    reply.bucket = bucket.map {
       SlaveBucket(
         name: $0.name, uploadedBytes: $0.uploadedBytes, backlogBytes: $0.backlogBytes,
         backlogSeconds: $0.backlogSeconds, requests: $0.requests, problem: $0.problem)
@@ -419,7 +425,7 @@ extension SegmentStoreError {
     switch self {
     case .damaged: RPCError(.damagedRecord, "\(node): \(self)")
     case .readOnly: RPCError(.readOnly, "\(node): \(self)")
-    case .bucket: RPCError(.bucketFailed, "\(node): \(self)")
+    case .bucket, .foreignBucket: RPCError(.bucketFailed, "\(node): \(self)")
     case .overloaded: RPCError(.overloaded, "\(node): \(self)")
     case .payloadTooLarge, .invalidKeySize:
       RPCError(.invalidShadow, "\(node): \(self)")

@@ -15,7 +15,8 @@ public final class S3Bucket: Bucket {
   /// A request may take 20 seconds, and one more for each of these.
   private static let leastBytesPerSecond: UInt64 = 100_000
   private static let maximumPageBytes = 4 << 20
-  private static let maximumPages = 4000
+  /// Enough for 200 TiB in segments.
+  private static let maximumListingBytes = 600 << 20
 
   public init(_ settings: BucketSettings) {
     self.settings = settings
@@ -100,7 +101,9 @@ public final class S3Bucket: Bucket {
   private func list(_ kind: [(String, String)]) throws(BucketError) -> [ObjectVersion]? {
     let prefix = settings.prefix + "/"
     var (all, position): ([ObjectVersion], [(String, String)]) = ([], [])
-    for _ in 0..<Self.maximumPages {
+    var listedBytes = 0
+    let deadline = ContinuousClock.now + .seconds(1800)
+    while listedBytes < Self.maximumListingBytes, .now < deadline {
       var body: [UInt8] = []
       let reply = try send(request("GET", nil, kind + position + [("prefix", prefix)])) {
         _, piece, done in
@@ -115,9 +118,9 @@ public final class S3Bucket: Bucket {
       }
       all += page.versions
       guard let next = page.next else { return all }
-      position = next
+      (position, listedBytes) = (next, listedBytes + body.count)
     }
-    throw failure("its listing has more than \(Self.maximumPages) pages")
+    throw failure("its listing does not end")
   }
 
   // MARK: Requests

@@ -434,6 +434,7 @@ public final class ReplicaDriver<Machine: ReplicatedStateMachine>: @unchecked Se
       purgedThrough: journal.purgedThrough,
       isCaughtUp: replica.haltReason == nil
         && (raft.leadership.role == .leader
-          || raft.staleness(at: now).map { $0.ticks <= 2000 && $0.index <= raft.commit } == true))
+          || raft.staleness(at: now).map { $0.ticks <= 2000 && $0.index <= raft.commit } == true)
+    )
   }
 }

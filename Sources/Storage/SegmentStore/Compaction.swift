@@ -69,6 +69,7 @@ struct Compactor {
     }
     do throws(SegmentStoreError) {
       for source in sources { try copy(source, after: sources[0].identifier, to: &target) }
+      if !sources.allSatisfy(\.file.isLocal) { try requireAllKeys(of: sources, in: target.moves) }
       let nextSequence = sources[sources.count - 1].nextSequence
       do throws(DiskError) { try target.finish(nextSequence) } catch { throw .disk(error) }
       target.result.segments = sources.map(\.identifier)
@@ -113,6 +114,24 @@ struct Compactor {
       do throws(DiskError) {
         try target.append(header, key, payload ?? [], from: location)
       } catch { throw .disk(error) }
+    }
+  }
+
+  /// A hostile bucket can forge checksums, and so leave records out.
+  private func requireAllKeys(of sources: [Segment], in moves: [CompactedSegment.Move])
+    throws(SegmentStoreError)
+  {
+    let isComplete = shared.withLock { state in
+      let moved = Dictionary(moves.map { ($0.key, $0.from) }) { $1 }.reduce(UInt64(0)) {
+        sum, move in
+        let entry = state.index[move.key]
+        return sum + (entry?.location == move.value ? entry?.recordSizeBytes ?? 0 : 0)
+      }
+      return moved == sources.reduce(0) { $0 + state.liveBytes[$1.identifier, default: 0] }
+    }
+    guard isComplete else {
+      throw .damaged(
+        SegmentDamage(kind: .unexpectedRecord, segmentIdentifier: sources[0].identifier))
     }
   }
 

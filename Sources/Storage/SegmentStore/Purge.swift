@@ -20,20 +20,16 @@ extension SegmentStore {
   /// - Parameter maximumBytesPerSecond: 0 for no limit.
   public func purge(maximumBytesPerSecond: Int = 0) async throws -> PurgeResult {
     if case .readOnly(let reason) = status { throw SegmentStoreError.readOnly(reason) }
+    try await uploadDeletions()
     let last = shared.withLock { $0.segments.last?.identifier ?? 0 }
-    if shared.withLock({ $0.unpurged.contains(last) }) {
-      let failure: SegmentStoreError? = await withCheckedContinuation { continuation in
-        roll { continuation.resume(returning: $0) }
-      }
-      if let failure { throw failure }
-    }
+    if shared.withLock({ $0.unpurged.contains(last) }) { try await roll() }
     var result = PurgeResult()
     // Visit each segment once, so that later deletions cannot keep the purge from ending.
     var done: UInt64 = 0
     while true {
       try Task.checkCancellation()
       // The disk need not hold more than one compacted segment.
-      _ = try await synchronizeBucket(sweeps: false)
+      if done > 0 { _ = try await synchronizeBucket(sweeps: false) }
       do {
         guard let next = try await purgeFirst(in: done + 1..<last + 1, maximumBytesPerSecond)
         else { break }
@@ -52,6 +48,35 @@ extension SegmentStore {
     }
     result.bucketRemarks = try await synchronizeBucket(sweeps: true).remarks
     return result
+  }
+
+  /// Returns when a rebuild from the bucket can no longer undo the deletions before the call. Does
+  /// nothing without a bucket.
+  ///
+  /// Deleted bytes that only the disk has are not uploaded, because a lock could keep them.
+  public func uploadDeletions() async throws {
+    guard let uploader else { return }
+    // In an outage, repeated calls must not make a segment each.
+    if !uploader.status.problem.isEmpty { _ = try await synchronizeBucket(sweeps: false) }
+    try await uploader.holdingUploads {
+      try await roll()
+      let segments = shared.withLock { $0.segments }.dropLast()
+      for segment in segments where segment.file.state.upload == nil {
+        do {
+          _ = try await purgeFirst(in: segment.identifier..<segment.identifier + 1, 0)
+        } catch SegmentStoreError.damaged {}
+      }
+    }
+    let rolled = shared.withLock { $0.segments.last?.identifier ?? 0 }
+    _ = try await synchronizeBucket(sweeps: false)
+    guard uploader.hasUploaded(before: rolled) else { throw SegmentStoreError.overloaded }
+  }
+
+  private func roll() async throws {
+    let failure: SegmentStoreError? = await withCheckedContinuation { continuation in
+      roll { continuation.resume(returning: $0) }
+    }
+    if let failure { throw failure }
   }
 
   /// Compacts the first segment in the range that needs it, and returns its identifier.

@@ -44,6 +44,9 @@ extension Recovery {
     } else {
       addDamage(.segmentHeader, identifier, offset: 0, size: UInt64(SegmentHeader.sizeBytes))
     }
+    if !candidate.file.isLocal, let bucket = files.bucket, bucket.needsCheck {
+      bucket.setVerified(try BucketClaim(bucket.options, files).verify() != nil)
+    }
     let damagesBefore = report.damages.count
     let binding = RecordBinding(store: store, segmentIdentifier: identifier)
     let window = SegmentWindow(file: candidate.file, sizeBytes: candidate.sizeBytes)

@@ -112,8 +112,10 @@ public enum SegmentStoreError: Error, Sendable, Equatable, CustomStringConvertib
   case closed
   case damaged(SegmentDamage)
   case threadUnavailable(code: Int32)
-  /// The bucket fails, or is not this store's. That is no damage.
+  /// The bucket fails. That is no damage.
   case bucket(String)
+  /// The bucket is not this folder's.
+  case foreignBucket(String)
 
   init(_ error: DiskError) { self = error.isRemote ? .bucket(error.description) : .disk(error) }
 
@@ -130,7 +132,7 @@ public enum SegmentStoreError: Error, Sendable, Equatable, CustomStringConvertib
     case .identityLost(let directory):
       "the manifest and every segment header in \(directory) are unreadable"
     case .readOnly(let reason): "the segment store is read-only: \(reason)"
-    case .bucket(let text): text
+    case .bucket(let text), .foreignBucket(let text): text
     case .overloaded: "the segment store has too many calls waiting"
     case .closed: "the segment store is closed"
     case .damaged(let damage): "damaged record: \(damage)"
@@ -144,7 +146,8 @@ extension SegmentStoreError: ExitStatusConvertible {
   public var exitStatus: ExitStatus {
     switch self {
     case .disk, .unsupportedVersion, .identityLost, .readOnly, .damaged: .inputOutput
-    case .alreadyOpen, .overloaded, .closed, .threadUnavailable, .bucket: .unavailable
+    case .alreadyOpen, .overloaded, .closed, .threadUnavailable, .bucket, .foreignBucket:
+      .unavailable
     case .invalidConfiguration: .configuration
     case .invalidKeySize, .payloadTooLarge: .internalError
     }

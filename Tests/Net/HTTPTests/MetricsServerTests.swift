@@ -11,7 +11,9 @@ import Transport
   private let group = EventLoopGroup(count: 1)
   private let request = "GET /metrics HTTP/1.0\r\n\r\n"
 
-  private func start(obstacle: String? = nil, _ collect: @escaping @Sendable () async -> MetricsPage) throws -> HTTPServer {
+  private func start(
+    obstacle: String? = nil, _ collect: @escaping @Sendable () async -> MetricsPage
+  ) throws -> HTTPServer {
     let server = try HTTPServer.metrics(
       address: Address(host: "127.0.0.1", port: 0), loop: group.nextLoop(), collect: collect
     ) { obstacle }

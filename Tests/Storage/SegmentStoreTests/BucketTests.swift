@@ -98,7 +98,7 @@ import Testing
     let keys = bucket.keys
     try await old.delete(key: bytes("key-2"))
     #expect(await failure { try await old.purge() }?.description.contains("taken it over") == true)
-    #expect(bucket.keys == keys)
+    #expect(bucket.keys == keys && old.bucketStatus?.isFenced == true)
     #expect(try await presentAfterRebuild() == Array(2...13))
     for store in [old, new] { await store.close() }
   }
@@ -188,6 +188,25 @@ import Testing
     if isLocal { #expect(try await presentAfterRebuild() == Array(all)) }
     for key in lost { try await store.delete(key: key) }
     #expect(try await store.purge().damagedFiles == [])
+    await store.close()
+  }
+
+  @Test func aLostMarkIsStoredAgain() async throws {
+    let store = try await uploaded()
+    bucket.state.withLock { $0.objects.removeAll { $0.key.hasSuffix(".hint") } }
+    clock.advance(seconds: 86_400)
+    #expect(try await !store.synchronizeBucket())
+    #expect(try await presentAfterRebuild() == Array(all))
+    await store.close()
+  }
+
+  @Test func anUploadedDeletionSurvivesARebuildAndTakesNoDeletedByteAlong() async throws {
+    let store = try await uploaded()
+    try await store.fill(13..<15, payloadBytes: 700)
+    for number in [1, 13] { try await store.delete(key: bytes("key-\(number)")) }
+    try await store.uploadDeletions()
+    #expect(try await presentAfterRebuild() == Array(2...12) + [14])
+    #expect(!bucket.contains(payload(13, 32)))
     await store.close()
   }
 

@@ -3,14 +3,15 @@
 #   first-day.sh POD:NODE:ROLES...
 set -euo pipefail
 config=/etc/sfmedir/kce-1.toml
+api=https://$KUBERNETES_SERVICE_HOST:$KUBERNETES_SERVICE_PORT/api/v1
 cd /var/lib/sfmedir
 [ ! -e admitted ] || exit 0
 
 # secrets PATH OPTION...: prints the status of a call to Kubernetes.
 secrets() {
   curl --silent --show-error --max-time 30 --output /dev/null --write-out '%{http_code}' \
-    --cacert /run/api/ca.crt --header @<(echo "Authorization: Bearer $(</run/api/token)") "${@:2}" \
-    "https://$KUBERNETES_SERVICE_HOST:$KUBERNETES_SERVICE_PORT/api/v1/namespaces/$NAMESPACE/secrets$1"
+    --cacert /run/api/ca.crt --header @<(echo "Authorization: Bearer $(</run/api/token)") \
+    "${@:2}" "$api/namespaces/$NAMESPACE/secrets$1"
 }
 
 admit() {
@@ -36,6 +37,6 @@ if [[ $status != 20? ]]; then
   exit 1
 fi
 # New keys would open no image.
-[ -e kce/key-store ] || echo "this cluster has had keys: restore /var/lib/sfmedir/kce/key-store" >&2
+[ -e kce/key-store ] || echo "this cluster has had keys: restore $PWD/kce/key-store" >&2
 until [ -e kce/key-store ]; do sleep 5; done
 touch admitted

@@ -38,7 +38,9 @@ spec:
   template:
     metadata:
       labels: {app: sfmedir, role: {{ $role }}}
-      annotations: {sfmedir/configuration: {{ toJson $files | sha256sum }}}
+      {{- /* The log lists the members, so other lists in the files restart no voter. */}}
+      {{- $read := ternary (list $own (get $files "voter.sh")) $files (eq $role "voter") }}
+      annotations: {sfmedir/configuration: {{ toJson $read | sha256sum }}}
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false

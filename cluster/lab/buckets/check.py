@@ -85,6 +85,8 @@ def rebuild(run):
               f"all fetched in {time.monotonic() - rebuilt:.1f} s")
         require_no_secret(cluster, server)
         cluster.dev("down")
+    shutil.rmtree(cluster.folder / "state/scs-1/segments")
+    cluster.up(refusal="is empty; mount it")
 
 
 def latency(run):

@@ -55,7 +55,7 @@ def install(folder):
     os.environ.update(IMAGE="localhost/sfmedir-check", URL=URL)
     shell(f"""openssl req -x509 -newkey rsa:2048 -nodes -days 2 -subj /CN=web \\
         -addext subjectAltName=DNS:{HOST} -keyout web.key -out web.crt
-        helm lint --strict --set image.repository=$IMAGE,web.url=$URL""")
+        helm lint . --strict --set image.repository=$IMAGE,web.url=$URL""")
     Path("../roles.json").write_text(json.dumps(MORE_ROLES))
     commands = script(Path("README.md"), "## Install")
     timed("helm install", commands.replace("helm install", "helm install --values ../roles.json"))
@@ -143,7 +143,7 @@ if __name__ == "__main__":
         sys.exit(main(Path(sys.argv[1])))
     except Exception:
         subprocess.run(
-            "kubectl get pods --output wide; kubectl get events --field-selector type=Warning | tail;"
+            "kubectl get pods -o wide; kubectl get events --field-selector type=Warning | tail;"
             "kubectl logs --selector app=sfmedir --all-containers --prefix --tail 5",
             shell=True, check=False)
         raise

@@ -47,8 +47,8 @@ class Server:
         self.passwords = self.folder / "passwords"
         self.passwords.touch(0o600)
         self.passwords.write_text(f"*:*:*:sfmedir:{self.password}\n")
-        self.url = (f"postgresql://sfmedir@127.0.0.1:{self.port}/sfmedir?sslmode=verify-full"
-                    f"&sslrootcert={self.authority}&passfile={self.passwords}")
+        self.url = (f"postgresql://sfmedir@127.0.0.1:{self.port}/sfmedir"
+                    f"?sslrootcert={self.authority}&passfile={self.passwords}")
         self.settings = f'[index]\ndatabase = "{self.url}"\n'
 
     def _run(self, *words, check=True, environment=None, **options):
@@ -175,6 +175,9 @@ def outages(run):
         require_index(cluster, stored)
     if run.options.is_short:
         return
+    server.shards[1].sql("DROP schema SCHEMA CASCADE")
+    wait_for("new schema", lambda: server.shards[1].sql("SELECT 'SCHEMA'"))
+    require_index(cluster, stored)
     server.signal(signal.SIGSTOP)
     run.cleanup.callback(server.signal, signal.SIGCONT)
     stored |= add(run, cluster, 3)

@@ -24,14 +24,15 @@ package struct BackupBucket: Sendable {
     return "\(bucket.name)/\(name)"
   }
 
-  /// Deletes all versions of the backups that a folder would not keep. Locked ones stay.
+  /// Deletes all versions of the backups that a folder would not keep. Locked ones stay. A
+  /// backup behind a delete marker still counts, because it may be the last one.
   package func prune(at now: UInt64) throws {
     let versions = try bucket.versions()
-    let complete = Set(versions.filter(\.isCurrent).map(\.key))
-    let old = BackupFolder.expired(among: complete, at: now)
+    let keys = Set(versions.map(\.key))
+    let old = BackupFolder.expired(among: keys, at: now)
     for version in versions.sorted(by: { $0.key < $1.key }) {
       let name = version.key.split(separator: ".").prefix(2).joined(separator: ".")
-      let isAbandoned = !complete.contains(name) && BackupFolder.isOld(name, at: now)
+      let isAbandoned = !keys.contains(name) && BackupFolder.isOld(name, at: now)
       guard old.contains(name) || isAbandoned else { continue }
       do { try bucket.remove(version) } catch {
         guard case .locked = error.kind else { throw error }

@@ -131,7 +131,9 @@ package struct ClientConfiguration: Sendable {
     webNode = web == nil ? nil : try file.nodeName("web_node")
     masterList = MasterList(configured: try file.masters(), stateDirectory: stateDirectory)
     masters = masterList.configured + masterList.learned()
-    if file.has("bucket") { bucket = try file.table("bucket").bucket(defaultPrefix: "backups") }
+    if file.has("bucket") {
+      bucket = try file.table("bucket").bucket(defaultPrefix: "backups/\(cluster)")
+    }
     try file.finish()
   }
 }

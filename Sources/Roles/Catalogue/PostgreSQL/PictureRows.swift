@@ -71,6 +71,7 @@ enum PictureRows {
       (query.embedding.map { [("embedding", "<=>", vector($0.values[...]))] } ?? [])
       + query.descriptor.distantViews.map { ("appearance", "<->", vector($0)) }
     var tables = Array(repeating: DescriptorTable(), count: spaces)
+    let deadline = ContinuousClock.now + .seconds(10)
     for (column, distance, value) in vectors {
       var units: Set<UInt64> = []
       for _ in 0..<maximumRounds {
@@ -82,7 +83,11 @@ enum PictureRows {
             tables[space].insert(entry)
           }
         }
-        if query.unit == .picture || units.count >= query.count || found.count < perPart { break }
+        if query.unit == .picture || units.count >= query.count || found.count < perPart
+          || deadline < .now
+        {
+          break
+        }
       }
     }
     return tables.map(\.pictures)

@@ -43,7 +43,12 @@ final class PostgreSQLEngine: IndexEngine {
       (seed, revision, hasShards) = ($0.bytes(0), $0.integer(1), $0.integer(2) > 0)
       stored = $0.bytes(3)
     }
-    return (try? JSONDecoder().decode(IndexProgress.self, from: Data(stored))) ?? IndexProgress()
+    if stored.isEmpty { return IndexProgress() }
+    guard let progress = try? JSONDecoder().decode(IndexProgress.self, from: Data(stored)) else {
+      try tables.drop(on: connection)
+      throw PostgreSQLError("the index is damaged, and is filled anew")
+    }
+    return progress
   }
 
   /// Commits the changes of `body` together with the progress that it returns. Returns nil if
@@ -81,6 +86,7 @@ final class PostgreSQLEngine: IndexEngine {
   // MARK: Series
 
   func query(_ sql: String, _ values: [DatabaseValue], _ row: (any SQLRow) -> Void) throws {
+    try Task.checkCancellation()
     // The best plan for a filter depends on its values.
     let isReused = !sql.contains(" AS place ")
     let text = translated[sql] ?? Self.numbered(sql)
@@ -154,7 +160,7 @@ final class PostgreSQLEngine: IndexEngine {
       SELECT number / 64 AS place , bit_or(1::bigint << (number % 64)::int) FROM series
       WHERE \(rules) GROUP BY 1
       """, values
-    ) { numbers.insert(UInt64(bitPattern: $0.integer(1)), asWord: Int($0.integer(0))) }
+    ) { numbers.insert(UInt64(bitPattern: $0.integer(1)), asWord: Int($0.integer(0) & 0x3FF_FFFF)) }
     return numbers
   }
 
@@ -183,7 +189,7 @@ final class PostgreSQLEngine: IndexEngine {
   func insert(_ pictures: [DescriptorSet.Entry], space: Int) throws -> Bool {
     let part = PictureRows.part(of: pictures[0].image)
     let (sql, values) = PictureRows.insertion(of: pictures, space: space)
-    try connection.query(Self.numbered(sql), values, isReused: true)
+    try connection.query(Self.numbered(sql), values, isReused: pictures.count == 1)
     changes[part, default: (0, 0)].pictures += Int64(pictures.count)
     return true
   }

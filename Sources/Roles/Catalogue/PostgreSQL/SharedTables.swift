@@ -32,7 +32,8 @@ package final class SharedTables: Sendable {
       setUp: """
         SET search_path = \(schema), public; SET synchronous_commit = off; SET jit = off;
         SET ivfflat.probes = 12; SET ivfflat.iterative_scan = relaxed_order;
-        SET random_page_cost = 1.1
+        SET random_page_cost = 1.1; SET maintenance_work_mem = '2GB';
+        SELECT pg_advisory_lock_shared(hashtext('\(schema) in use'))
         """, timeout: timeout)
   }
 
@@ -71,6 +72,11 @@ package final class SharedTables: Sendable {
     }
   }
 
+  /// The next ``PostgreSQLEngine/load()`` creates the schema again.
+  func drop(on connection: Connection) throws {
+    try connection.execute("DROP SCHEMA IF EXISTS \(schema) CASCADE")
+  }
+
   private func name(of part: Int) -> String { "\(schema).pictures_\(part)" }
 
   private static let catalogue =
@@ -88,7 +94,8 @@ package final class SharedTables: Sendable {
       ALTER TEXT SEARCH CONFIGURATION words ALTER MAPPING FOR asciiword WITH stems;
       ALTER TABLE series ADD terms TSVECTOR;
       CREATE INDEX ON series (position); CREATE INDEX ON series USING gin (terms);
-      CREATE INDEX ON series USING gin (string_to_array(facets, ' '));
+      CREATE INDEX series_by_facet ON series USING gin (string_to_array(facets, ' '));
+      ALTER INDEX series_by_facet ALTER 1 SET STATISTICS 0;
       """
     + [
       ("series", "central, entry, facets, words, counted, names, terms"), ("named", "id"),
@@ -151,16 +158,23 @@ package final class SharedTables: Sendable {
 
   /// Checks the shards, and indexes the vectors of each part that has doubled. IVFFlat learns its
   /// lists from the rows, so an old index becomes slow.
-  package func maintain() async throws {
+  package func maintain(buildsIndexes: Bool = true) async throws {
     _ = try await maintaining(waits: false) { [self] connection, parts in
       _ = try IndexDatabase.shards(connection)
+      for part in parts {
+        do {
+          try connection.execute(
+            "DO $$ BEGIN PERFORM FROM \(name(of: part.number)) LIMIT 0; END $$", on: part.shard)
+        } catch let error as PostgreSQLError where error.state == "42P01" {
+          return try drop(on: connection)
+        }
+      }
+      guard buildsIndexes else { return }
       for part in parts
       where part.pictures >= max(Int64(Self.leastIndexedPictures), 2 * part.indexed) {
         let (table, lists) = (name(of: part.number), Int(Double(part.pictures).squareRoot()))
         for (column, distance) in [("embedding", "cosine"), ("appearance", "l2")] {
           let index = "\(column)_\(part.number)"
-          // A session of a shard lasts for one statement, so the recipe sets the memory there.
-          if part.shard == nil { try connection.execute("SET maintenance_work_mem = '512MB'") }
           for sql in [
             "DROP INDEX IF EXISTS \(schema).\(index)_new",
             "CREATE INDEX CONCURRENTLY \(index)_new ON \(table) "
@@ -185,7 +199,11 @@ package final class SharedTables: Sendable {
     try await maintaining(waits: true) { [self] connection, parts in
       let servers = [nil] + Set(parts.compactMap(\.shard)).sorted()
       let due = parts.filter { $0.removals != $0.purged }
-      for server in servers { try connection.execute(preparation, on: server) }
+      try connection.execute(unusedSchemas)
+      let kept = try connection.all("SELECT quote_literal(nspname) FROM pg_namespace") {
+        $0.text(0)
+      }
+      for server in servers { try connection.execute(preparation(keeping: kept), on: server) }
       for part in due {
         try connection.execute("VACUUM FULL \(name(of: part.number))", on: part.shard)
       }
@@ -209,20 +227,36 @@ package final class SharedTables: Sendable {
     } ?? []
   }
 
-  /// Drops the indexes of earlier models, and waits for transactions that still see deleted rows.
-  private var preparation: String {
+  /// Drops the indexes of earlier models. A daemon that still uses one purges it itself.
+  private var unusedSchemas: String {
     """
-    DO $$ DECLARE other TEXT; start XID := pg_current_xact_id()::xid; BEGIN
+    DO $$ DECLARE other TEXT; BEGIN
+      FOR other IN SELECT nspname FROM pg_namespace
+        WHERE starts_with(nspname, '\(database.prefix)') AND nspname <> '\(schema)' LOOP
+        IF pg_try_advisory_xact_lock(hashtext(other || ' in use')) THEN
+          EXECUTE format('DROP SCHEMA %I CASCADE', other);
+        END IF;
+      END LOOP;
+    END $$
+    """
+  }
+
+  /// Drops what a shard has of these, and waits for the transactions that keep deleted rows alive:
+  /// readers of this database, and writers of any.
+  private func preparation(keeping schemas: [String]) -> String {
+    """
+    DO $$ DECLARE other TEXT; start XID8 := pg_current_xact_id(); BEGIN
       FOR second IN 0..60 LOOP
         PERFORM pg_stat_clear_snapshot();
-        EXIT WHEN NOT EXISTS (SELECT FROM pg_stat_activity WHERE datname = current_database()
+        EXIT WHEN pg_snapshot_xmin(pg_current_snapshot()) >= start AND NOT EXISTS (
+          SELECT FROM pg_stat_activity WHERE coalesce(datname = current_database(), true)
           AND pid <> pg_backend_pid() AND backend_type IS DISTINCT FROM 'autovacuum worker'
-          AND greatest(age(backend_xmin), age(backend_xid)) > age(start));
+          AND age(backend_xmin) > age(start::xid));
         IF second = 60 THEN RAISE 'an old transaction keeps deleted rows'; END IF;
         PERFORM pg_sleep(1);
       END LOOP;
-      FOR other IN SELECT nspname FROM pg_namespace
-        WHERE starts_with(nspname, '\(database.prefix)') AND nspname <> '\(schema)' LOOP
+      FOR other IN SELECT nspname FROM pg_namespace WHERE starts_with(nspname, '\(database.prefix)')
+        AND nspname NOT IN (\(schemas.joined(separator: ", "))) LOOP
         EXECUTE format('DROP SCHEMA %I CASCADE', other);
       END LOOP;
     END $$
@@ -234,7 +268,8 @@ package final class SharedTables: Sendable {
     DO $$ BEGIN
       IF current_setting('wal_recycle') = 'on' THEN RAISE 'set wal_recycle = off';
       ELSIF current_setting('archive_mode') <> 'off' OR current_setting('wal_keep_size') <> '0'
-        OR EXISTS (SELECT FROM pg_replication_slots) THEN RAISE 'it is archived or replicated';
+        OR EXISTS (SELECT FROM pg_replication_slots) OR EXISTS (SELECT FROM pg_stat_replication)
+        THEN RAISE 'it is archived or replicated';
       END IF;
     END $$
     """

@@ -149,7 +149,7 @@ extension KeyStoreContents {
     add(
       "Not reached:",
       [
-        "backups made before \(timeText(milliseconds: now))",
+        "backups and snapshots made before \(timeText(milliseconds: now))",
         "copies that people have fetched; 'sfmedir admin audit --image ID' names them",
         "thumbnails in summary pictures that a PACS has received",
         "free blocks of the nodes' file systems",

@@ -338,8 +338,8 @@ final class SlaveDirectory: Sendable {
     }
   }
 
-  func hasBucket(_ node: String) -> Bool {
-    state.withLock { $0.health[node]?.status?.bucket != nil }
+  func bucket(of node: String) -> SlaveBucket? {
+    state.withLock { $0.health[node]?.status?.bucket }
   }
 
   func isLate(_ node: String) -> Bool {

@@ -69,7 +69,7 @@ struct ShadowReader: Sendable {
           images[image].takeReads().map { (image: image, position: $0.position, read: $0.read) }
         }
         for (slave, asked) in Dictionary(grouping: asked, by: \.read.placement.slave) {
-          if slaves.hasBucket(slave) { patience = hedgeAfter + Self.bucketLatency }
+          if slaves.bucket(of: slave) != nil { patience = hedgeAfter + Self.bucketLatency }
           group.addTask(executorPreference: try? slaves.channel(to: slave).executor) {
             let arrivals = await read(
               asked.map(\.read), on: slave, recordsFaults: recordsFaults, within: context)
@@ -111,7 +111,8 @@ struct ShadowReader: Sendable {
     func rank(_ placement: ShadowPlacement) -> Int {
       if !slaves.isReachable(placement.slave) { return 3 }
       if bad.contains(placement.name, on: placement.slave) { return 2 }
-      return slaves.isLate(placement.slave) ? 1 : 0
+      let hasOutage = slaves.bucket(of: placement.slave)?.problem.isEmpty == false
+      return hasOutage || slaves.isLate(placement.slave) ? 1 : 0
     }
     return placements.map { placement in
       var hasher = Hasher()

@@ -57,9 +57,17 @@ struct BucketClaim {
       throw refusal("another disk has taken it over; stop this slave, or rebuild it")
     }
     guard found.revision <= own.revision else {
-      throw refusal("it is newer than this disk; empty \(files.directory) to rebuild the slave")
+      throw refusal("it is newer than this disk; rebuild the slave")
     }
     return found
+  }
+
+  /// Throws unless the bucket can return a range. It needs an owner.
+  func checkRanges() throws(SegmentStoreError) {
+    var byte: UInt8 = 0
+    _ = try failing {
+      try withUnsafeMutableBytes(of: &byte) { try bucket.read(Self.key, into: $0, at: 1) }
+    }
   }
 
   /// Verifies the claim, and returns a revision for one upload.
@@ -104,6 +112,6 @@ struct BucketClaim {
   }
 
   private func refusal(_ problem: String) -> SegmentStoreError {
-    .bucket(BucketError(.unavailable, bucket.name, problem).description)
+    .foreignBucket(BucketError(.unavailable, bucket.name, problem).description)
   }
 }

@@ -10,6 +10,8 @@ public struct BucketOptions: Sendable {
   /// The local file stays for so long after its upload, unless the disk has less free space.
   public var keepLocal = Duration.seconds(3600)
   public var leastFreeBytes: UInt64 = 0
+  /// Why an empty folder must not take the bucket over; nil lets it.
+  public var objectionToRebuild: String?
   public var clock: any Clock = SystemClock()
 
   public init(_ bucket: any Bucket, owner: String) { (self.bucket, self.owner) = (bucket, owner) }
@@ -19,7 +21,8 @@ public struct BucketOptions: Sendable {
     let files = SegmentFiles(disk: disk, directory: directory, bucket: nil)
     let claim = BucketClaim(self, files)
     _ = try failing { try bucket.versions() }
-    if try files.hasStore() { try claim.verify() } else { _ = try claim.readOwner() }
+    if try files.hasStore() { try claim.verify() }
+    if try claim.readOwner() != nil { try claim.checkRanges() }
   }
 }
 
@@ -33,6 +36,8 @@ public struct BucketStatus: Sendable, Equatable {
   public var requests: UInt64 = 0
   /// Why the last step failed; empty if it succeeded.
   public var problem = ""
+  /// Whether the bucket is not this store's, so that nothing will be uploaded.
+  public var isFenced = false
 }
 
 /// Gives the errors of a bucket and of a disk the type of the store's errors.

@@ -13,6 +13,9 @@ struct BucketRebuild {
   func run() throws -> Int {
     let claim = BucketClaim(options, files)
     guard let owner = try claim.readOwner() ?? claimOfLostOwner() else { return 0 }
+    if let objection = options.objectionToRebuild {
+      throw SegmentStoreError.invalidConfiguration(objection)
+    }
     // The listing must follow the takeover, because the old machine may still delete until then.
     try claim.takeOver(after: owner.claim.revision, note: owner.note)
     let names = try marks()

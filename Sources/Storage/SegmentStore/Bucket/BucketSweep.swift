@@ -10,13 +10,17 @@ struct BucketSweep {
     var remarks: [String] = []
   }
 
-  let options: BucketOptions
   let claim: BucketClaim
+  private let bucket: any Bucket
+  private let files: SegmentFiles
   /// Versions that could not be deleted, and the end of their lock.
-  var locked: [ObjectVersion: String] = [:]
+  private var locked: [ObjectVersion: String] = [:]
 
-  private var bucket: any Bucket { options.bucket }
   private static let legalHold = "their legal hold is lifted"
+
+  init(_ options: BucketOptions, _ files: SegmentFiles) {
+    (claim, bucket, self.files) = (BucketClaim(options, files), options.bucket, files)
+  }
 
   /// - Parameter retriesLocked: false skips the versions that were locked at the last time.
   mutating func run(_ segments: [Segment], retriesLocked: Bool, isStopped: () -> Bool) throws
@@ -25,7 +29,7 @@ struct BucketSweep {
     let listing = try bucket.versions()
     // It follows the listing, so the listing has no object of a disk that has taken over.
     try claim.verify()
-    var outcome = Outcome(lostSegments: markLost(segments, listing))
+    var outcome = Outcome(lostSegments: try markLost(segments, listing))
     let (garbage, foreign) = classify(listing, segments)
     let before = retriesLocked ? [:] : locked
     locked = before.filter { garbage.contains($0.key) }
@@ -56,12 +60,16 @@ struct BucketSweep {
     version.sizeBytes > 0 && ObjectName(key: version.key)?.segmentKey == version.key
   }
 
-  private func markLost(_ segments: [Segment], _ listing: [ObjectVersion]) -> Int {
+  /// Also stores lost marks again.
+  private func markLost(_ segments: [Segment], _ listing: [ObjectVersion]) throws -> Int {
     let sizes = Dictionary(listing.filter(\.isCurrent).map { ($0.key, $0.sizeBytes) }) { $1 }
-    return segments.count { segment in
-      guard let name = segment.file.state.upload?.name else { return false }
-      let isLost = sizes[name.segmentKey] != segment.sizeBytes || sizes[name.markKey] == nil
+    return try segments.count { segment in
+      guard let upload = segment.file.state.upload else { return false }
+      let isLost = sizes[upload.name.segmentKey] != segment.sizeBytes
       segment.file.setSuspect(isLost)
+      if !isLost, sizes[upload.name.markKey] == nil {
+        try files.putMark(upload, of: segment, into: bucket)
+      }
       return isLost
     }
   }
@@ -82,7 +90,7 @@ struct BucketSweep {
       let present = segments.dropFirst(place).first
         .flatMap { $0.identifier <= name.segment ? $0.file.state : nil }
       if present?.upload?.name == name { continue }
-      if present?.upload != nil && present?.isSuspect == false || !keys.contains(name.markKey) {
+      if let present, present.upload != nil && !present.isSuspect || !keys.contains(name.markKey) {
         garbage.insert(version)
       } else if Self.hasShadows(version) {
         foreign.append(version.key)

@@ -7,6 +7,8 @@ final class SegmentUploader: @unchecked Sendable {
     /// Since when a rolled segment has waited.
     var backlogSince: UInt64?
     var isInterrupted = false
+    var isFenced = false
+    var holds = 0
   }
 
   private static let checkInterval = Duration.seconds(60)
@@ -36,7 +38,7 @@ final class SegmentUploader: @unchecked Sendable {
   init(_ reader: BucketReader, _ writer: SegmentWriter) throws(SegmentStoreError) {
     (self.reader, self.writer, shared) = (reader, writer, writer.shared)
     thread = try ThreadPool(threads: 1, maximumWaitingJobs: 4)
-    sweep = BucketSweep(options: reader.options, claim: BucketClaim(reader.options, writer.files))
+    sweep = BucketSweep(reader.options, writer.files)
     start = reader.options.clock.monotonicNanoseconds()
   }
 
@@ -44,7 +46,7 @@ final class SegmentUploader: @unchecked Sendable {
     let progress = progress.withLock { $0 }
     var status = BucketStatus(
       name: options.bucket.name, backlogSeconds: progress.backlogSince.map { now - $0 } ?? 0,
-      requests: options.bucket.requests, problem: progress.problem)
+      requests: options.bucket.requests, problem: progress.problem, isFenced: progress.isFenced)
     status.backlogSeconds /= 1_000_000_000
     for segment in segments where segment.sizeBytes > SegmentHeader.sizeBytes {
       if segment.file.state.upload == nil {
@@ -59,6 +61,17 @@ final class SegmentUploader: @unchecked Sendable {
   /// Whether the bucket works, and has all rolled segments.
   var isCaughtUp: Bool { progress.withLock { $0.problem.isEmpty } && waiting().isEmpty }
 
+  func hasUploaded(before identifier: UInt64) -> Bool {
+    !waiting().contains { $0.identifier < identifier }
+  }
+
+  /// No further upload begins while the body runs.
+  func holdingUploads(_ body: () async throws -> Void) async rethrows {
+    progress.withLock { $0.holds += 1 }
+    defer { progress.withLock { $0.holds -= 1 } }
+    try await body()
+  }
+
   /// Ends the running step soon.
   func interrupt() {
     progress.withLock { $0.isInterrupted = true }
@@ -72,12 +85,13 @@ final class SegmentUploader: @unchecked Sendable {
     progress.withLock { $0.isInterrupted = false }
     do {
       let outcome = try failing { try work(sweeps: sweeps) }
-      progress.withLock { $0.problem = "" }
+      progress.withLock { ($0.problem, $0.isFenced) = ("", false) }
       return outcome
     } catch {
       // An upload may have left an object.
       (lastCheck, lastSweep) = (nil, nil)
       progress.withLock { $0.problem = "\(error)" }
+      if case .foreignBucket = error { progress.withLock { $0.isFenced = true } }
       throw error
     }
   }
@@ -87,10 +101,12 @@ final class SegmentUploader: @unchecked Sendable {
     // A compaction drops records that later ones replace, so those must reach the bucket first.
     let compacted = waiting().filter { $0.generation > 0 }
     let isWritable = shared.withLock { $0.status } == .readWrite
-    if isWritable { try rollIfDue(isForced: !compacted.isEmpty) }
+    // In an outage, each attempt must not make another segment.
+    let isHeld = !status.problem.isEmpty && waiting().count > compacted.count
+    if isWritable { try rollIfDue(isForced: !compacted.isEmpty && !isHeld) }
     let all = waiting()
     var due = all.filter { $0.generation == 0 }
-    if isWritable,
+    if isWritable, !isHeld,
       all.filter({ $0.generation > 0 }).elementsEqual(compacted, by: { $0.file === $1.file })
     {
       due += compacted.reversed()
@@ -98,6 +114,8 @@ final class SegmentUploader: @unchecked Sendable {
     if !all.isEmpty { progress.withLock { $0.backlogSince = $0.backlogSince ?? began } }
     if reader.needsCheck || isDue(lastCheck, Self.checkInterval) { try check() }
     for segment in due {
+      // The others may rely on one that was compacted meanwhile.
+      if progress.withLock({ $0.holds > 0 }) || segment.file.state.isRetired { break }
       try upload(segment)
       try evict()
     }
@@ -114,8 +132,7 @@ final class SegmentUploader: @unchecked Sendable {
   private func check() throws {
     reader.setVerified(false)
     if try sweep.claim.verify() == nil { _ = try sweep.claim.advance() }
-    // Reads need ranges.
-    _ = try hasByte(at: 1, in: BucketClaim.key)
+    try sweep.claim.checkRanges()
     reader.setVerified(true)
     lastCheck = now
   }
@@ -166,8 +183,7 @@ final class SegmentUploader: @unchecked Sendable {
       name: name, header: header, segmentSizeBytes: segment.sizeBytes,
       nextSequence: segment.nextSequence)
     try options.bucket.putVerified(name.segmentKey, from: segment.file, 0..<segment.sizeBytes)
-    let mark = record.encoded() + (files.hint(of: segment)?.encoded() ?? [])
-    try options.bucket.putVerified(name.markKey, from: BytesFile(mark), 0..<UInt64(mark.count))
+    try files.putMark(record, of: segment, into: options.bucket)
     if header.generation > 0 || segment.file.state.isSuspect { lastSweep = nil }
     try segment.file.commit(record, at: now)
   }

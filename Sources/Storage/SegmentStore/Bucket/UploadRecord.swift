@@ -60,6 +60,7 @@ struct UploadRecord: Equatable {
         nextSequence: integer(bytes[40...]))
     }
     guard case .valid(let record) = found, record.nextSequence < RecordHeader.sequenceLimit,
+      header.generation < 1 << 31,
       (UInt64(SegmentHeader.sizeBytes)...UInt64(UInt32.max)).contains(record.segmentSizeBytes)
     else { return nil }
     return record
@@ -67,6 +68,11 @@ struct UploadRecord: Equatable {
 }
 
 extension SegmentFiles {
+  func putMark(_ upload: UploadRecord, of segment: Segment, into bucket: any Bucket) throws {
+    let mark = upload.encoded() + (hint(of: segment)?.encoded() ?? [])
+    try bucket.putVerified(upload.name.markKey, from: BytesFile(mark), 0..<UInt64(mark.count))
+  }
+
   /// A crash may lose it until the directory is synchronized.
   func write(_ upload: UploadRecord) throws(DiskError) {
     try replace(FileName.upload(upload.name.segment), upload.encoded())
