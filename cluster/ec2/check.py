@@ -13,6 +13,7 @@ import sys
 
 import boto3
 import yaml
+from cfnlint.decode import cfn_yaml
 from moto import mock_aws
 
 HERE = pathlib.Path(__file__).resolve().parent
@@ -70,10 +71,21 @@ def machine_problems(node, machine, zone):
         yield f"{node} has a public address"
     if not machine["Placement"]["AvailabilityZone"].endswith(zone):
         yield f"{node} is not in the zone {zone}"
-    disks = [disk["Ebs"]["VolumeId"] for disk in machine["BlockDeviceMappings"]]
-    volumes = ec2.describe_volumes(VolumeIds=disks)["Volumes"]
-    if len(volumes) != 2 or not all(volume["Encrypted"] for volume in volumes):
-        yield f"{node} does not have two encrypted disks"
+    disks = {disk["DeviceName"]: disk["Ebs"]["VolumeId"] for disk in machine["BlockDeviceMappings"]}
+    if not ec2.describe_volumes(VolumeIds=[disks["/dev/xvda"]])["Volumes"][0]["Encrypted"]:
+        yield f"{node} has a disk that is not encrypted"
+    if "/dev/sdf" not in disks:
+        yield f"{node} has no volume for its state"
+
+
+def retention_problems():
+    """Moto ignores these properties."""
+    resources = cfn_yaml.load(HERE / "node.yaml")["Resources"]
+    for name in ("Volume", "Bucket"):
+        if not resources[name]["DeletionPolicy"].startswith("Retain"):
+            yield f"{name} is deleted with its stack"
+    if not resources["Volume"]["Properties"]["Encrypted"]:
+        yield "the volume is not encrypted"
 
 
 def write_user_data(folder, node, machine):
@@ -81,25 +93,33 @@ def write_user_data(folder, node, machine):
         InstanceId=machine["InstanceId"], Attribute="userData"
     )
     text = base64.b64decode(data["UserData"]["Value"]).decode()
+    # Moto has no wait conditions.
+    text = text.replace("${Report}", "https://report.example")
     (folder / f"{node}.yaml").write_text(text)
     (folder / f"{node}.sh").write_text(yaml.safe_load(text)["write_files"][0]["content"])
 
 
 def main():
     folder = pathlib.Path(sys.argv[1])
-    nodes = re.findall(r"\b([a-z]+)(-\d):([abc])\b", (HERE / "README.md").read_text())
+    nodes = dict.fromkeys(
+        re.findall(r"\b([a-z]+)(-\d):([abc])\b", (HERE / "README.md").read_text()))
     ec2 = boto3.client("ec2")
     image = ec2.describe_images()["Images"][0]["ImageId"]
     boto3.client("ssm").put_parameter(Name="/image", Value=image, Type="String")
     problems = [*firewall_problems(create_stack("cluster", "cluster.yaml"))]
+    problems += retention_problems()
     if len({zone for role, _, zone in nodes if role in ("mcs", "witness")}) < 3:
         problems.append("masters and witness are not in three zones")
     for role, number, zone in nodes:
         node = role + number
-        made = create_stack(node, "node.yaml", Node=node, Role=role, Zone=zone)["Machine"]
-        [found] = ec2.describe_instances(InstanceIds=[made])["Reservations"][0]["Instances"]
+        made = create_stack(node, "node.yaml", Node=node, Role=role, Zone=zone)
+        if ("Bucket" in made) != (role in ("scs", "operator")):
+            problems.append(f"{node} lacks its bucket, or has one without need")
+        reservations = ec2.describe_instances(InstanceIds=[made["Machine"]])["Reservations"]
+        [found] = reservations[0]["Instances"]
         problems += machine_problems(node, found, zone)
         write_user_data(folder, node, found)
+    create_stack("mcs-9", "node.yaml", Node="mcs-9", Role="mcs", Zone="a", Size="small")
     for problem in problems:
         print(f"check.py: {problem}", file=sys.stderr)
     print(f"{len(nodes)} machines, {len(problems)} problems")

@@ -311,9 +311,9 @@ Outputs:
   SubnetA: {Value: !Ref SubnetA, Export: {Name: sfmedir-zone-a}}
   SubnetB: {Value: !Ref SubnetB, Export: {Name: sfmedir-zone-b}}
   SubnetC: {Value: !Ref SubnetC, Export: {Name: sfmedir-zone-c}}
-  ZoneA: {Value: !GetAtt SubnetA.AvailabilityZone, Export: {Name: sfmedir-place-a}}
-  ZoneB: {Value: !GetAtt SubnetB.AvailabilityZone, Export: {Name: sfmedir-place-b}}
-  ZoneC: {Value: !GetAtt SubnetC.AvailabilityZone, Export: {Name: sfmedir-place-c}}
+  ZoneA: {Value: !Select [0, !GetAZs ""], Export: {Name: sfmedir-place-a}}
+  ZoneB: {Value: !Select [1, !GetAZs ""], Export: {Name: sfmedir-place-b}}
+  ZoneC: {Value: !Select [2, !GetAZs ""], Export: {Name: sfmedir-place-c}}
   Node: {Value: !Ref Node, Export: {Name: sfmedir-node}}
   Operator: {Value: !Ref Operator, Export: {Name: sfmedir-operator}}
   KeyControl: {Value: !Ref KeyControl, Export: {Name: sfmedir-kce}}

@@ -46,8 +46,8 @@ Conditions:
   IsHeavy: !Or [!Equals [!Ref Role, mcs], !Equals [!Ref Role, mo], !Equals [!Ref Role, mu]]
   IsSlave: !Equals [!Ref Role, scs]
   # For shadows, or for backups.
-  HasBucket: !Or [!Condition IsSlave, !Equals [!Ref Role, operator]]
-  NeedsBucket: !And [!Condition HasBucket, !Equals [!Ref KeptBucket, none]]
+  HasBucket: !Or [{Condition: IsSlave}, !Equals [!Ref Role, operator]]
+  NeedsBucket: !And [{Condition: HasBucket}, !Equals [!Ref KeptBucket, none]]
   NeedsVolume: !Equals [!Ref KeptVolume, ""]
 
 Resources:

@@ -17,7 +17,7 @@ voters: [mcs-1, mcs-2, witness-1]
 # Each role has:
 #   replicas     0 leaves it out.
 #   storage      the size of each volume.
-#   memory       what is reserved, and the limit.
+#   memory       what is reserved, and then the limit if there is one.
 #   ports        TCP ports outside of the cluster that it may call.
 #   settings     lines for the start of its configuration (cluster/config).
 #   tables       tables for the end of it.

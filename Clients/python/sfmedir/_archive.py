@@ -78,7 +78,7 @@ class Archive:
 
         Options are the filters, and region=(x, y, width, height), frame, other_patients,
         every_series, any_kind, robust and head. A query that fails alone gives a warning, and is
-        in `result.attrs["problems"]`.
+        in `result.attrs["problems"]`. `attrs["remarks"]` has the server's remarks on each query.
         """
         if "region" in options:
             options["region"] = ",".join(str(int(number)) for number in options["region"])
@@ -86,19 +86,23 @@ class Archive:
         named = [
             item for one in _items(queries) for item in ([one] if _is_id(one) else _files(one))]
         batches = _batches(named, max(1, min(BATCH_QUERIES, BATCH_RESULTS // max(k, 1))))
-        rows, problems = [], {}
+        rows, problems, remarks = [], {}, {}
         with _progress(len(named), "search", "queries") as bar:
             for batch, answers in _map(lambda batch: self._search(batch, params), batches, 2):
                 for query, answer in zip(batch, answers):
                     rows += [{"query": str(query)} | result for result in answer["results"]]
                     if "problem" in answer:
                         problems[str(query)] = answer["problem"]["detail"]
+                    if answer.get("remarks"):
+                        remarks[str(query)] = answer["remarks"]
                 bar.update(len(batch))
         if problems and len(problems) == len(named):
             raise Error(": ".join(next(iter(problems.items()))), 400)
         _warn("queries have failed", problems)
+        _warn("searches have not compared all cases", {
+            query: "see attrs['remarks']" for query in remarks if "incomplete" in remarks[query]})
         table = case_table(rows, self.preview)
-        table.attrs["problems"] = problems
+        table.attrs.update(problems=problems, remarks=remarks)
         return table
 
     def upload(

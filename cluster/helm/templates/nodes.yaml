@@ -106,7 +106,9 @@ spec:
           {{- end }}
           resources:
             requests: {cpu: 100m, memory: {{ first $own.memory }}}
-            limits: {memory: {{ last $own.memory }}}
+            {{- range rest $own.memory }}
+            limits: {memory: {{ . }}}
+            {{- end }}
           volumeMounts:
             - {name: configuration, mountPath: /etc/sfmedir}
             - name: state
@@ -131,7 +133,13 @@ spec:
           # Replaying a log, or rebuilding a slave from its bucket, can take two hours.
           startupProbe: {tcpSocket: {port: metrics}, periodSeconds: 2, failureThreshold: 3600}
           readinessProbe:
-            {httpGet: {path: /ready, port: metrics}, periodSeconds: 2, timeoutSeconds: 5}
+            httpGet: {path: /ready, port: metrics}
+            periodSeconds: 2
+            timeoutSeconds: 5
+            {{- if eq $role "voter" }}
+            # Owners and users may have its old address for as long as DNS keeps it.
+            initialDelaySeconds: 35
+            {{- end }}
           livenessProbe:
             httpGet: {path: /metrics, port: metrics}
             periodSeconds: 30

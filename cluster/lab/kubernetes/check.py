@@ -24,6 +24,7 @@ from steps import script  # noqa: E402
 
 HOST = "web-1.sfmedir.sfmedir.svc.cluster.local"
 URL = f"https://{HOST}:7480"
+ROLES = "kce voter scs mo mu web gateway coordinator operator backup".split()
 # The roles that the README leaves out.
 MORE_ROLES = {
     "coordinator": {"replicas": 1},
@@ -56,7 +57,9 @@ def install(folder):
     shell(f"""openssl req -x509 -newkey rsa:2048 -nodes -days 2 -subj /CN=web \\
         -addext subjectAltName=DNS:{HOST} -keyout web.key -out web.crt
         helm lint . --strict --set image.repository=$IMAGE,web.url=$URL""")
-    Path("../roles.json").write_text(json.dumps(MORE_ROLES))
+    # These nodes cannot limit memory.
+    values = {role: MORE_ROLES.get(role, {}) | {"memory": ["64Mi"]} for role in ROLES}
+    Path("../roles.json").write_text(json.dumps(values))
     commands = script(Path("README.md"), "## Install")
     timed("helm install", commands.replace("helm install", "helm install --values ../roles.json"))
 
