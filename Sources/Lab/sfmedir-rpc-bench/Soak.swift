@@ -39,6 +39,7 @@ struct Soak: AsyncParsableCommand {
     let until = SystemClock().monotonicNanoseconds() + UInt64(seconds) * 1_000_000_000
     // Create the first connection, threads and caches now, so that they do not count as a leak.
     try await Load.echo([1], EchoService.channel(tls, port: server.port, group: calling))
+    let descriptors = SoakSample(elapsedSeconds: 0).descriptors
     var samples: [SoakSample] = []
     await withTaskGroup(of: Void.self) { tasks in
       for number in 0..<concurrency {
@@ -53,7 +54,7 @@ struct Soak: AsyncParsableCommand {
       samples = await sample(until, server, tally)
       await tasks.waitForAll()
     }
-    let left = await waitUntilIdle(server)
+    let left = await waitUntilIdle(server, descriptors: descriptors)
     await server.shutdown(graceMilliseconds: 1000)
     try report(seed, tally.counts, samples, left)
   }
@@ -88,17 +89,19 @@ struct Soak: AsyncParsableCommand {
     return samples
   }
 
-  /// Waits until the server is idle, and returns what is left. Connections without calls may
-  /// remain.
-  private func waitUntilIdle(_ server: Server) async -> SoakLeft {
-    let deadline = SystemClock().monotonicNanoseconds() + 10_000_000_000
-    while server.runningCalls > 0 || server.unreadBytes > 0 || server.connectionCount > 1 {
+  /// Waits until all calls and connections have ended, and returns what is left.
+  ///
+  /// - Parameter before: the number of descriptors before the calls.
+  private func waitUntilIdle(_ server: Server, descriptors before: Int) async -> SoakLeft {
+    var descriptors: Int { SoakSample(elapsedSeconds: 0).descriptors - before }
+    let deadline = SystemClock().monotonicNanoseconds() + 30_000_000_000
+    while server.runningCalls > 0 || server.unreadBytes > 0 || descriptors > Self.lateDescriptors {
       guard SystemClock().monotonicNanoseconds() < deadline else { break }
       try? await Task.sleep(for: .milliseconds(50))
     }
     return SoakLeft(
       handlers: server.runningCalls, unreadBytes: server.unreadBytes,
-      connections: server.connectionCount, resumed: server.connectionCounters["Resumed"] ?? 0,
+      descriptors: descriptors, resumed: server.connectionCounters["Resumed"] ?? 0,
       accepted: server.connectionCounters["Accepted"] ?? 0)
   }
 
@@ -109,8 +112,6 @@ struct Soak: AsyncParsableCommand {
     let steady = Array(samples.dropFirst(samples.count / 3))
     let slope = SoakSample.slopeKiBPerMinute(steady, \.heapKiB)
     let residentSlope = SoakSample.slopeKiBPerMinute(steady, \.residentKiB)
-    let descriptors = steady.map(\.descriptors)
-    let growth = (descriptors.last ?? 0) - (descriptors.first ?? 0)
     var faults: [String] = []
     if counts.ended != counts.began {
       faults.append("\(counts.began - counts.ended) calls never ended")
@@ -119,7 +120,9 @@ struct Soak: AsyncParsableCommand {
     if counts.wrong > 0 { faults.append("\(counts.wrong) answers were wrong") }
     if left.handlers > 0 { faults.append("\(left.handlers) handlers are stuck") }
     if left.unreadBytes != 0 { faults.append("\(left.unreadBytes) bytes were never read") }
-    if growth > concurrency { faults.append("\(growth) descriptors more than after the warm-up") }
+    if left.descriptors > Self.lateDescriptors {
+      faults.append("\(left.descriptors) descriptors were never closed")
+    }
     // With few samples, the slope is mostly noise.
     let isLong = steady.count >= Self.samplesForSlope
     if isLong, residentSlope > Self.allowedResidentSlopeKiBPerMinute {
@@ -137,8 +140,7 @@ struct Soak: AsyncParsableCommand {
         + #""wrong_answers": \#(counts.wrong), "statuses": {\#(statuses)}, "#
         + #""connections": \#(left.accepted), "resumed": \#(left.resumed), "#
         + #""stuck_handlers": \#(left.handlers), "unread_bytes": \#(left.unreadBytes), "#
-        + #""descriptors_first": \#(descriptors.first ?? 0), "#
-        + #""descriptors_last": \#(descriptors.last ?? 0), "#
+        + #""descriptors_left": \#(max(0, left.descriptors)), "#
         + #""resident_kib_first": \#(steady.first?.residentKiB ?? 0), "#
         + #""resident_kib_last": \#(steady.last?.residentKiB ?? 0), "#
         + #""heap_kib_first": \#(steady.first?.heapKiB ?? 0), "#
@@ -150,6 +152,8 @@ struct Soak: AsyncParsableCommand {
     if !faults.isEmpty { throw ExitCode(1) }
   }
 
+  /// The runtime opens these for its timers, when it first needs them.
+  private static let lateDescriptors = 4
   private static let samplesForSlope = 10
   /// Allows for one connection more or less at the time of a sample. A leak of 100 bytes per call
   /// would be several MiB.
@@ -162,7 +166,7 @@ struct Soak: AsyncParsableCommand {
 struct SoakLeft {
   var handlers: Int
   var unreadBytes: Int
-  var connections: Int
+  var descriptors: Int
   var resumed: UInt64
   var accepted: UInt64
 }
