@@ -4,8 +4,11 @@ import Dicom
 ///
 /// docs/formats/descriptor.md describes how each format becomes a picture.
 public struct Frame: Sendable {
-  /// The grey picture for the networks. For CT it shows Hounsfield units through a fixed curve.
-  public let measured: GrayImage
+  /// The size of ``measured``.
+  public let width: Int
+  public let height: Int
+  /// 8 or 16, as in ``measured``.
+  public let bitsPerSample: Int
   /// The upright size before the pixels were made square.
   public let storedWidth: Int
   public let storedHeight: Int
@@ -14,8 +17,13 @@ public struct Frame: Sendable {
   public internal(set) var notes = FrameNotes()
   /// Nil if the values are those of ``shown``.
   var measure: (@Sendable () -> ValueImage)?
+  private let place: @Sendable () -> GrayImage
   private let render: @Sendable () -> ShownImage?
   private let windows: @Sendable () -> [GrayImage]?
+
+  /// The grey picture for the networks. For CT it shows Hounsfield units through a fixed curve.
+  /// Each access computes it.
+  public var measured: GrayImage { place() }
 
   /// The picture for people, with the file's window and colours. It has the size of ``measured``.
   /// Each access computes it.
@@ -36,7 +44,9 @@ public struct Frame: Sendable {
     shown: @escaping @Sendable () -> [GrayImage]? = { nil },
     windows: @escaping @Sendable () -> [GrayImage]? = { nil }
   ) {
-    self.measured = geometry.apply(to: measured)
+    let size = geometry.squaredSize(of: measured)
+    (width, height) = geometry.isTurned ? (size.height, size.width) : size
+    (bitsPerSample, place) = (measured.bitsPerSample, { geometry.apply(to: measured) })
     (storedWidth, storedHeight) =
       geometry.isTurned ? (measured.height, measured.width) : (measured.width, measured.height)
     self.exclusion = exclusion ?? (measured.isBlank ? .blank : nil)
@@ -62,14 +72,21 @@ struct Geometry: Sendable {
   func apply(to image: GrayImage) -> GrayImage { upright(squared(image)) }
 
   private func squared(_ image: GrayImage) -> GrayImage {
-    guard Self.shapes.contains(pixelShape), abs(pixelShape - 1) > 0.01 else { return image }
+    let size = squaredSize(of: image)
+    if size == (image.width, image.height) { return image }
+    return Resampler.scaled(image, width: size.width, height: size.height)
+  }
+
+  func squaredSize(of image: GrayImage) -> (width: Int, height: Int) {
+    guard Self.shapes.contains(pixelShape), abs(pixelShape - 1) > 0.01 else {
+      return (image.width, image.height)
+    }
     let width = Double(image.width) * max(1, 1 / pixelShape)
     let height = Double(image.height) * max(1, pixelShape)
     let stretched = pixelShape > 1 ? height : width
     let stored = Double(pixelShape > 1 ? image.height : image.width)
     let scale = min(1, max(Self.maximumStretchedSide, stored) / stretched)
-    return Resampler.scaled(
-      image, width: max(1, Int(width * scale + 0.5)), height: max(1, Int(height * scale + 0.5)))
+    return (max(1, Int(width * scale + 0.5)), max(1, Int(height * scale + 0.5)))
   }
 
   func upright(_ image: GrayImage) -> GrayImage {

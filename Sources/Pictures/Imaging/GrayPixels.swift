@@ -115,11 +115,7 @@ struct GrayPixels: Sendable {
       return GrayRange(black: all.min() ?? 0, white: all.max() ?? 0)
     }
     func robust(without padding: ClosedRange<Double>?) -> GrayRange? {
-      let counts = ValueCounts(pixels: values.count) { at in
-        let value = values[at]
-        return padding?.contains(value) == true ? nil : value
-      }
-      return GrayRange.robust(counts.mapped(rescale))
+      GrayRange.robust(ValueCounts(values, without: padding).mapped(rescale))
     }
     return robust(without: padding) ?? robust(without: nil) ?? GrayRange(black: 0, white: 0)
   }

@@ -13,8 +13,7 @@ struct ValueCounts {
 
   /// - Parameter value: the value of a pixel, or nil if it does not belong to the picture.
   init(pixels: Int, value: (Int) -> Double?) {
-    // An odd step visits all columns if the width is even.
-    let step = pixels / Self.maximumSamples | 1
+    let step = Self.step(pixels: pixels)
     var samples: [Double] = []
     samples.reserveCapacity(pixels / step + 1)
     var (least, greatest) = (Double.infinity, -Double.infinity)
@@ -37,7 +36,27 @@ struct ValueCounts {
     }
   }
 
+  init(_ values: StoredValues, without padding: ClosedRange<Double>?) {
+    guard case .codes(let codes, let first) = values else {
+      self.init(pixels: values.count) { padding?.contains(values[$0]) == true ? nil : values[$0] }
+      return
+    }
+    let least = Int(codes.reduce(.max, min))
+    var counts = [Int32](repeating: 0, count: Int(codes.reduce(0, max)) - least + 1)
+    for at in stride(from: 0, to: codes.count, by: Self.step(pixels: codes.count)) {
+      counts[Int(codes[at]) &- least] &+= 1
+    }
+    self.init(
+      entries: counts.indices.compactMap { at in
+        let value = Double(first + least + at)
+        return counts[at] == 0 || padding?.contains(value) == true ? nil : (value, Int(counts[at]))
+      })
+  }
+
   private init(entries: [Entry]) { self.entries = entries }
+
+  /// An odd step visits all columns if the width is even.
+  private static func step(pixels: Int) -> Int { pixels / maximumSamples | 1 }
 
   /// The counts after a conversion of all values.
   func mapped(_ convert: (Double) -> Double) -> ValueCounts {

@@ -125,13 +125,12 @@ private struct Answer {
   }
 
   private mutating func add(_ decoded: Frame, at index: Int) {
-    let image = decoded.measured
     var frame = ReaderFrame(
-      index: UInt32(index), width: UInt32(image.width), height: UInt32(image.height),
+      index: UInt32(index), width: UInt32(decoded.width), height: UInt32(decoded.height),
       storedWidth: UInt32(decoded.storedWidth), storedHeight: UInt32(decoded.storedHeight),
-      isDeep: image.bitsPerSample > 8, exclusion: decoded.exclusion?.rawValue ?? reply.exclusion)
+      isDeep: decoded.bitsPerSample > 8, exclusion: decoded.exclusion?.rawValue ?? reply.exclusion)
     if !models.isEmpty, request.choice != .indexed || frame.exclusion.isEmpty {
-      describe(image, in: &frame)
+      describe(decoded.measured, in: &frame)
     }
     if request.withEncoderInputs {
       encoderInputs += decoded.encoderImage.fitted(side: EncoderConfiguration.side)

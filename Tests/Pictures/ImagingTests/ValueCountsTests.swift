@@ -20,6 +20,15 @@ import Testing
     #expect(counts.entries.map(\.count) == [1, 1, 3])
   }
 
+  @Test(arguments: [7, 200_001])
+  func codesAreCountedLikeTheirValues(pixels: Int) {
+    let values = StoredValues.codes((0..<pixels).map { UInt16(90 + $0 * $0 % 23) }, first: -100)
+    let expected = ValueCounts(pixels: pixels) { values[$0] < -8 ? nil : values[$0] }
+    #expect(expected.entries.count > 3)
+    #expect(
+      Self.text(ValueCounts(values, without: -10 ... -9).entries) == Self.text(expected.entries))
+  }
+
   @Test func aPictureWithoutValuesHasNoRange() {
     #expect(Self.counts(of: []).entries.isEmpty)
     #expect(GrayRange.robust(Self.counts(of: [nil, .nan])) == nil)
