@@ -81,13 +81,17 @@ public struct ImageListing: Sendable {
     return files
   }
 
-  /// The same files, with what ``ImageOpener/head(of:from:)`` needs. Unreadable ones are missing.
+  /// The same files, with what ``ImageOpener/head(of:from:)`` needs. Those that cannot be opened
+  /// are missing. Throws `NotEnoughShadows`.
   public func records(ofPack id: [UInt8], _ context: CallContext) async throws
     -> [[UInt8]: OpenedRecord]
   {
     var records: [[UInt8]: OpenedRecord] = [:]
     try await forEachPage(of: ListImagesRequest(packID: id, withRemainders: true), context) {
       pack, opener in
+      guard pack.files.allSatisfy({ $0.sealed != nil }) else {
+        throw RPCError(.notEnoughShadows, "the files of pack \(id.hex) cannot be read")
+      }
       records.merge(try await offload { try opener.files(of: pack) }) { $1 }
     }
     return records

@@ -2942,7 +2942,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__get_image_request__descriptor =
   (ProtobufCMessageInit) sfmedir__v1__get_image_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor sfmedir__v1__get_heads_request__field_descriptors[1] =
+static const ProtobufCFieldDescriptor sfmedir__v1__get_heads_request__field_descriptors[2] =
 {
   {
     "image_ids",
@@ -2956,14 +2956,27 @@ static const ProtobufCFieldDescriptor sfmedir__v1__get_heads_request__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "whole_series",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Sfmedir__V1__GetHeadsRequest, whole_series),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned sfmedir__v1__get_heads_request__field_indices_by_name[] = {
   0,   /* field[0] = image_ids */
+  1,   /* field[1] = whole_series */
 };
 static const ProtobufCIntRange sfmedir__v1__get_heads_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 1 }
+  { 0, 2 }
 };
 const ProtobufCMessageDescriptor sfmedir__v1__get_heads_request__descriptor =
 {
@@ -2973,7 +2986,7 @@ const ProtobufCMessageDescriptor sfmedir__v1__get_heads_request__descriptor =
   "Sfmedir__V1__GetHeadsRequest",
   "sfmedir.v1",
   sizeof(Sfmedir__V1__GetHeadsRequest),
-  1,
+  2,
   sfmedir__v1__get_heads_request__field_descriptors,
   sfmedir__v1__get_heads_request__field_indices_by_name,
   1,  sfmedir__v1__get_heads_request__number_ranges,

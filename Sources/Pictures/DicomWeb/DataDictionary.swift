@@ -14,7 +14,8 @@ public enum DataDictionary {
     let number = stated ?? max(sfmedir_dicom_tag(name), sfmedir_dicom_tag("RETIRED_" + name))
     let tag = DicomTag(number: number, .un)
     let type = type(of: tag, in: DataSet())
-    guard number != 0, type != .un || tag.group % 2 == 1 else { return nil }
+    // DCMTK also knows keywords of some makers, such as PatientId.
+    guard number != 0, tag.group % 2 == 1 ? stated != nil : type != .un else { return nil }
     return DicomTag(number: number, type)
   }
 

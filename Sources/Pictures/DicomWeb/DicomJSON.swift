@@ -74,7 +74,8 @@ public struct DicomJSON {
       case .is, .ds:
         if let whole = Int64(value) { return .integer(whole) }
         // Some writers use the decimal comma of their locale.
-        return Double(value.replacing(",", with: ".")).map(JSONValue.number) ?? .null
+        let number = Double(value) ?? Double(value.replacing(",", with: "."))
+        return number.map(JSONValue.number) ?? .null
       case .pn:
         var name = JSONObject()
         let groups = value.split(separator: "=", omittingEmptySubsequences: false)

@@ -27,13 +27,17 @@ public struct MatchingKey: Sendable {
     let ends = values[0].split(separator: "-", omittingEmptySubsequences: false).map(String.init)
     let areValid = ends.allSatisfy { end in
       vr == .da
-        ? end.isEmpty || end.count == 8 && UInt32(end) != nil
+        ? end.isEmpty || end.count == 8 && UInt32(end).map(Self.isDate) == true
         : end.allSatisfy { $0.isASCII && ($0.isNumber || $0 == ".") }
     }
     // The sign ~ sorts after each digit, so "12" includes "1259". Stored values get zeros.
     let (first, last) = (ends[0], ends[ends.count - 1] + "~")
     guard values.count == 1, ends.count <= 2, areValid, first <= last else { return nil }
     range = first...last
+  }
+
+  private static func isDate(_ digits: UInt32) -> Bool {
+    (1...12).contains(digits / 100 % 100) && (1...31).contains(digits % 100)
   }
 
   public func matches(_ set: DataSet) -> Bool { values.isEmpty || matches(set, path[...]) }

@@ -98,7 +98,7 @@ public enum ImageError: Error, Sendable, Equatable, CustomStringConvertible {
       "the picture is larger than the limit: \(width) x \(height)"
         + (frames == 1 ? "" : " in \(frames) frames")
     case .noPixels: "the file contains no picture"
-    case .noSuchFrame(let frame): "the file has no frame \(frame)"
+    case .noSuchFrame(let frame): "the file has no frame \(frame + 1)"
     case .outOfMemory: "not enough memory for the picture"
     }
   }

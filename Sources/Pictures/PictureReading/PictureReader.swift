@@ -116,12 +116,14 @@ private struct Answer {
   }
 
   mutating func recordFailure(_ error: ImageError) {
+    var isAbsent = false
     switch error {
     case .truncated, .corrupt: reply.isDamaged = true
+    case .noPixels, .noSuchFrame: isAbsent = true
     default: break
     }
     guard reply.failure.isEmpty else { return }
-    (reply.failure, reply.hasNoPicture) = ("\(error)", error == .noPixels)
+    (reply.failure, reply.hasNoPicture) = ("\(error)", isAbsent)
   }
 
   private mutating func add(_ decoded: Frame, at index: Int) {

@@ -177,7 +177,7 @@ extension Unreadable: RPCErrorConvertible {
   public var rpcError: RPCError {
     let text = "this file cannot be stored or searched: \(self)"
     if case .noPicture = self { return RPCError(.notAnImage, text) }
-    return RPCError(.undecodableImage, "\(text); export it again, without compression")
+    return RPCError(.undecodableImage, "\(text); export it again, best without compression")
   }
 }
 

@@ -67,7 +67,8 @@ extension ImageOwner {
     if new.contentDigest == old.contentDigest { return isCorrected }
     // Only the key slices of a pack have pictures.
     let isSlice = stored.packedFile != nil && old.tags?.noCase == ""
-    let isLesser = (new.lossy && !old.lossy) || (new.isDamaged && !old.isDamaged)
+    let isShorter = new.tags?.fileBytes ?? 0 < old.tags?.fileBytes ?? 0
+    let isLesser = (new.lossy && !old.lossy) || (new.isDamaged && (!old.isDamaged || isShorter))
     let isWorse = isLesser || (record.pictures.isEmpty && (!stored.pictures.isEmpty || isSlice))
     if let difference = new.conflict(with: old, isLesser: isLesser) {
       throw RPCError(

@@ -46,26 +46,35 @@ struct CatalogueView: Sendable {
     return (files, unreadable)
   }
 
-  /// In the order of their instance numbers, without their reports.
-  func files(ofSeries number: UInt32) async throws -> [OwnImage] {
-    var (files, offset): ([OwnImage], Int) = ([], 0)
+  /// The single files and the packs of a series.
+  func images(ofSeries number: UInt32) async throws -> [(row: OwnImage, isPack: Bool)] {
+    var images: [(row: OwnImage, isPack: Bool)] = []
     while case let rows = try await index.files(
-      ofSeries: number, from: offset, limit: Self.pageRows),
+      ofSeries: number, from: images.count, limit: Self.pageRows),
       !rows.isEmpty
     {
-      offset += rows.count
       for row in rows {
-        guard let id = ImageID(row.imageID), try await index.isPack(id) else {
-          files.append(row)
-          continue
-        }
-        for var file in try await user.listing.files(
-          ofPack: id.bytes, maximumAgeMilliseconds: maximumAgeMilliseconds, context)
-        {
-          file.tags?.labels.removeAll { $0.key == Label.report }
-          file.position = []
-          files.append(file)
-        }
+        guard let id = ImageID(row.imageID) else { return images }
+        images.append((row, try await index.isPack(id)))
+      }
+    }
+    return images
+  }
+
+  /// In the order of their instance numbers, without their reports.
+  func files(ofSeries number: UInt32) async throws -> [OwnImage] {
+    var files: [OwnImage] = []
+    for (row, isPack) in try await images(ofSeries: number) {
+      guard isPack else {
+        files.append(row)
+        continue
+      }
+      for var file in try await user.listing.files(
+        ofPack: row.imageID, maximumAgeMilliseconds: maximumAgeMilliseconds, context)
+      {
+        file.tags?.labels.removeAll { $0.key == Label.report }
+        file.position = []
+        files.append(file)
       }
     }
     // The sort is stable.

@@ -17,11 +17,41 @@ struct InstanceService {
 
   // MARK: Attributes
 
-  func heads(_ call: ServerCall<GetHeadsRequest, GetImageHeader>) async throws {
-    let ids = try await call.receiveMessage().imageIDs.compactMap(ImageID.init)
+  typealias HeadsCall = ServerCall<GetHeadsRequest, GetImageHeader>
+
+  func heads(_ call: HeadsCall) async throws {
+    let request = try await call.receiveMessage()
+    let ids = request.imageIDs.compactMap(ImageID.init)
     guard ids.count <= Self.maximumNamed else {
       throw RPCError(.invalidArgument, "at most \(Self.maximumNamed) files can be named")
     }
+    guard request.wholeSeries else { return try await sendHeads(of: ids, to: call) }
+    let view = CatalogueView(
+      index: try await user.currentCatalogue(context), user: user, context: context)
+    var sent = Set<UInt32>()
+    for id in ids {
+      guard let series = try await view.slice(id)?.seriesNumber, sent.insert(series).inserted
+      else { continue }
+      for (row, isPack) in try await view.images(ofSeries: series) where !row.withheld {
+        if isPack {
+          try await sendHeads(ofPack: row.imageID, to: call)
+        } else if let id = ImageID(row.imageID) {
+          try await sendHeads(of: [id], to: call)
+        }
+      }
+    }
+  }
+
+  private func sendHeads(ofPack id: [UInt8], to call: HeadsCall) async throws {
+    let files = try await user.listing.records(ofPack: id, context).map {
+      (id: $0, record: $1, number: $1.tags.dicom?.instanceNumber ?? 0)
+    }
+    for at in files.indices.sorted(by: { files[$0].number < files[$1].number }) {
+      try await sendHead(of: files[at].record, files[at].id, to: call)
+    }
+  }
+
+  private func sendHeads(of ids: [ImageID], to call: HeadsCall) async throws {
     var pack: [[UInt8]: OpenedRecord] = [:]
     for (at, id) in ids.enumerated() {
       var record = pack[id.bytes]
@@ -31,18 +61,22 @@ struct InstanceService {
           pack = try await user.listing.records(ofPack: sealed.packID, context)
         }
       }
-      guard let record, record.tags.dicom != nil else { continue }
-      let memory = try await user.imagesInMemory.enter(
-        sizeBytes: 2 * min(Int(record.tags.fileBytes), ImageOpener.maximumHeadBytes),
-        for: context.caller)
-      defer { memory.leave() }
-      let head = try await ImageOpener.head(
-        of: record, from: user.reads.source(of: id.bytes) { [context] in context }
-      ).prefix(ImageOpener.maximumHeadBytes)
-      context.audit(images: [id.bytes])
-      try await call.send(GetImageHeader(imageID: id.bytes, fileBytes: UInt64(head.count)))
-      try await call.send(bulk: Array(head))
+      if let record { try await sendHead(of: record, id.bytes, to: call) }
     }
+  }
+
+  private func sendHead(of record: OpenedRecord, _ id: [UInt8], to call: HeadsCall) async throws {
+    guard record.tags.dicom != nil else { return }
+    let memory = try await user.imagesInMemory.enter(
+      sizeBytes: 2 * min(Int(record.tags.fileBytes), ImageOpener.maximumHeadBytes),
+      for: context.caller)
+    defer { memory.leave() }
+    let head = try await ImageOpener.head(
+      of: record, from: user.reads.source(of: id) { [context] in context }
+    ).prefix(ImageOpener.maximumHeadBytes)
+    context.audit(images: [id])
+    try await call.send(GetImageHeader(imageID: id, fileBytes: UInt64(head.count)))
+    try await call.send(bulk: Array(head))
   }
 
   /// Nil if the file is gone or withheld.

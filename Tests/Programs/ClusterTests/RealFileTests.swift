@@ -107,7 +107,7 @@ import Testing
       #expect(query.status == 65 && query.errors.contains("crash.dcm"), "\(query.errors)")
       _ = try await upload(["honest.dcm": ct(0, number: 4)], to: cluster)
       for line in try await uploaded.values {
-        #expect(line["remark"]?.text?.contains("searches do not find it") == true)
+        #expect(line["remark"]?.text?.hasPrefix("stored, but ") == true)
         try await expectIdentical(line, cluster)
       }
       #expect(try await results(ct(0, number: 5), cluster).count == 1)

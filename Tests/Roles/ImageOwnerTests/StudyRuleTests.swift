@@ -42,6 +42,16 @@ import Testing
     await site.fixture.stop()
   }
 
+  @Test func aShorterStumpDoesNotReplaceADamagedCopy() async throws {
+    let file = site.slice().file()
+    var removed: [Int] = []
+    for missing in [20, 40, 9] {
+      removed.append(try await site.fixture.store(Array(file.dropLast(missing))).removedIDs.count)
+    }
+    #expect(removed == [0, 0, 1])
+    await site.fixture.stop()
+  }
+
   @Test func aWithheldPatientTakesTheWholeStudyAlong() async throws {
     func set(_ id: String, withheld: Bool) async throws {
       _ = try await site.fixture.ask(

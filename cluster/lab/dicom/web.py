@@ -185,6 +185,8 @@ def bad_input(sites):
         (400, post(b"no boundary")), (400, post(_body(good), kind=OBJECTS)),
         (415, post(encoded(good), kind="application/dicom")),
         (403, post(_body(good), sender=http(*sites.login(roles=["reader"])))),
+        (403, http(*sites.login(roles=["uploader"])).get(f"{path(one)}/metadata")),
+        (400, get("studies?PatientId=x")), (400, get("studies?StudyDate=20131345")),
         (400, get("studies?PatientNom=x")), (400, get("studies?includefield=Nothing")),
         (400, get("studies?StudyDate=yesterday")), (400, get("studies?limit=-1")),
         (406, get("studies", "text/html")), (401, http(sites.home[0], "x").get("studies")),
@@ -231,6 +233,8 @@ def grants(sites):
     assert there.get(frame).status_code == 200
     sites.lines("", "admin", "study", "withhold", "--patient", series["PatientID"])
     assert there.get(frame).status_code == 404
+    assert there.get(f"studies/{study}/metadata").status_code == 404
+    assert home.get(f"studies/{shared[0].StudyInstanceUID}/metadata").status_code == 404
     assert home.get(f"{path(shared[0])}/frames/1").status_code == 404
 
 

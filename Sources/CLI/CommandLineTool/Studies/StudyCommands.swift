@@ -132,7 +132,10 @@ struct PatientOption: ParsableArguments, Sendable {
       withheld
         ? "\(count) withheld, and later ones of this patient"
         : "\(count) released; they stay in their collection")
-    if reply.images == 0 { output.remark("this owner has no image of that patient; check the id") }
+    if reply.images == 0 {
+      let undo = withheld ? ". If it is wrong, undo this with 'sfmedir study release'" : ""
+      output.remark("this owner has no image of that patient; check the id\(undo)")
+    }
     return reply.images == 0 ? .notFound : .success
   }
 }

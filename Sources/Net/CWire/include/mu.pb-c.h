@@ -562,10 +562,14 @@ struct  Sfmedir__V1__GetHeadsRequest
    */
   size_t n_image_ids;
   ProtobufCBinaryData *image_ids;
+  /*
+   * Each id stands for all files of its series.
+   */
+  protobuf_c_boolean whole_series;
 };
 #define SFMEDIR__V1__GET_HEADS_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&sfmedir__v1__get_heads_request__descriptor) \
-    , 0,NULL }
+    , 0,NULL, 0 }
 
 
 struct  Sfmedir__V1__GetPixelsRequest

@@ -584,17 +584,20 @@ public struct GetImageRequest: WireMessage, Equatable {
 
 public struct GetHeadsRequest: WireMessage, Equatable {
   public var imageIDs: [[UInt8]] = []
+  public var wholeSeries: Bool = false
 
   public init() {}
   public init(
-    imageIDs: [[UInt8]] = []
+    imageIDs: [[UInt8]] = [], wholeSeries: Bool = false
   ) {
     self.imageIDs = imageIDs
+    self.wholeSeries = wholeSeries
   }
 
   public static func initialize(_ c: UnsafeMutablePointer<Sfmedir__V1__GetHeadsRequest>) { sfmedir__v1__get_heads_request__init(c) }
   public mutating func copyFields(_ c: inout Sfmedir__V1__GetHeadsRequest, _ a: borrowing Arena) throws(WireError) {
     try a.copy(&imageIDs, &c.image_ids, &c.n_image_ids)
+    try a.copy(&wholeSeries, &c.whole_series)
   }
 }
 

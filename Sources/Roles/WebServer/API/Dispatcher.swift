@@ -118,7 +118,11 @@ struct Dispatcher {
     if request.path.hasPrefix(DicomWebRoutes.root + "/") { path.removeAll(where: \.isEmpty) }
     let found = Route.all.compactMap { route in route.names(in: Array(path)).map { (route, $0) } }
     guard let (route, names) = found.first(where: { $0.0.method == method }) else {
-      if found.isEmpty { return Problem(404, "There is no such path.").response }
+      if found.isEmpty {
+        let advice = "DICOMweb begins at \(DicomWebRoutes.root)/studies."
+        let isDicomWeb = request.path.hasPrefix(DicomWebRoutes.root)
+        return Problem(404, "There is no such path.", advice: isDicomWeb ? advice : "").response
+      }
       var refusal = Problem(405, "This path has other methods.").response
       refusal.fields["Allow"] = found.map(\.0.method).joined(separator: ", ")
       return refusal

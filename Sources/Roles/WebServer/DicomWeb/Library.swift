@@ -78,7 +78,9 @@ struct Library: Sendable {
     let files = try await visit.site.list(request).files
     guard !files.contains(where: \.packIsUnreadable) else { throw RPCError(.notEnoughShadows, "") }
     let instances = files.compactMap(Instance.init).filter { !$0.dicom.instanceUid.isEmpty }
-    visit.web.instances.withLock { $0.keep(instances) }
+    visit.web.instances.withLock { recent in
+      for instance in instances { recent.keep(instance.id, of: instance.uids) }
+    }
     return instances
   }
 
@@ -127,9 +129,9 @@ struct RecentInstances {
     return newer[uids] ?? older[uids]
   }
 
-  mutating func keep(_ instances: [Instance]) {
+  mutating func keep(_ id: [UInt8], of uids: [String]) {
     turn()
-    for instance in instances { newer[instance.uids] = instance.id }
+    newer[uids] = id
   }
 
   private mutating func turn() {

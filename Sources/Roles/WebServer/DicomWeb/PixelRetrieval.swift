@@ -21,7 +21,8 @@ struct PixelRetrieval {
     }
     guard !numbers.contains(0), numbers.count <= maximumFrames else {
       throw Problem(
-        400, "Frames are up to \(maximumFrames) numbers from 1, with commas between them.")
+        400, "Frame numbers begin with 1, as in frames/1,2,3.",
+        advice: "Name at most \(maximumFrames) frames.")
     }
     guard instance.tags.damage.isEmpty || instance.tags.frames > 0 else {
       throw Problem(404, "The instance is damaged: \(instance.tags.damage).")

@@ -110,50 +110,31 @@ struct Retrieval {
   func metadata() async throws -> HTTPResponse {
     _ = try visit.parameters(["accept", "charset"])
     try visit.requireJSON()
-    let instances = try await Library(visit: visit).instances()
+    let (library, isWhole) = (Library(visit: visit), visit.names.count < 3)
+    let ids =
+      isWhole
+      ? try await library.series().compactMap(\.central?.imageID)
+      : [try await library.instance().id]
+    // An error of the first file still gets its status.
+    let heads = try await Heads(of: ids, wholeSeries: isWhole, visit)
+    guard !heads.isEmpty else { throw Library.absent }
     return HTTPResponse(
       type: Visit.json,
       .stream(sizeBytes: nil) { write in
         var (text, separator) = (Array("[".utf8), "")
-        try await visit.forEachHead(of: instances) { instance, head in
+        try await heads.read { id, head in
           var set = head.dataSet.explicit
+          let uids = [DicomTag.studyUID, .seriesUID, .instanceUID].compactMap(set.string)
+          guard uids.count == 3 else { return }
+          visit.web.instances.withLock { $0.keep(id, of: uids) }
           set.set(.availableSyntax, head.transferSyntax)
-          let json = DicomJSON(bulkURL: visit.url(of: instance.uids) + "/bulk").object(set)
           text += exchange(&separator, with: ",\n").utf8
-          JSONValue.object(json).write(to: &text)
+          JSONValue.object(DicomJSON(bulkURL: visit.url(of: uids) + "/bulk").object(set))
+            .write(to: &text)
           if text.count >= 256 << 10 { try await write(exchange(&text, with: [])) }
         }
         try await write(text + "]".utf8)
       })
-  }
-}
-
-extension Visit {
-  /// Reads the attributes before the pixels. It skips instances that are gone meanwhile.
-  func forEachHead(of instances: [Instance], _ take: (Instance, DicomObject) async throws -> Void)
-    async throws
-  {
-    for start in stride(from: 0, to: instances.count, by: 1000) {
-      let some = instances[start...].prefix(1000)
-      let known = Dictionary(some.map { ($0.id, $0) }) { $1 }
-      let (call, first) = try await site.stream(
-        ImageUserMethods.getHeads, GetHeadsRequest(imageIDs: some.map(\.id)), seconds: 600
-      ) { ($0, try await $0.receiveMessage()) }
-      defer { call.cancel() }
-      var next = first
-      while let header = next {
-        // Parsed attributes and their JSON take far more memory than their bytes.
-        let memory = try await web.files.enter(
-          sizeBytes: 16 * Int(min(header.fileBytes, 16 << 20)), for: site.person)
-        defer { memory.leave() }
-        let bytes = try await call.receiveBulk(
-          count: header.fileBytes, maximum: ImageOpener.maximumHeadBytes)
-        if let instance = known[header.imageID], let head = try? DicomObject(prefix: bytes) {
-          try await take(instance, head)
-        }
-        next = try await call.receiveMessage()
-      }
-    }
   }
 }
 

@@ -138,11 +138,11 @@ struct Search {
     try count(opened: rows.count)
     var found: [[UInt8]: DataSet] = [:]
     let takesAll = query.includesAll && level == .instance
-    try await visit.forEachHead(of: rows.map(\.instance)) { instance, head in
+    try await Heads(of: rows.map(\.instance.id), visit).read { id, head in
       let set = head.dataSet.explicit
       // Private attributes and sequences can have megabytes.
       let all = set.elements.filter { takesAll && $0.tag.group % 2 == 0 && $0.tag.vr != .sq }
-      found[instance.id] = set.copyInUTF8(of: tags + all.map(\.tag))
+      found[id] = set.copyInUTF8(of: tags + all.map(\.tag))
     }
     return rows.map { row in
       var set = row.set

@@ -1,0 +1,52 @@
+import Dicom
+import ImagePipeline
+import Messages
+import RPC
+
+/// Reads the attributes before the pixels of many files. It skips files that are gone or withheld.
+struct Heads: Sendable {
+  private let visit: Visit
+  private let wholeSeries: Bool
+  private var ids: ArraySlice<[UInt8]>
+  private var call: ClientCall<GetHeadsRequest, GetImageHeader>?
+  private var next: GetImageHeader?
+
+  private static let idsPerCall = 1000
+
+  var isEmpty: Bool { next == nil }
+
+  /// Waits for the first file.
+  ///
+  /// - Parameter wholeSeries: each id stands for all files of its series.
+  init(of ids: [[UInt8]], wholeSeries: Bool = false, _ visit: Visit) async throws {
+    (self.visit, self.wholeSeries, self.ids) = (visit, wholeSeries, ids[...])
+    try await advance()
+  }
+
+  func read(_ take: (_ id: [UInt8], DicomObject) async throws -> Void) async throws {
+    var rest = self
+    defer { rest.call?.cancel() }
+    while let header = rest.next, let call = rest.call {
+      // Parsed attributes and their JSON take far more memory than their bytes.
+      let memory = try await visit.web.files.enter(
+        sizeBytes: 16 * Int(min(header.fileBytes, 16 << 20)), for: visit.site.person)
+      defer { memory.leave() }
+      let bytes = try await call.receiveBulk(
+        count: header.fileBytes, maximum: ImageOpener.maximumHeadBytes)
+      if let head = try? DicomObject(prefix: bytes) { try await take(header.imageID, head) }
+      try await rest.advance()
+    }
+  }
+
+  private mutating func advance() async throws {
+    next = try await call?.receiveMessage()
+    while next == nil, !ids.isEmpty {
+      let request = GetHeadsRequest(
+        imageIDs: Array(ids.prefix(Self.idsPerCall)), wholeSeries: wholeSeries)
+      ids = ids.dropFirst(Self.idsPerCall)
+      (call, next) = try await visit.site.stream(ImageUserMethods.getHeads, request, seconds: 600) {
+        ($0, try await $0.receiveMessage())
+      }
+    }
+  }
+}
