@@ -60,8 +60,10 @@ import Testing
     #expect(foreign.patient != here.patient && foreign.study != here.study)
     #expect(here.patient == there.patient && here.study != there.study)
     #expect(try Self.tokens(Self.subject("7", born: "19600102"), image: 3).patient != here.patient)
-    let nobody = try Self.tokens(Self.subject("ANONYMOUS", study: "1"), image: 4)
-    #expect(nobody.patient == here.study && nobody.withholding == [])
+    let anonymous = try Self.tokens(Self.subject("ANONYMOUS", study: "1"), image: 4)
+    // A placeholder is no id, so the study stands for the patient.
+    #expect(anonymous.patient == here.study)
+    #expect(anonymous.withholding == [])
   }
 
   @Test func labelsReplaceMissingAttributes() throws {
