@@ -100,7 +100,8 @@ import Testing
       let hostile = [
         "bomb.dcm": TestFiles.bomb(number: 1), "crash.dcm": TestFiles.crashing(number: 2),
       ]
-      async let uploaded = upload(hostile, to: cluster)
+      // The bomb's reader has a low priority. Beside other tests its 10 s can take minutes.
+      async let uploaded = upload(hostile, ["--timeout", "900"], to: cluster)
       let query = try await cluster.run([
         "query", try cluster.directory.write("crash.dcm", TestFiles.crashing(number: 3)),
       ])

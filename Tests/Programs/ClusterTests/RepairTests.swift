@@ -41,7 +41,9 @@ extension InspectionTests {
       #expect(try await cluster.run(["endangered", "--lost"]).status == 0)
       let why = try await cluster.run(["why", id])
       #expect(why.status == 1)
-      #expect(why.lines.filter { $0["state"]?.text == "lost" }.count == 1)
+      // Repair takes back a shadow that the drained slave still has in its trash.
+      let faults = why.lines.compactMap { $0["state"]?.text }.filter { $0 != "good" }
+      #expect(faults == ["lost"] || faults == ["leaving"], "\(why.lines)")
       // The drained slave returns and takes them.
       #expect(try await cluster.run(["node", "activate", "scs-2"]).status == 0)
       try await cluster.waitForRun(["endangered"], status: 0)

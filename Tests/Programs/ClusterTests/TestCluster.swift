@@ -126,7 +126,7 @@ final class TestCluster: Sendable {
     of arguments: [String], environment: [String: String] = [:]
   ) async throws -> [[String: JSONScalar]] {
     let outcome = try await run(arguments, environment: environment)
-    let problems = outcome.lines.compactMap { $0["problem"]?.text }
+    let problems = outcome.lines.compactMap { ($0["problem"] ?? $0["error"])?.text }
     #expect(outcome.status == 0, "\(arguments): \(outcome.errors) \(problems)")
     return outcome.lines
   }
