@@ -178,7 +178,9 @@ public final class SlaveService: Sendable {
     guard [0, names.count].contains(request.ranges.count) else {
       throw RPCError(.invalidArgument, "\(request.ranges.count) ranges for \(names.count) names")
     }
-    let ranges = request.ranges.map { $0.within(Int(Self.maximumShadowBytes)) ?? 0..<0 }
+    let ranges = request.ranges.map {
+      $0 == ByteRange() ? nil : $0.within(Int(Self.maximumShadowBytes)) ?? 0..<0
+    }
     var rest = names.indices.map { (name: names[$0], range: ranges.isEmpty ? nil : ranges[$0]) }[
       ...]
     while !rest.isEmpty {

@@ -43,6 +43,19 @@ import Testing
     #expect(try await sha256(get(slave)) == sha256(body))
   }
 
+  @Test func oneCallReturnsWholeShadowsAndRanges() async throws {
+    let (slave, body) = (try ServedSlave(), SystemEntropy().bytes(1000))
+    try await slave.put(body, named: name)
+    let call = try await slave.channel.open(
+      SlaveCloudMethods.getShadow, CallOptions(timeout: .seconds(120)))
+    try await call.sendLast(
+      GetShadowRequest(names: [name, name], ranges: [ByteRange(5..<9), ByteRange()]))
+    for expected in [body[5..<9], body[...]] {
+      let count = try await call.receiveMessage()?.bodyBytes ?? 0
+      #expect(try await call.receiveBulk(count: count, maximum: 1000)[...] == expected)
+    }
+  }
+
   @Test(arguments: [true, false]) func noPartOutlivesItsShadow(isComplete: Bool) async throws {
     let (clock, body) = (ManualClock(), SystemEntropy().bytes(2 * Self.part + 100))
     let slave = try ServedSlave(clock: clock)

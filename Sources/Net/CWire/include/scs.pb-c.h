@@ -115,6 +115,7 @@ struct  Sfmedir__V1__GetShadowRequest
   ProtobufCBinaryData *names;
   /*
    * None, or one for each name: only this part of the shadow. The caller must verify it.
+   * A range with offset 0 and length 0 asks for the whole shadow.
    */
   size_t n_ranges;
   Sfmedir__V1__ByteRange **ranges;

@@ -177,12 +177,11 @@ struct ShadowReader: Sendable {
   private func bodies(_ wanted: [Read], on slave: String, _ options: CallOptions)
     async throws(RPCError) -> [[UInt8]]
   {
-    let wanted = wanted.prefix { $0.isWhole == wanted[0].isWhole }
     let call = try await slaves.channel(to: slave).open(SlaveCloudMethods.getShadow, options)
     try await call.sendLast(
       GetShadowRequest(
         names: wanted.map(\.placement.name),
-        ranges: wanted[0].isWhole ? [] : wanted.map { ByteRange($0.range) }))
+        ranges: wanted.map { $0.isWhole ? ByteRange() : ByteRange($0.range) }))
     var bodies: [[UInt8]] = []
     for read in wanted {
       let count = read.range.count
