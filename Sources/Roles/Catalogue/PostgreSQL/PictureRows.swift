@@ -106,8 +106,8 @@ enum PictureRows {
     var (rules, values): ([String], [Connection.Value]) = (["\(column) IS NOT NULL"], [])
     var order = "\(column) \(distance) $1::halfvec"
     if let series = scope.series, series.count <= fewSeries {
-      rules.append("series = ANY ($2::text::bigint[])")
-      values = [.text("{\(series.members.map(String.init).joined(separator: ","))}")]
+      // A constant, because a rule with a cast from text is not sent to the shards.
+      rules.append("series = ANY (\(list(series.members.map(Int64.init))))")
       // The sum keeps the planner from the approximate index.
       order = "(\(order)) + 0"
     } else if let bits = scope.series?.bitmap {
