@@ -10,6 +10,8 @@ import RPC
 struct Query: Sendable {
   let analysed: ImageUser.AnalysedQuery
   let tags: ImageTags
+  /// The SHA-256 of a DICOM file; empty for other files and for a stored picture.
+  var digest: [UInt8] = []
   /// Nil for a file. The record is that of the image or of its pack.
   var stored: (image: ImageID, record: ImageID, owner: String)?
   /// Whether its own kind includes files that state no modality.
@@ -87,6 +89,7 @@ extension Query {
       ImageFormat.sniffed(from: file) == .dicom ? try? DicomObject(prefix: file).summary : nil
     }
     tags = ImageTags(dicom: summary.map(DicomTags.init))
+    if summary != nil { digest = try await offload(sizeBytes: file.count) { sha256(file) } }
   }
 
   private static func centralSlice(ofSeries uid: String, at user: ImageUser) async throws -> ImageID

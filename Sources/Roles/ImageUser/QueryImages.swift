@@ -49,6 +49,12 @@ extension ImageUser {
       header, previewSide: header.withPreviews ? Preview.side : 0, of: call, at: self)
     var ranking = try await ranking(for: query, header, call.context)
     try await CaseChoice(query: query, header: header, site: site).narrow(&ranking)
+    if let index = ranking.index, header.region == nil {
+      let view = CatalogueView(
+        index: index, user: self, context: call.context,
+        maximumAgeMilliseconds: header.maximumAgeMilliseconds)
+      try await OwnSlice(query: query, view: view).replaceNeighbour(in: &ranking)
+    }
     (ranking.summary.query, ranking.summary.imageID) = (query.tags, query.stored?.image.bytes ?? [])
     ranking.summary.query?.width = UInt32(query.analysed.size.width)
     ranking.summary.query?.height = UInt32(query.analysed.size.height)

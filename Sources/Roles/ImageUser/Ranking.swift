@@ -18,6 +18,8 @@ struct Ranking: Sendable {
     var record: ImageRecord?
     /// Not nil for a file of a pack.
     var place: (pack: ImageID, number: UInt32)?
+    /// Not nil for a file of a pack that is no key slice, which the catalogue does not name.
+    var slice: CatalogueSlice?
     /// These are for the other searches.
     var likeness = Messages.Likeness.unspecified
     var percent = 0

@@ -87,7 +87,7 @@ struct ResultRelay: Sendable {
       )
       if let record = candidate.record, !needsFiles { item.source = .sealed(record, image: nil) }
       guard let slices else { return item }
-      guard let known = slices[number - numbers.lowerBound] else {
+      guard let known = candidate.slice ?? slices[number - numbers.lowerBound] else {
         item.source = .gone
         return item
       }

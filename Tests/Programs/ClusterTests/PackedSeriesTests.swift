@@ -46,13 +46,15 @@ import Testing
       #expect(status["images"]?.number == 90 && status["shadows"]?.number == 9)
       let ids = files.map(\.id)
       #expect(try await admin.ids("query", files[0].path, "--by-code").count == 3)
-      for slice in [0, 14, 29] {
-        let first = try await cluster.lines(of: ["query", files[slice].path]).first {
+      // Most of these are no key slices.
+      for slice in [0, 13, 14, 15, 29] {
+        let originals = slice % 2 == 0 ? [] : ["--out", cluster.directory.path("found-\(slice)")]
+        let first = try await cluster.lines(of: ["query", files[slice].path] + originals).first {
           $0["rank"] != nil
         }
-        let found = try #require(ids.firstIndex(of: first?["image_id"]?.text ?? ""))
-        #expect(first?["slice"]?.number == Double(found + 1))
-        #expect(first?["file_name"]?.text == "\(found)-1.dcm")
+        #expect(first?["image_id"]?.text == ids[slice])
+        #expect(first?["slice"]?.number == Double(slice + 1))
+        #expect(first?["file_name"]?.text == "\(slice)-1.dcm")
       }
       #expect(try await admin.ids("ls", "--files", "--patient", "ID-1") == ids)
 
