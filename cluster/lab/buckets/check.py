@@ -28,7 +28,7 @@ def slaves(cluster):
     return [line for line in cluster.command("status", check=False) if line["type"] == "slave"]
 
 
-def wait_until_uploaded(cluster):
+def wait_until_uploaded(cluster, **limit):
     """Until each slave has only an empty segment on its disk."""
     def is_uploaded():
         try:
@@ -37,7 +37,7 @@ def wait_until_uploaded(cluster):
         except FileNotFoundError:
             return False
 
-    wait_for("upload to the bucket", is_uploaded)
+    wait_for("upload to the bucket", is_uploaded, **limit)
 
 
 def upload(cluster, *paths):
@@ -97,9 +97,6 @@ def latency(run):
     for cluster in (remote, local):
         upload(cluster, folder)
     wait_until_uploaded(remote)
-    # Each upload has one mark, which is read back once.
-    segments = sum(method == "PUT" and path.endswith(".hint") for method, path in proxy.requests)
-    print(f"  {len(proxy.requests) / segments:.1f} requests for each of {segments} segments")
     proxy.delay_seconds, differences, counts = 0.05, [], []
     files = sorted(path for path in folder.rglob("*") if path.is_file())
     for query in files[:: max(1, len(files) // 30)]:
@@ -117,6 +114,19 @@ def latency(run):
           f"({min(differences):.0f} to {max(differences):.0f}), "
           f"{statistics.median(counts):.0f} requests")
     require(median <= 200, "the goal is 200 ms")
+
+
+def requests(run):
+    """Stores a GB that cannot be compressed. Segments are full or two minutes old."""
+    server = Server(run, "seaweedfs")
+    cluster = run.cluster(scs=server.settings(upload_after_seconds=120, keep_local_seconds=0))
+    folder = run.folder()
+    size = sum(noise_png(folder / f"{n}.png", side=2000).stat().st_size for n in range(250))
+    before = sum(line["bucket"]["requests"] for line in slaves(cluster))
+    cluster.command("upload", folder, seconds=1800)
+    wait_until_uploaded(cluster, seconds=600)
+    count = sum(line["bucket"]["requests"] for line in slaves(cluster)) - before
+    print(f"  {count / size * 1e9:.0f} requests of five slaves for each stored GB")
 
 
 def faults(run):
@@ -280,5 +290,5 @@ def backups(run):
 
 
 if __name__ == "__main__":
-    main("buckets", [rebuild, latency, faults, settings, erasure, lock, kills, backups],
+    main("buckets", [rebuild, latency, requests, faults, settings, erasure, lock, kills, backups],
          short=["rebuild", "erasure"])

@@ -99,7 +99,7 @@ class _Trial:
             if len(shadows[-1]) < min(1.5 * len(shadows[0]), self._shadow_limit):
                 self._shadow_limit = 1.5 * len(shadows[0])
                 return paths, lines, shadows
-        raise Failure("the shadows are not found")
+        raise Failure(f"the shadows are not found; segments grew by {list(map(len, shadows))}")
 
     def erase(self, victim, step):
         paths, lines, shadows = self._store_and_watch()
