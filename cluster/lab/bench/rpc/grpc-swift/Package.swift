@@ -1,5 +1,7 @@
-// swift-tools-version: 6.2 The Swift programs of `make bench WHAT=rpc`. They have their own
-// package, so that a build of SFMedIR does not need their dependencies:
+// swift-tools-version: 6.2
+
+// The Swift programs of `make bench WHAT=rpc`. They have their own package, so that a build of
+// SFMedIR does not need their dependencies:
 //   grpc-swift-echo  gRPC Swift 2 over HTTP/2
 //   nio-echo         frames on SwiftNIO, a lower bound
 import PackageDescription
