@@ -43,6 +43,9 @@ import Testing
 
       try await admin.lines("study", "withhold", "--patient", "4711")
       #expect(try await north.ids("query", paths[0]) == shared)
+      let export = try await admin.lines("export", cluster.directory.path("cohort"), "--all")
+      #expect(export.compactMap { $0["image_id"]?.text } == shared)
+      #expect(export.last?["withheld"]?.number == 1)
       #expect(try await admin.status("collection", "move", "research", id) == 77)
       #expect(try await cluster.get(id, like: paths[0]).isIdentical)
       try await north.lines("grant", "decline", "mo-1:research")

@@ -20,7 +20,7 @@ struct ExportCommand: ClusterCommand {
         sfmedir export teaching/ --list teaching
 
       JSON: a line {"type":"image"} for each file with image_id, path, and for a missing one \
-      error, advice, code, reason; then one {"type":"summary"} with exported, failed.
+      error, advice, code, reason; then one {"type":"summary"} with exported, failed, withheld.
 
       Exit codes: 0; 1 some files are missing; 66 nothing matches.
       """)
@@ -44,12 +44,16 @@ struct ExportCommand: ClusterCommand {
     var (request, entries) = (
       ListSeriesRequest(filter: try filters.filter(), withFiles: true), [CaseListEntry]()
     )
-    request.filter?.consented = true
     if let list {
       entries = try await CaseLists(at: user, for: list).only().entries
       request.imageIDs = entries.map(\.imageID)
     }
-    let files = list != nil && entries.isEmpty ? [] : try await files(request, at: user)
+    let listed = list != nil && entries.isEmpty ? [] : try await files(request, at: user)
+    let files = listed.filter { !$1.withheld }
+    let withheld = Set(listed.filter { $1.withheld }.map(\.1.imageID)).count
+    if withheld > 0 {
+      output.remark("left out: \(Units.count(withheld, "file")) of withheld patients")
+    }
     guard !files.isEmpty else {
       throw CommandFailure(
         .notFound, "there is no such case, or its patient is withheld",
@@ -91,6 +95,7 @@ struct ExportCommand: ClusterCommand {
     output.fail(items: failures)
     output.emit([
       "type": "summary", "exported": JSONValue(exported), "failed": JSONValue(failures.count),
+      "withheld": JSONValue(withheld),
     ])
     output.print(
       "\(printable(folder)): \(Units.count(exported, "file")) and \(ExportManifest.fileName)")
@@ -109,7 +114,7 @@ struct ExportCommand: ClusterCommand {
         for item in reply.items.compactMap(\.item) {
           switch item {
           case .series(let series): row = CaseSummary(series)
-          case .file(let file): if !file.withheld { files.append((row, file)) }
+          case .file(let file): files.append((row, file))
           }
         }
       }
