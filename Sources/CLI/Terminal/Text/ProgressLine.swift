@@ -1,12 +1,13 @@
 import Base
 
 /// The progress of a computation or a wait: on a terminal as an updating line, elsewhere as a
-/// message at an interval.
+/// message at an interval, if it has changed.
 package final class ProgressLine: Sendable {
   private struct State {
     var title = ""
     var lastDraw: UInt64 = 0
     var isDrawn = false
+    var lastMessage = ""
   }
 
   private let output: Output
@@ -38,11 +39,13 @@ package final class ProgressLine: Sendable {
       return state.title
     }
     guard let title else { return }
-    if output.errorIsTerminal {
-      output.drawProgress(title + text())
-    } else {
-      output.remark(title + text())
+    let line = title + text()
+    if output.errorIsTerminal { return output.drawProgress(line) }
+    let isNew = state.withLock { state in
+      defer { state.lastMessage = line }
+      return state.lastMessage != line
     }
+    if isNew { output.remark(line) }
   }
 
   /// Erases the line.
