@@ -34,6 +34,11 @@ import Testing
     #expect(CommandFailure.advice(for: shadows).contains("slaves"))
   }
 
+  @Test func aFailingBucketIsUnavailable() {
+    let failure = CommandFailure(BucketError(.unavailable, "https://s3.example/b", "no answer"))
+    #expect(failure.status == .unavailable && !failure.advice.isEmpty)
+  }
+
   @Test func fileErrorsHaveExitCodes() {
     func status(_ number: Int32) -> Base.ExitStatus {
       CommandFailure(DiskError(.open, "/x", code: number)).status

@@ -90,6 +90,10 @@ package struct CommandFailure: Error, Equatable, Sendable, CustomStringConvertib
         advice: error.advice)
     case let error as any RPCErrorConvertible:
       self.init(error.rpcError, during: action.isEmpty ? "the call" : action)
+    case let error as BucketError:
+      self.init(
+        error.exitStatus, action.isEmpty ? error.description : "\(action): \(error.description)",
+        advice: "check the bucket's server and the table [bucket], then run the command again")
     case is CancellationError: self.init(.interrupted, "interrupted")
     default:
       self.init(.internalError, action.isEmpty ? "\(error)" : "\(action): \(error)")
@@ -120,7 +124,7 @@ package struct CommandFailure: Error, Equatable, Sendable, CustomStringConvertib
     if let advice = (error.isCallerRevoked ? .revoked : error.reason)?.advice { return advice }
     switch error.code {
     case .unavailable, .failedPrecondition:
-      return "check 'sfmedir status', start the daemons that are down, and run the command again"
+      return "'sfmedir status' shows what is down; run the command again when it is back"
     case .deadlineExceeded:
       return "run the command again, or allow more time with --timeout"
     case .resourceExhausted, .aborted:
