@@ -86,11 +86,9 @@ struct SlaveAudit: Sendable {
         ])
     }
     if result.lost + result.restored > 0 {
-      try? await trail?.record(
-        AuditEvent(
-          action: "shadows missing",
-          detail: "\(slave) has lost \(result.lost) of \(result.compared) shadows;"
-            + " \(result.restored) were deleted, and are restored", isAlarm: true))
+      var detail = "\(slave) has lost \(result.lost) of \(result.compared) shadows"
+      if result.restored > 0 { detail += ", and has taken \(result.restored) back from its trash" }
+      try? await trail?.record(AuditEvent(action: "shadows missing", detail: detail, isAlarm: true))
     }
     return result
   }

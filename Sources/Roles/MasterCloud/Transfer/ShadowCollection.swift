@@ -51,7 +51,8 @@ struct ShadowCollection: Sendable {
       shadows.append(shadow)
       lastDelivered = max(lastDelivered, position)
     case .failed(let error):
-      problems.append("\(placement.slave): \(error.message)")
+      let name = "\(placement.slave): "
+      problems.append(name + error.message.trimmingPrefix(name))
       due += 1
     case .corrupt:
       corrupt += 1
@@ -64,11 +65,13 @@ struct ShadowCollection: Sendable {
   var overtakenSlaves: [String] { awaited.filter { $0 < lastDelivered }.map { order[$0].slave } }
 
   var failure: RPCError {
+    let others = problems.count > 3 ? ["\(problems.count - 2) more slaves have failed"] : []
+    let causes = problems.sorted().prefix(3 - others.count) + others
     // Slaves that do not answer may come back, but corrupt shadows stay corrupt.
-    RPCError(
+    return RPCError(
       image.placements.count - corrupt < sharing.threshold ? .dataLoss : .unavailable,
       "image \(sharing.id) has \(shadows.count) of the \(sharing.threshold) shadows that it needs"
-        + " (\(problems.sorted().joined(separator: "; ")))",
+        + " (\(causes.joined(separator: "; ")))",
       reason: .notEnoughShadows)
   }
 }
