@@ -194,7 +194,7 @@ package final class Connection: @unchecked Sendable {
       keys.map { UnsafePointer($0) } + [nil], values.map { UnsafePointer($0) } + [nil], 1)
     do throws(PostgreSQLError) {
       guard let handle, PQstatus(handle) == CONNECTION_OK, PQsetnonblocking(handle, 1) == 0 else {
-        throw failure
+        throw PQconnectionNeedsPassword(handle) == 1 ? Self.noPassword : failure
       }
       PQsetNoticeProcessor(handle, { _, _ in }, nil)
       try finish(PQsendQuery(handle, setUp))
@@ -204,6 +204,11 @@ package final class Connection: @unchecked Sendable {
       throw error
     }
   }
+
+  /// libpq does not say which of these it is.
+  private static let noPassword = PostgreSQLError(
+    "no password: the URL's passfile is missing, is open to other users, or has no line for this"
+      + " server and role")
 
   private var failure: PostgreSQLError { PostgreSQLError(String(cString: PQerrorMessage(handle))) }
 

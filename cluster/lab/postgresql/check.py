@@ -258,7 +258,7 @@ def settings(run):
     start = file.read_text()
     for old, new, text in [
         ("", "", "PostgreSQL answers"), ("/sfmedir?", "/postgres?", "pgvector"),
-        ("/sfmedir?", "/other?", "does not exist"), ("passfile=", "passfile=/none", "password"),
+        ("/sfmedir?", "/other?", "does not exist"), ("passfile=", "passfile=/none", "passfile"),
         ("sfmedir@", "sfmedir:word@", "passfile"), (f":{server.port}", ":1", "refused"),
     ]:
         file.write_text(start + server.settings.replace(old, new))
