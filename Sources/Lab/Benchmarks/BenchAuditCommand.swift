@@ -78,13 +78,7 @@ struct BenchAuditCommand: ToolCommand {
   private func prepare(_ cluster: DevCluster, _ setting: String, _ items: [UploadItem]) async throws
     -> (ClusterConnection, [UploadItem])
   {
-    try cluster.stop(cluster.plan.nodes)
-    for path in cluster.plan.nodes.map({ cluster.folder.configuration($0.name) }) {
-      try Files.write(
-        Array("\(setting)\n".utf8) + RegularFile.contents(of: path, maximumBytes: 1 << 20), to: path
-      )
-    }
-    try await cluster.start(cluster.plan.nodes, waitSeconds: 60) { _ in }
+    try await cluster.restart(with: setting)
     let connection = try await cluster.connect()
     let target = ImageOwnerTarget(try connection.remote(.imageOwner))
     let stored = await Uploader(target: target, concurrency: Self.clients).run(items).compactMap {

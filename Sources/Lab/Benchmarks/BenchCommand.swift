@@ -51,6 +51,18 @@ struct BenchClusterOptions: ParsableArguments, Sendable {
   }
 }
 
+extension DevCluster {
+  /// - Parameter setting: a line of TOML for all daemons.
+  func restart(with setting: String) async throws {
+    try stop(plan.nodes)
+    for path in plan.nodes.map({ folder.configuration($0.name) }) {
+      let others = try RegularFile.contents(of: path, maximumBytes: 1 << 20)
+      try Files.write(Array("\(setting)\n".utf8) + others, to: path)
+    }
+    try await start(plan.nodes, waitSeconds: 60) { _ in }
+  }
+}
+
 /// Wall-clock times of repeated runs.
 struct RepeatedMeasurement {
   private(set) var seconds: [Double] = []

@@ -62,6 +62,8 @@ struct BenchMetadataCommand: ToolCommand {
     let (puts, reads) = try await cluster.run(
       DevSettings(slaves: DevPlan.fewestSlaves), output
     ) { cluster in
+      // The calls are audited, and there are more than a person may make.
+      try await cluster.restart(with: "audit.calls_per_second = 1000000")
       let connection = try await cluster.connect()
       let writes = QuotaWrites(masters: try connection.master())
       let load = MasterLoad(executor: connection.executor)

@@ -174,7 +174,8 @@ def restart(cluster):
     images can be searched."""
     log = cluster.folder / "logs/mcs-1.log"
     before = len(log.read_text().splitlines())
-    cluster.up()
+    # It fails, because the user's daemon cannot open the copies.
+    cluster.up(check=False)
     deadline = time.monotonic() + 300
     while len(found := moments(lines := log.read_text().splitlines()[before:])) < 3:
         if time.monotonic() > deadline:
