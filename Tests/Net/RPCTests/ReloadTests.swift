@@ -107,7 +107,33 @@ import Testing
     await eventually { began.withLock { $0 == 1 } }
     own.revokedKeys = [server.keyDigest]
     try tls.reload(own)
-    #expect(await call.value?.code == .unauthenticated)
+    #expect(await call.value?.reason == .revoked)
     await gate.open()
+  }
+
+  @Test func aCallMovesFromARevokedServerToAnother() async throws {
+    let (authority, gate, asked) = (try TestAuthority(), Gate(), Locked([[UInt8]]()))
+    var own = try authority.credentials(.master, "node-1")
+    let tls = try TLSContext.client(own)
+    let channels = try ["scs-1", "scs-2"].map { name in
+      let credentials = try authority.credentials(.slave, name)
+      let key = credentials.keyDigest
+      return try Harness(authority: authority, credentials: credentials) { router in
+        router.unary(SlaveCloudMethods.slaveStatus) { _, _ in
+          asked.withLock { $0.append(key) }
+          if asked.withLock({ $0.count == 1 }) { await gate.wait() }
+          return SlaveStatusReply()
+        }
+      }.channel(tls: tls)
+    }
+    let client = ServiceClient(over: channels)
+    async let reply = client.unary(
+      SlaveCloudMethods.slaveStatus, Empty(), CallOptions(timeout: .seconds(60)))
+    await eventually { asked.withLock { $0.count == 1 } }
+    own.revokedKeys = [asked.withLock { $0[0] }]
+    try tls.reload(own)
+    let outcome = try? await reply
+    await gate.open()
+    #expect(outcome != nil && asked.withLock { Set($0).count } == 2)
   }
 }

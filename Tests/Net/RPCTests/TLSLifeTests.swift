@@ -114,7 +114,7 @@ import Testing
     var credentials = try authority.credentials(.master, "node-1")
     credentials.revokedKeys = [server.keyDigest]
     let error = await failure { try await status(try! harness.channel(credentials: credentials)) }
-    #expect(error?.code == .unauthenticated)
+    #expect(error?.code == .unavailable)
     #expect(error?.message.contains("revoked") == true)
   }
 

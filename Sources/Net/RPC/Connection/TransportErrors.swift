@@ -32,6 +32,8 @@ extension Connection {
     let name = peer?.node ?? "the peer"
     refusal.message =
       side == .server ? "\(name) \(RPCError.revocationText)" : "the key of \(name) was revoked"
+    // Another server can take the call, as if this one had failed.
+    if side != .server { refusal.code = .unavailable }
     return refusal
   }
 }
