@@ -82,7 +82,7 @@ def grants(hospital):
     command("collection", "add", "research")
     command("grant", "add", "research", "north")
     officer = hospital.member("north/olga", "officer", "cli.toml")
-    command("grant", "accept", "mo-1:research", "--config", officer)
+    hospital.cluster.sfmedir("grant", "accept", "mo-1:research", "--config", officer)
     hospital.db.upload(write_ct(hospital.folder / "shared.dcm", 91, 0), collection="research")
     command("label", "C91", "diagnosis=C34.1", "report=It stays here.")
     client = hospital.session(hospital.link(config))
