@@ -126,8 +126,8 @@ extension AttackDistances {
         The attacker knows the model and changes a random sample of the queries by at most 8/255, \
         in \(Self.steps) steps of 2/255: towards another class (targeted), or away from their own. \
         This attack is shorter than that on the released models in Table 9 \
-        ('sfmedir-lab model eval': \
-        100 steps, all queries), so the figures may be too high. No other data set was tested.
+        ('sfmedir-lab model eval': 100 steps, all queries), so the figures may be too high. No \
+        other data set was tested.
         """,
       ], tables: [table], curves: curves, figures: ["tau": JSONValue(Self.tau), "rows": json])
   }
