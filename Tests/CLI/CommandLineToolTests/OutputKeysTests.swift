@@ -206,6 +206,19 @@ import Testing
     #expect(daemon.problem == "its job 'sweep' has failed for 5 min 00 s: disk is full")
   }
 
+  @Test(arguments: [
+    ("", ["sweep", "database"]), ("no server", ["sweep"]),
+    ("its job 'sweep' has failed: disk is full", ["database"]),
+  ])
+  func aDaemonsProblemIsNotRepeatedForItsJobs(problem: String, shown: [String]) {
+    var daemon = ClusterReport.Daemon(role: .imageUser, address: "h:1", problem: problem)
+    daemon.workers = [
+      WorkerStatus(name: "clock"), WorkerStatus(name: "sweep", problem: "disk is full"),
+      WorkerStatus(name: "database", problem: "UNAVAILABLE: no server"),
+    ]
+    #expect(daemon.otherFailingWorkers.map(\.name) == shown)
+  }
+
   @Test func quotasForUnknownOwnersCauseARemark() {
     var usage = OwnerUsage()
     #expect(QuotaSetCommand.remark(on: "mo1", nil)?.hasPrefix("mo1 stores no images") == true)

@@ -61,5 +61,7 @@ import Testing
     #expect(ClusterReport.indexText(status) == "index of mu-1: 9 of 9 images")
     status.indexProblem = "no leader"
     #expect(ClusterReport.indexText(status) == "index of mu-1: 9 of 9 images; no leader")
+    status.problem = "no leader"
+    #expect(ClusterReport.indexText(status) == "index of mu-1: 9 of 9 images")
   }
 }

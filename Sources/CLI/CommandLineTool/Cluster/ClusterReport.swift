@@ -26,6 +26,14 @@ struct ClusterReport: Sendable {
     var state: String { !isReachable ? "unreachable" : problem.isEmpty ? "ok" : "problem" }
     var name: String { node.isEmpty ? role.rawValue : node }
 
+    /// Those with a problem other than the daemon's own, which has its own line.
+    var otherFailingWorkers: [WorkerStatus] {
+      workers.filter { worker in
+        let isKnown = worker.problem.hasSuffix(problem) || problem.hasSuffix(worker.problem)
+        return !worker.problem.isEmpty && (problem.isEmpty || !isKnown)
+      }
+    }
+
     /// A job that fails for less time is usually waiting for a failover or a restart.
     private static let toleratedFailureSeconds: UInt64 = 300
 
@@ -249,10 +257,11 @@ struct ClusterReport: Sendable {
         for line in status.searchLines { output.print(printable(line)) }
       }
     }
-    let workers = daemons.flatMap { daemon in daemon.workers.map { (daemon.name, $0) } }
-    for (name, worker) in workers where !worker.problem.isEmpty {
-      output.print(
-        output.styled(printable("job '\(worker.name)' of \(name) \(worker.state)"), .yellow))
+    for daemon in daemons {
+      for worker in daemon.otherFailingWorkers {
+        let line = "job '\(worker.name)' of \(daemon.name) \(worker.state)"
+        output.print(output.styled(printable(line), .yellow))
+      }
     }
     output.print(
       "your certificate is valid until \(Units.time(milliseconds: operatorExpiresMilliseconds))")
@@ -289,7 +298,9 @@ struct ClusterReport: Sendable {
     if status.indexCompleteMilliseconds == 0 {
       text += ", initial fill in progress"
     }
-    if !status.indexProblem.isEmpty { text += "; \(printable(status.indexProblem))" }
+    if !status.indexProblem.isEmpty, status.indexProblem != status.problem {
+      text += "; \(printable(status.indexProblem))"
+    }
     return text
   }
 
