@@ -194,7 +194,7 @@ package final class Connection: @unchecked Sendable {
       keys.map { UnsafePointer($0) } + [nil], values.map { UnsafePointer($0) } + [nil], 1)
     do throws(PostgreSQLError) {
       guard let handle, PQstatus(handle) == CONNECTION_OK, PQsetnonblocking(handle, 1) == 0 else {
-        throw PQconnectionNeedsPassword(handle) == 1 ? Self.noPassword : failure
+        throw refusal
       }
       PQsetNoticeProcessor(handle, { _, _ in }, nil)
       try finish(PQsendQuery(handle, setUp))
@@ -205,10 +205,22 @@ package final class Connection: @unchecked Sendable {
     }
   }
 
-  /// libpq does not say which of these it is.
-  private static let noPassword = PostgreSQLError(
-    "no password: the URL's passfile is missing, is open to other users, or has no line for this"
-      + " server and role")
+  /// Why there is no connection, with the part of the URL that would change it.
+  private var refusal: PostgreSQLError {
+    // libpq does not say which of these it is.
+    guard PQconnectionNeedsPassword(handle) == 0 else {
+      return PostgreSQLError(
+        "no password: the URL's passfile is missing, is open to other users, or has no line for"
+          + " this server and role")
+    }
+    let problem = String(cString: PQerrorMessage(handle)).prefix { !$0.isNewline }
+    let advice = [
+      ("not support SSL", "; turn it on, or add sslmode=disable to the URL if the network is safe"),
+      ("root certificate", "; the URL's sslrootcert must be the server's authority"),
+      ("verify failed", "; the URL's sslrootcert must be the server's authority"),
+    ]
+    return PostgreSQLError(String(problem) + (advice.first { problem.contains($0.0) }?.1 ?? ""))
+  }
 
   private var failure: PostgreSQLError { PostgreSQLError(String(cString: PQerrorMessage(handle))) }
 

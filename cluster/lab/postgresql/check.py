@@ -256,14 +256,25 @@ def settings(run):
     cluster = run.cluster("--masters", 1)
     file = cluster.folder / "config/mu-1.toml"
     start = file.read_text()
+
+    def require_answer(table, text):
+        file.write_text(start + table)
+        found = run.check_configuration(cluster, "mu-1")
+        require(text in found, f"--check says '{found}' instead of '{text}'")
+
     for old, new, text in [
         ("", "", "PostgreSQL answers"), ("/sfmedir?", "/postgres?", "pgvector"),
         ("/sfmedir?", "/other?", "does not exist"), ("passfile=", "passfile=/none", "passfile"),
         ("sfmedir@", "sfmedir:word@", "passfile"), (f":{server.port}", ":1", "refused"),
+        ("sslrootcert=", "sslrootcert=/none", "sslrootcert"),
+        (str(server.authority), str(certificate(run.folder())[1]), "sslrootcert"),
     ]:
-        file.write_text(start + server.settings.replace(old, new))
-        found = run.check_configuration(cluster, "mu-1")
-        require(text in found, f"--check says '{found}' instead of '{text}'")
+        require_answer(server.settings.replace(old, new), text)
+    server.sql("ALTER SYSTEM SET ssl = off")
+    server.stop("fast")
+    server.start()
+    require_answer(server.settings, "sslmode=disable")
+    require_answer(server.settings.replace("?", "?sslmode=disable&"), "PostgreSQL answers")
 
 
 def recall(run):
