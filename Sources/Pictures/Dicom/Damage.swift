@@ -48,7 +48,8 @@ extension DicomObject {
     let (encoding, stored) = (Encoding(head.transferSyntax), StoredPixels(described))
     var (offset, depth, hasPixels) = (head.dataSetOffset, 0, false)
     var fragments = 0
-    for _ in 0..<1 << 22 where offset + 8 <= fileBytes && !(hasPixels && depth == 0) {
+    for _ in 0..<1 << 22 {
+      guard offset + 8 <= fileBytes, !hasPixels || depth != 0 else { break }
       let bytes = try await read(offset..<min(fileBytes, offset + 12))
       func number(_ range: Range<Int>) -> Int {
         bytes[range.clamped(to: bytes.indices)].unsigned(bigEndian: encoding.isBigEndian)
