@@ -111,6 +111,8 @@ def uploads(consortium):
         is_on = turn % 4 in (0, 3)
         site.stop()
         site.set_training(is_on)
+        # A site that cannot train declines an order, and then sits out the whole round.
+        (consortium.coordinator.start if is_on else consortium.coordinator.stop)()
         site.start()
         site.wait_until_ready()
         site.call("status", "--wait", 120)
