@@ -15,8 +15,14 @@ if ! command -v protoc-c >/dev/null; then
 fi
 files=(common rpc health daemon keys trust models kce federation member
   scs mcs mo mu pacs web reader raft audit echo)
-protoc-c --proto_path="$root/Protos" --c_out="$wire" "${files[@]/%/.proto}"
-for name in "${files[@]}"; do mv "$wire/$name.pb-c.h" "$wire/include/"; done
+unpruned=$(mktemp -d)
+trap 'rm -r "$unpruned"' EXIT
+protoc-c --proto_path="$root/Protos" --c_out="$unpruned" "${files[@]/%/.proto}"
+prune() { LC_ALL=C awk -f "$root/Protos/prune.awk" "$unpruned/$1"; }
+for name in "${files[@]}"; do
+  prune "$name.pb-c.c" >"$wire/$name.pb-c.c"
+  prune "$name.pb-c.h" >"$wire/include/$name.pb-c.h"
+done
 
 # The descriptors of protobuf-c 1.4 do not contain the list of a file's messages, the names of
 # oneofs, or whether a method streams and is idempotent. So these are read from the sources here.

@@ -13,89 +13,11 @@ void   sfmedir__v1__audit_entry__init
   static const Sfmedir__V1__AuditEntry init_value = SFMEDIR__V1__AUDIT_ENTRY__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__audit_entry__get_packed_size
-                     (const Sfmedir__V1__AuditEntry *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__audit_entry__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__audit_entry__pack
-                     (const Sfmedir__V1__AuditEntry *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__audit_entry__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__audit_entry__pack_to_buffer
-                     (const Sfmedir__V1__AuditEntry *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__audit_entry__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__AuditEntry *
-       sfmedir__v1__audit_entry__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__AuditEntry *)
-     protobuf_c_message_unpack (&sfmedir__v1__audit_entry__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__audit_entry__free_unpacked
-                     (Sfmedir__V1__AuditEntry *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__audit_entry__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__audit_filter__init
                      (Sfmedir__V1__AuditFilter         *message)
 {
   static const Sfmedir__V1__AuditFilter init_value = SFMEDIR__V1__AUDIT_FILTER__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__audit_filter__get_packed_size
-                     (const Sfmedir__V1__AuditFilter *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__audit_filter__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__audit_filter__pack
-                     (const Sfmedir__V1__AuditFilter *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__audit_filter__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__audit_filter__pack_to_buffer
-                     (const Sfmedir__V1__AuditFilter *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__audit_filter__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__AuditFilter *
-       sfmedir__v1__audit_filter__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__AuditFilter *)
-     protobuf_c_message_unpack (&sfmedir__v1__audit_filter__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__audit_filter__free_unpacked
-                     (Sfmedir__V1__AuditFilter *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__audit_filter__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__audit_matches__init
                      (Sfmedir__V1__AuditMatches         *message)
@@ -103,89 +25,11 @@ void   sfmedir__v1__audit_matches__init
   static const Sfmedir__V1__AuditMatches init_value = SFMEDIR__V1__AUDIT_MATCHES__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__audit_matches__get_packed_size
-                     (const Sfmedir__V1__AuditMatches *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__audit_matches__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__audit_matches__pack
-                     (const Sfmedir__V1__AuditMatches *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__audit_matches__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__audit_matches__pack_to_buffer
-                     (const Sfmedir__V1__AuditMatches *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__audit_matches__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__AuditMatches *
-       sfmedir__v1__audit_matches__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__AuditMatches *)
-     protobuf_c_message_unpack (&sfmedir__v1__audit_matches__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__audit_matches__free_unpacked
-                     (Sfmedir__V1__AuditMatches *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__audit_matches__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__audit_segment_header__init
                      (Sfmedir__V1__AuditSegmentHeader         *message)
 {
   static const Sfmedir__V1__AuditSegmentHeader init_value = SFMEDIR__V1__AUDIT_SEGMENT_HEADER__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__audit_segment_header__get_packed_size
-                     (const Sfmedir__V1__AuditSegmentHeader *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__audit_segment_header__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__audit_segment_header__pack
-                     (const Sfmedir__V1__AuditSegmentHeader *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__audit_segment_header__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__audit_segment_header__pack_to_buffer
-                     (const Sfmedir__V1__AuditSegmentHeader *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__audit_segment_header__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__AuditSegmentHeader *
-       sfmedir__v1__audit_segment_header__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__AuditSegmentHeader *)
-     protobuf_c_message_unpack (&sfmedir__v1__audit_segment_header__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__audit_segment_header__free_unpacked
-                     (Sfmedir__V1__AuditSegmentHeader *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__audit_segment_header__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 static const ProtobufCFieldDescriptor sfmedir__v1__audit_entry__field_descriptors[14] =
 {
@@ -593,26 +437,3 @@ const ProtobufCServiceDescriptor sfmedir__v1__audit_journal__descriptor =
   sfmedir__v1__audit_journal__method_descriptors,
   sfmedir__v1__audit_journal__method_indices_by_name
 };
-void sfmedir__v1__audit_journal__search_audit(ProtobufCService *service,
-                                              const Sfmedir__V1__AuditFilter *input,
-                                              Sfmedir__V1__AuditMatches_Closure closure,
-                                              void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__audit_journal__descriptor);
-  service->invoke(service, 0, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__audit_journal__copy_audit(ProtobufCService *service,
-                                            const Sfmedir__V1__Empty *input,
-                                            Sfmedir__V1__AuditSegmentHeader_Closure closure,
-                                            void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__audit_journal__descriptor);
-  service->invoke(service, 1, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__audit_journal__init (Sfmedir__V1__AuditJournal_Service *service,
-                                       Sfmedir__V1__AuditJournal_ServiceDestroy destroy)
-{
-  protobuf_c_service_generated_init (&service->base,
-                                     &sfmedir__v1__audit_journal__descriptor,
-                                     (ProtobufCServiceDestroy) destroy);
-}

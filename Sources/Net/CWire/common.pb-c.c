@@ -13,89 +13,11 @@ void   sfmedir__v1__empty__init
   static const Sfmedir__V1__Empty init_value = SFMEDIR__V1__EMPTY__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__empty__get_packed_size
-                     (const Sfmedir__V1__Empty *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__empty__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__empty__pack
-                     (const Sfmedir__V1__Empty *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__empty__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__empty__pack_to_buffer
-                     (const Sfmedir__V1__Empty *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__empty__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__Empty *
-       sfmedir__v1__empty__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__Empty *)
-     protobuf_c_message_unpack (&sfmedir__v1__empty__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__empty__free_unpacked
-                     (Sfmedir__V1__Empty *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__empty__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__byte_range__init
                      (Sfmedir__V1__ByteRange         *message)
 {
   static const Sfmedir__V1__ByteRange init_value = SFMEDIR__V1__BYTE_RANGE__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__byte_range__get_packed_size
-                     (const Sfmedir__V1__ByteRange *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__byte_range__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__byte_range__pack
-                     (const Sfmedir__V1__ByteRange *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__byte_range__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__byte_range__pack_to_buffer
-                     (const Sfmedir__V1__ByteRange *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__byte_range__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ByteRange *
-       sfmedir__v1__byte_range__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ByteRange *)
-     protobuf_c_message_unpack (&sfmedir__v1__byte_range__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__byte_range__free_unpacked
-                     (Sfmedir__V1__ByteRange *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__byte_range__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__masked_code__init
                      (Sfmedir__V1__MaskedCode         *message)
@@ -103,89 +25,11 @@ void   sfmedir__v1__masked_code__init
   static const Sfmedir__V1__MaskedCode init_value = SFMEDIR__V1__MASKED_CODE__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__masked_code__get_packed_size
-                     (const Sfmedir__V1__MaskedCode *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__masked_code__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__masked_code__pack
-                     (const Sfmedir__V1__MaskedCode *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__masked_code__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__masked_code__pack_to_buffer
-                     (const Sfmedir__V1__MaskedCode *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__masked_code__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__MaskedCode *
-       sfmedir__v1__masked_code__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__MaskedCode *)
-     protobuf_c_message_unpack (&sfmedir__v1__masked_code__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__masked_code__free_unpacked
-                     (Sfmedir__V1__MaskedCode *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__masked_code__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__code_origin__init
                      (Sfmedir__V1__CodeOrigin         *message)
 {
   static const Sfmedir__V1__CodeOrigin init_value = SFMEDIR__V1__CODE_ORIGIN__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__code_origin__get_packed_size
-                     (const Sfmedir__V1__CodeOrigin *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__code_origin__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__code_origin__pack
-                     (const Sfmedir__V1__CodeOrigin *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__code_origin__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__code_origin__pack_to_buffer
-                     (const Sfmedir__V1__CodeOrigin *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__code_origin__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__CodeOrigin *
-       sfmedir__v1__code_origin__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__CodeOrigin *)
-     protobuf_c_message_unpack (&sfmedir__v1__code_origin__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__code_origin__free_unpacked
-                     (Sfmedir__V1__CodeOrigin *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__code_origin__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__coding__init
                      (Sfmedir__V1__Coding         *message)
@@ -193,89 +37,11 @@ void   sfmedir__v1__coding__init
   static const Sfmedir__V1__Coding init_value = SFMEDIR__V1__CODING__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__coding__get_packed_size
-                     (const Sfmedir__V1__Coding *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__coding__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__coding__pack
-                     (const Sfmedir__V1__Coding *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__coding__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__coding__pack_to_buffer
-                     (const Sfmedir__V1__Coding *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__coding__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__Coding *
-       sfmedir__v1__coding__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__Coding *)
-     protobuf_c_message_unpack (&sfmedir__v1__coding__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__coding__free_unpacked
-                     (Sfmedir__V1__Coding *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__coding__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__searchable_picture__init
                      (Sfmedir__V1__SearchablePicture         *message)
 {
   static const Sfmedir__V1__SearchablePicture init_value = SFMEDIR__V1__SEARCHABLE_PICTURE__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__searchable_picture__get_packed_size
-                     (const Sfmedir__V1__SearchablePicture *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__searchable_picture__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__searchable_picture__pack
-                     (const Sfmedir__V1__SearchablePicture *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__searchable_picture__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__searchable_picture__pack_to_buffer
-                     (const Sfmedir__V1__SearchablePicture *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__searchable_picture__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__SearchablePicture *
-       sfmedir__v1__searchable_picture__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__SearchablePicture *)
-     protobuf_c_message_unpack (&sfmedir__v1__searchable_picture__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__searchable_picture__free_unpacked
-                     (Sfmedir__V1__SearchablePicture *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__searchable_picture__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__recoded_image__init
                      (Sfmedir__V1__RecodedImage         *message)
@@ -283,89 +49,11 @@ void   sfmedir__v1__recoded_image__init
   static const Sfmedir__V1__RecodedImage init_value = SFMEDIR__V1__RECODED_IMAGE__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__recoded_image__get_packed_size
-                     (const Sfmedir__V1__RecodedImage *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__recoded_image__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__recoded_image__pack
-                     (const Sfmedir__V1__RecodedImage *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__recoded_image__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__recoded_image__pack_to_buffer
-                     (const Sfmedir__V1__RecodedImage *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__recoded_image__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__RecodedImage *
-       sfmedir__v1__recoded_image__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__RecodedImage *)
-     protobuf_c_message_unpack (&sfmedir__v1__recoded_image__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__recoded_image__free_unpacked
-                     (Sfmedir__V1__RecodedImage *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__recoded_image__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__frame_display__init
                      (Sfmedir__V1__FrameDisplay         *message)
 {
   static const Sfmedir__V1__FrameDisplay init_value = SFMEDIR__V1__FRAME_DISPLAY__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__frame_display__get_packed_size
-                     (const Sfmedir__V1__FrameDisplay *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__frame_display__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__frame_display__pack
-                     (const Sfmedir__V1__FrameDisplay *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__frame_display__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__frame_display__pack_to_buffer
-                     (const Sfmedir__V1__FrameDisplay *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__frame_display__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__FrameDisplay *
-       sfmedir__v1__frame_display__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__FrameDisplay *)
-     protobuf_c_message_unpack (&sfmedir__v1__frame_display__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__frame_display__free_unpacked
-                     (Sfmedir__V1__FrameDisplay *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__frame_display__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__study_tokens__init
                      (Sfmedir__V1__StudyTokens         *message)
@@ -373,89 +61,11 @@ void   sfmedir__v1__study_tokens__init
   static const Sfmedir__V1__StudyTokens init_value = SFMEDIR__V1__STUDY_TOKENS__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__study_tokens__get_packed_size
-                     (const Sfmedir__V1__StudyTokens *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__study_tokens__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__study_tokens__pack
-                     (const Sfmedir__V1__StudyTokens *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__study_tokens__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__study_tokens__pack_to_buffer
-                     (const Sfmedir__V1__StudyTokens *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__study_tokens__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__StudyTokens *
-       sfmedir__v1__study_tokens__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__StudyTokens *)
-     protobuf_c_message_unpack (&sfmedir__v1__study_tokens__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__study_tokens__free_unpacked
-                     (Sfmedir__V1__StudyTokens *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__study_tokens__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__file_description__init
                      (Sfmedir__V1__FileDescription         *message)
 {
   static const Sfmedir__V1__FileDescription init_value = SFMEDIR__V1__FILE_DESCRIPTION__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__file_description__get_packed_size
-                     (const Sfmedir__V1__FileDescription *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__file_description__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__file_description__pack
-                     (const Sfmedir__V1__FileDescription *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__file_description__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__file_description__pack_to_buffer
-                     (const Sfmedir__V1__FileDescription *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__file_description__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__FileDescription *
-       sfmedir__v1__file_description__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__FileDescription *)
-     protobuf_c_message_unpack (&sfmedir__v1__file_description__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__file_description__free_unpacked
-                     (Sfmedir__V1__FileDescription *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__file_description__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__packed_file__init
                      (Sfmedir__V1__PackedFile         *message)
@@ -463,89 +73,11 @@ void   sfmedir__v1__packed_file__init
   static const Sfmedir__V1__PackedFile init_value = SFMEDIR__V1__PACKED_FILE__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__packed_file__get_packed_size
-                     (const Sfmedir__V1__PackedFile *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__packed_file__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__packed_file__pack
-                     (const Sfmedir__V1__PackedFile *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__packed_file__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__packed_file__pack_to_buffer
-                     (const Sfmedir__V1__PackedFile *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__packed_file__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__PackedFile *
-       sfmedir__v1__packed_file__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__PackedFile *)
-     protobuf_c_message_unpack (&sfmedir__v1__packed_file__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__packed_file__free_unpacked
-                     (Sfmedir__V1__PackedFile *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__packed_file__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__image_record__init
                      (Sfmedir__V1__ImageRecord         *message)
 {
   static const Sfmedir__V1__ImageRecord init_value = SFMEDIR__V1__IMAGE_RECORD__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__image_record__get_packed_size
-                     (const Sfmedir__V1__ImageRecord *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__image_record__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__image_record__pack
-                     (const Sfmedir__V1__ImageRecord *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__image_record__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__image_record__pack_to_buffer
-                     (const Sfmedir__V1__ImageRecord *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__image_record__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ImageRecord *
-       sfmedir__v1__image_record__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ImageRecord *)
-     protobuf_c_message_unpack (&sfmedir__v1__image_record__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__image_record__free_unpacked
-                     (Sfmedir__V1__ImageRecord *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__image_record__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__slave_entry__init
                      (Sfmedir__V1__SlaveEntry         *message)
@@ -553,89 +85,11 @@ void   sfmedir__v1__slave_entry__init
   static const Sfmedir__V1__SlaveEntry init_value = SFMEDIR__V1__SLAVE_ENTRY__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__slave_entry__get_packed_size
-                     (const Sfmedir__V1__SlaveEntry *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__slave_entry__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__slave_entry__pack
-                     (const Sfmedir__V1__SlaveEntry *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__slave_entry__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__slave_entry__pack_to_buffer
-                     (const Sfmedir__V1__SlaveEntry *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__slave_entry__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__SlaveEntry *
-       sfmedir__v1__slave_entry__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__SlaveEntry *)
-     protobuf_c_message_unpack (&sfmedir__v1__slave_entry__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__slave_entry__free_unpacked
-                     (Sfmedir__V1__SlaveEntry *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__slave_entry__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__completion_request__init
                      (Sfmedir__V1__CompletionRequest         *message)
 {
   static const Sfmedir__V1__CompletionRequest init_value = SFMEDIR__V1__COMPLETION_REQUEST__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__completion_request__get_packed_size
-                     (const Sfmedir__V1__CompletionRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__completion_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__completion_request__pack
-                     (const Sfmedir__V1__CompletionRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__completion_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__completion_request__pack_to_buffer
-                     (const Sfmedir__V1__CompletionRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__completion_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__CompletionRequest *
-       sfmedir__v1__completion_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__CompletionRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__completion_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__completion_request__free_unpacked
-                     (Sfmedir__V1__CompletionRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__completion_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__completion_reply__init
                      (Sfmedir__V1__CompletionReply         *message)
@@ -643,89 +97,11 @@ void   sfmedir__v1__completion_reply__init
   static const Sfmedir__V1__CompletionReply init_value = SFMEDIR__V1__COMPLETION_REPLY__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__completion_reply__get_packed_size
-                     (const Sfmedir__V1__CompletionReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__completion_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__completion_reply__pack
-                     (const Sfmedir__V1__CompletionReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__completion_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__completion_reply__pack_to_buffer
-                     (const Sfmedir__V1__CompletionReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__completion_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__CompletionReply *
-       sfmedir__v1__completion_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__CompletionReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__completion_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__completion_reply__free_unpacked
-                     (Sfmedir__V1__CompletionReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__completion_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__slave_bucket__init
                      (Sfmedir__V1__SlaveBucket         *message)
 {
   static const Sfmedir__V1__SlaveBucket init_value = SFMEDIR__V1__SLAVE_BUCKET__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__slave_bucket__get_packed_size
-                     (const Sfmedir__V1__SlaveBucket *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__slave_bucket__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__slave_bucket__pack
-                     (const Sfmedir__V1__SlaveBucket *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__slave_bucket__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__slave_bucket__pack_to_buffer
-                     (const Sfmedir__V1__SlaveBucket *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__slave_bucket__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__SlaveBucket *
-       sfmedir__v1__slave_bucket__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__SlaveBucket *)
-     protobuf_c_message_unpack (&sfmedir__v1__slave_bucket__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__slave_bucket__free_unpacked
-                     (Sfmedir__V1__SlaveBucket *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__slave_bucket__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 #define sfmedir__v1__empty__field_descriptors NULL
 #define sfmedir__v1__empty__field_indices_by_name NULL
@@ -1832,7 +1208,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_record__field_descripto
     offsetof(Sfmedir__V1__ImageRecord, part_bytes),
     NULL,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {

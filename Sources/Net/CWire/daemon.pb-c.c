@@ -13,134 +13,17 @@ void   sfmedir__v1__worker_status__init
   static const Sfmedir__V1__WorkerStatus init_value = SFMEDIR__V1__WORKER_STATUS__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__worker_status__get_packed_size
-                     (const Sfmedir__V1__WorkerStatus *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__worker_status__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__worker_status__pack
-                     (const Sfmedir__V1__WorkerStatus *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__worker_status__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__worker_status__pack_to_buffer
-                     (const Sfmedir__V1__WorkerStatus *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__worker_status__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__WorkerStatus *
-       sfmedir__v1__worker_status__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__WorkerStatus *)
-     protobuf_c_message_unpack (&sfmedir__v1__worker_status__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__worker_status__free_unpacked
-                     (Sfmedir__V1__WorkerStatus *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__worker_status__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__recent_alarm__init
                      (Sfmedir__V1__RecentAlarm         *message)
 {
   static const Sfmedir__V1__RecentAlarm init_value = SFMEDIR__V1__RECENT_ALARM__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__recent_alarm__get_packed_size
-                     (const Sfmedir__V1__RecentAlarm *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__recent_alarm__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__recent_alarm__pack
-                     (const Sfmedir__V1__RecentAlarm *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__recent_alarm__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__recent_alarm__pack_to_buffer
-                     (const Sfmedir__V1__RecentAlarm *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__recent_alarm__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__RecentAlarm *
-       sfmedir__v1__recent_alarm__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__RecentAlarm *)
-     protobuf_c_message_unpack (&sfmedir__v1__recent_alarm__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__recent_alarm__free_unpacked
-                     (Sfmedir__V1__RecentAlarm *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__recent_alarm__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__daemon_status_reply__init
                      (Sfmedir__V1__DaemonStatusReply         *message)
 {
   static const Sfmedir__V1__DaemonStatusReply init_value = SFMEDIR__V1__DAEMON_STATUS_REPLY__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__daemon_status_reply__get_packed_size
-                     (const Sfmedir__V1__DaemonStatusReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__daemon_status_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__daemon_status_reply__pack
-                     (const Sfmedir__V1__DaemonStatusReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__daemon_status_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__daemon_status_reply__pack_to_buffer
-                     (const Sfmedir__V1__DaemonStatusReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__daemon_status_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__DaemonStatusReply *
-       sfmedir__v1__daemon_status_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__DaemonStatusReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__daemon_status_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__daemon_status_reply__free_unpacked
-                     (Sfmedir__V1__DaemonStatusReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__daemon_status_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 static const ProtobufCFieldDescriptor sfmedir__v1__worker_status__field_descriptors[6] =
 {
@@ -391,18 +274,3 @@ const ProtobufCServiceDescriptor sfmedir__v1__daemon__descriptor =
   sfmedir__v1__daemon__method_descriptors,
   sfmedir__v1__daemon__method_indices_by_name
 };
-void sfmedir__v1__daemon__daemon_status(ProtobufCService *service,
-                                        const Sfmedir__V1__Empty *input,
-                                        Sfmedir__V1__DaemonStatusReply_Closure closure,
-                                        void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__daemon__descriptor);
-  service->invoke(service, 0, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__daemon__init (Sfmedir__V1__Daemon_Service *service,
-                                Sfmedir__V1__Daemon_ServiceDestroy destroy)
-{
-  protobuf_c_service_generated_init (&service->base,
-                                     &sfmedir__v1__daemon__descriptor,
-                                     (ProtobufCServiceDestroy) destroy);
-}

@@ -13,89 +13,11 @@ void   sfmedir__v1__echo_message__init
   static const Sfmedir__V1__EchoMessage init_value = SFMEDIR__V1__ECHO_MESSAGE__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__echo_message__get_packed_size
-                     (const Sfmedir__V1__EchoMessage *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__echo_message__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__echo_message__pack
-                     (const Sfmedir__V1__EchoMessage *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__echo_message__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__echo_message__pack_to_buffer
-                     (const Sfmedir__V1__EchoMessage *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__echo_message__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__EchoMessage *
-       sfmedir__v1__echo_message__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__EchoMessage *)
-     protobuf_c_message_unpack (&sfmedir__v1__echo_message__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__echo_message__free_unpacked
-                     (Sfmedir__V1__EchoMessage *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__echo_message__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__echo_bulk_header__init
                      (Sfmedir__V1__EchoBulkHeader         *message)
 {
   static const Sfmedir__V1__EchoBulkHeader init_value = SFMEDIR__V1__ECHO_BULK_HEADER__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__echo_bulk_header__get_packed_size
-                     (const Sfmedir__V1__EchoBulkHeader *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__echo_bulk_header__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__echo_bulk_header__pack
-                     (const Sfmedir__V1__EchoBulkHeader *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__echo_bulk_header__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__echo_bulk_header__pack_to_buffer
-                     (const Sfmedir__V1__EchoBulkHeader *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__echo_bulk_header__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__EchoBulkHeader *
-       sfmedir__v1__echo_bulk_header__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__EchoBulkHeader *)
-     protobuf_c_message_unpack (&sfmedir__v1__echo_bulk_header__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__echo_bulk_header__free_unpacked
-                     (Sfmedir__V1__EchoBulkHeader *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__echo_bulk_header__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 static const ProtobufCFieldDescriptor sfmedir__v1__echo_message__field_descriptors[1] =
 {
@@ -193,26 +115,3 @@ const ProtobufCServiceDescriptor sfmedir__v1__echo__descriptor =
   sfmedir__v1__echo__method_descriptors,
   sfmedir__v1__echo__method_indices_by_name
 };
-void sfmedir__v1__echo__echo_once(ProtobufCService *service,
-                                  const Sfmedir__V1__EchoMessage *input,
-                                  Sfmedir__V1__EchoMessage_Closure closure,
-                                  void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__echo__descriptor);
-  service->invoke(service, 0, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__echo__echo_bulk(ProtobufCService *service,
-                                  const Sfmedir__V1__EchoBulkHeader *input,
-                                  Sfmedir__V1__EchoBulkHeader_Closure closure,
-                                  void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__echo__descriptor);
-  service->invoke(service, 1, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__echo__init (Sfmedir__V1__Echo_Service *service,
-                              Sfmedir__V1__Echo_ServiceDestroy destroy)
-{
-  protobuf_c_service_generated_init (&service->base,
-                                     &sfmedir__v1__echo__descriptor,
-                                     (ProtobufCServiceDestroy) destroy);
-}

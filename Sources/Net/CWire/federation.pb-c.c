@@ -13,89 +13,11 @@ void   sfmedir__v1__held_out_precision__init
   static const Sfmedir__V1__HeldOutPrecision init_value = SFMEDIR__V1__HELD_OUT_PRECISION__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__held_out_precision__get_packed_size
-                     (const Sfmedir__V1__HeldOutPrecision *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__held_out_precision__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__held_out_precision__pack
-                     (const Sfmedir__V1__HeldOutPrecision *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__held_out_precision__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__held_out_precision__pack_to_buffer
-                     (const Sfmedir__V1__HeldOutPrecision *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__held_out_precision__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__HeldOutPrecision *
-       sfmedir__v1__held_out_precision__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__HeldOutPrecision *)
-     protobuf_c_message_unpack (&sfmedir__v1__held_out_precision__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__held_out_precision__free_unpacked
-                     (Sfmedir__V1__HeldOutPrecision *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__held_out_precision__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__round_record__init
                      (Sfmedir__V1__RoundRecord         *message)
 {
   static const Sfmedir__V1__RoundRecord init_value = SFMEDIR__V1__ROUND_RECORD__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__round_record__get_packed_size
-                     (const Sfmedir__V1__RoundRecord *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__round_record__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__round_record__pack
-                     (const Sfmedir__V1__RoundRecord *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__round_record__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__round_record__pack_to_buffer
-                     (const Sfmedir__V1__RoundRecord *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__round_record__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__RoundRecord *
-       sfmedir__v1__round_record__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__RoundRecord *)
-     protobuf_c_message_unpack (&sfmedir__v1__round_record__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__round_record__free_unpacked
-                     (Sfmedir__V1__RoundRecord *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__round_record__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__campaign_summary__init
                      (Sfmedir__V1__CampaignSummary         *message)
@@ -103,89 +25,11 @@ void   sfmedir__v1__campaign_summary__init
   static const Sfmedir__V1__CampaignSummary init_value = SFMEDIR__V1__CAMPAIGN_SUMMARY__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__campaign_summary__get_packed_size
-                     (const Sfmedir__V1__CampaignSummary *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__campaign_summary__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__campaign_summary__pack
-                     (const Sfmedir__V1__CampaignSummary *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__campaign_summary__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__campaign_summary__pack_to_buffer
-                     (const Sfmedir__V1__CampaignSummary *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__campaign_summary__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__CampaignSummary *
-       sfmedir__v1__campaign_summary__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__CampaignSummary *)
-     protobuf_c_message_unpack (&sfmedir__v1__campaign_summary__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__campaign_summary__free_unpacked
-                     (Sfmedir__V1__CampaignSummary *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__campaign_summary__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__list_campaigns_reply__init
                      (Sfmedir__V1__ListCampaignsReply         *message)
 {
   static const Sfmedir__V1__ListCampaignsReply init_value = SFMEDIR__V1__LIST_CAMPAIGNS_REPLY__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__list_campaigns_reply__get_packed_size
-                     (const Sfmedir__V1__ListCampaignsReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_campaigns_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__list_campaigns_reply__pack
-                     (const Sfmedir__V1__ListCampaignsReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_campaigns_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__list_campaigns_reply__pack_to_buffer
-                     (const Sfmedir__V1__ListCampaignsReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_campaigns_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ListCampaignsReply *
-       sfmedir__v1__list_campaigns_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ListCampaignsReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__list_campaigns_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__list_campaigns_reply__free_unpacked
-                     (Sfmedir__V1__ListCampaignsReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__list_campaigns_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__campaign_name__init
                      (Sfmedir__V1__CampaignName         *message)
@@ -193,89 +37,11 @@ void   sfmedir__v1__campaign_name__init
   static const Sfmedir__V1__CampaignName init_value = SFMEDIR__V1__CAMPAIGN_NAME__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__campaign_name__get_packed_size
-                     (const Sfmedir__V1__CampaignName *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__campaign_name__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__campaign_name__pack
-                     (const Sfmedir__V1__CampaignName *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__campaign_name__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__campaign_name__pack_to_buffer
-                     (const Sfmedir__V1__CampaignName *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__campaign_name__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__CampaignName *
-       sfmedir__v1__campaign_name__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__CampaignName *)
-     protobuf_c_message_unpack (&sfmedir__v1__campaign_name__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__campaign_name__free_unpacked
-                     (Sfmedir__V1__CampaignName *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__campaign_name__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__campaign_owner__init
                      (Sfmedir__V1__CampaignOwner         *message)
 {
   static const Sfmedir__V1__CampaignOwner init_value = SFMEDIR__V1__CAMPAIGN_OWNER__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__campaign_owner__get_packed_size
-                     (const Sfmedir__V1__CampaignOwner *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__campaign_owner__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__campaign_owner__pack
-                     (const Sfmedir__V1__CampaignOwner *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__campaign_owner__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__campaign_owner__pack_to_buffer
-                     (const Sfmedir__V1__CampaignOwner *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__campaign_owner__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__CampaignOwner *
-       sfmedir__v1__campaign_owner__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__CampaignOwner *)
-     protobuf_c_message_unpack (&sfmedir__v1__campaign_owner__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__campaign_owner__free_unpacked
-                     (Sfmedir__V1__CampaignOwner *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__campaign_owner__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__campaign_description__init
                      (Sfmedir__V1__CampaignDescription         *message)
@@ -283,89 +49,11 @@ void   sfmedir__v1__campaign_description__init
   static const Sfmedir__V1__CampaignDescription init_value = SFMEDIR__V1__CAMPAIGN_DESCRIPTION__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__campaign_description__get_packed_size
-                     (const Sfmedir__V1__CampaignDescription *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__campaign_description__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__campaign_description__pack
-                     (const Sfmedir__V1__CampaignDescription *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__campaign_description__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__campaign_description__pack_to_buffer
-                     (const Sfmedir__V1__CampaignDescription *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__campaign_description__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__CampaignDescription *
-       sfmedir__v1__campaign_description__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__CampaignDescription *)
-     protobuf_c_message_unpack (&sfmedir__v1__campaign_description__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__campaign_description__free_unpacked
-                     (Sfmedir__V1__CampaignDescription *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__campaign_description__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__accepted_member__init
                      (Sfmedir__V1__AcceptedMember         *message)
 {
   static const Sfmedir__V1__AcceptedMember init_value = SFMEDIR__V1__ACCEPTED_MEMBER__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__accepted_member__get_packed_size
-                     (const Sfmedir__V1__AcceptedMember *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__accepted_member__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__accepted_member__pack
-                     (const Sfmedir__V1__AcceptedMember *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__accepted_member__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__accepted_member__pack_to_buffer
-                     (const Sfmedir__V1__AcceptedMember *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__accepted_member__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__AcceptedMember *
-       sfmedir__v1__accepted_member__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__AcceptedMember *)
-     protobuf_c_message_unpack (&sfmedir__v1__accepted_member__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__accepted_member__free_unpacked
-                     (Sfmedir__V1__AcceptedMember *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__accepted_member__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__consent_request__init
                      (Sfmedir__V1__ConsentRequest         *message)
@@ -373,89 +61,11 @@ void   sfmedir__v1__consent_request__init
   static const Sfmedir__V1__ConsentRequest init_value = SFMEDIR__V1__CONSENT_REQUEST__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__consent_request__get_packed_size
-                     (const Sfmedir__V1__ConsentRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__consent_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__consent_request__pack
-                     (const Sfmedir__V1__ConsentRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__consent_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__consent_request__pack_to_buffer
-                     (const Sfmedir__V1__ConsentRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__consent_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ConsentRequest *
-       sfmedir__v1__consent_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ConsentRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__consent_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__consent_request__free_unpacked
-                     (Sfmedir__V1__ConsentRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__consent_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__leave_request__init
                      (Sfmedir__V1__LeaveRequest         *message)
 {
   static const Sfmedir__V1__LeaveRequest init_value = SFMEDIR__V1__LEAVE_REQUEST__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__leave_request__get_packed_size
-                     (const Sfmedir__V1__LeaveRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__leave_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__leave_request__pack
-                     (const Sfmedir__V1__LeaveRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__leave_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__leave_request__pack_to_buffer
-                     (const Sfmedir__V1__LeaveRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__leave_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__LeaveRequest *
-       sfmedir__v1__leave_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__LeaveRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__leave_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__leave_request__free_unpacked
-                     (Sfmedir__V1__LeaveRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__leave_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__follow_request__init
                      (Sfmedir__V1__FollowRequest         *message)
@@ -463,89 +73,11 @@ void   sfmedir__v1__follow_request__init
   static const Sfmedir__V1__FollowRequest init_value = SFMEDIR__V1__FOLLOW_REQUEST__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__follow_request__get_packed_size
-                     (const Sfmedir__V1__FollowRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__follow_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__follow_request__pack
-                     (const Sfmedir__V1__FollowRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__follow_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__follow_request__pack_to_buffer
-                     (const Sfmedir__V1__FollowRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__follow_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__FollowRequest *
-       sfmedir__v1__follow_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__FollowRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__follow_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__follow_request__free_unpacked
-                     (Sfmedir__V1__FollowRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__follow_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__campaign_order__init
                      (Sfmedir__V1__CampaignOrder         *message)
 {
   static const Sfmedir__V1__CampaignOrder init_value = SFMEDIR__V1__CAMPAIGN_ORDER__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__campaign_order__get_packed_size
-                     (const Sfmedir__V1__CampaignOrder *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__campaign_order__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__campaign_order__pack
-                     (const Sfmedir__V1__CampaignOrder *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__campaign_order__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__campaign_order__pack_to_buffer
-                     (const Sfmedir__V1__CampaignOrder *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__campaign_order__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__CampaignOrder *
-       sfmedir__v1__campaign_order__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__CampaignOrder *)
-     protobuf_c_message_unpack (&sfmedir__v1__campaign_order__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__campaign_order__free_unpacked
-                     (Sfmedir__V1__CampaignOrder *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__campaign_order__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__campaign_view__init
                      (Sfmedir__V1__CampaignView         *message)
@@ -553,89 +85,11 @@ void   sfmedir__v1__campaign_view__init
   static const Sfmedir__V1__CampaignView init_value = SFMEDIR__V1__CAMPAIGN_VIEW__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__campaign_view__get_packed_size
-                     (const Sfmedir__V1__CampaignView *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__campaign_view__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__campaign_view__pack
-                     (const Sfmedir__V1__CampaignView *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__campaign_view__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__campaign_view__pack_to_buffer
-                     (const Sfmedir__V1__CampaignView *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__campaign_view__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__CampaignView *
-       sfmedir__v1__campaign_view__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__CampaignView *)
-     protobuf_c_message_unpack (&sfmedir__v1__campaign_view__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__campaign_view__free_unpacked
-                     (Sfmedir__V1__CampaignView *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__campaign_view__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__common_model_request__init
                      (Sfmedir__V1__CommonModelRequest         *message)
 {
   static const Sfmedir__V1__CommonModelRequest init_value = SFMEDIR__V1__COMMON_MODEL_REQUEST__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__common_model_request__get_packed_size
-                     (const Sfmedir__V1__CommonModelRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__common_model_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__common_model_request__pack
-                     (const Sfmedir__V1__CommonModelRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__common_model_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__common_model_request__pack_to_buffer
-                     (const Sfmedir__V1__CommonModelRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__common_model_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__CommonModelRequest *
-       sfmedir__v1__common_model_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__CommonModelRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__common_model_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__common_model_request__free_unpacked
-                     (Sfmedir__V1__CommonModelRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__common_model_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__parameters_header__init
                      (Sfmedir__V1__ParametersHeader         *message)
@@ -643,89 +97,11 @@ void   sfmedir__v1__parameters_header__init
   static const Sfmedir__V1__ParametersHeader init_value = SFMEDIR__V1__PARAMETERS_HEADER__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__parameters_header__get_packed_size
-                     (const Sfmedir__V1__ParametersHeader *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__parameters_header__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__parameters_header__pack
-                     (const Sfmedir__V1__ParametersHeader *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__parameters_header__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__parameters_header__pack_to_buffer
-                     (const Sfmedir__V1__ParametersHeader *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__parameters_header__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ParametersHeader *
-       sfmedir__v1__parameters_header__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ParametersHeader *)
-     protobuf_c_message_unpack (&sfmedir__v1__parameters_header__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__parameters_header__free_unpacked
-                     (Sfmedir__V1__ParametersHeader *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__parameters_header__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__judge_request__init
                      (Sfmedir__V1__JudgeRequest         *message)
 {
   static const Sfmedir__V1__JudgeRequest init_value = SFMEDIR__V1__JUDGE_REQUEST__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__judge_request__get_packed_size
-                     (const Sfmedir__V1__JudgeRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__judge_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__judge_request__pack
-                     (const Sfmedir__V1__JudgeRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__judge_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__judge_request__pack_to_buffer
-                     (const Sfmedir__V1__JudgeRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__judge_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__JudgeRequest *
-       sfmedir__v1__judge_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__JudgeRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__judge_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__judge_request__free_unpacked
-                     (Sfmedir__V1__JudgeRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__judge_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__decline_request__init
                      (Sfmedir__V1__DeclineRequest         *message)
@@ -733,89 +109,11 @@ void   sfmedir__v1__decline_request__init
   static const Sfmedir__V1__DeclineRequest init_value = SFMEDIR__V1__DECLINE_REQUEST__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__decline_request__get_packed_size
-                     (const Sfmedir__V1__DeclineRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__decline_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__decline_request__pack
-                     (const Sfmedir__V1__DeclineRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__decline_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__decline_request__pack_to_buffer
-                     (const Sfmedir__V1__DeclineRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__decline_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__DeclineRequest *
-       sfmedir__v1__decline_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__DeclineRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__decline_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__decline_request__free_unpacked
-                     (Sfmedir__V1__DeclineRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__decline_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__answer_request__init
                      (Sfmedir__V1__AnswerRequest         *message)
 {
   static const Sfmedir__V1__AnswerRequest init_value = SFMEDIR__V1__ANSWER_REQUEST__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__answer_request__get_packed_size
-                     (const Sfmedir__V1__AnswerRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__answer_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__answer_request__pack
-                     (const Sfmedir__V1__AnswerRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__answer_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__answer_request__pack_to_buffer
-                     (const Sfmedir__V1__AnswerRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__answer_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__AnswerRequest *
-       sfmedir__v1__answer_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__AnswerRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__answer_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__answer_request__free_unpacked
-                     (Sfmedir__V1__AnswerRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__answer_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__update_header__init
                      (Sfmedir__V1__UpdateHeader         *message)
@@ -823,89 +121,11 @@ void   sfmedir__v1__update_header__init
   static const Sfmedir__V1__UpdateHeader init_value = SFMEDIR__V1__UPDATE_HEADER__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__update_header__get_packed_size
-                     (const Sfmedir__V1__UpdateHeader *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__update_header__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__update_header__pack
-                     (const Sfmedir__V1__UpdateHeader *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__update_header__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__update_header__pack_to_buffer
-                     (const Sfmedir__V1__UpdateHeader *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__update_header__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__UpdateHeader *
-       sfmedir__v1__update_header__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__UpdateHeader *)
-     protobuf_c_message_unpack (&sfmedir__v1__update_header__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__update_header__free_unpacked
-                     (Sfmedir__V1__UpdateHeader *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__update_header__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__start_campaign_header__init
                      (Sfmedir__V1__StartCampaignHeader         *message)
 {
   static const Sfmedir__V1__StartCampaignHeader init_value = SFMEDIR__V1__START_CAMPAIGN_HEADER__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__start_campaign_header__get_packed_size
-                     (const Sfmedir__V1__StartCampaignHeader *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__start_campaign_header__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__start_campaign_header__pack
-                     (const Sfmedir__V1__StartCampaignHeader *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__start_campaign_header__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__start_campaign_header__pack_to_buffer
-                     (const Sfmedir__V1__StartCampaignHeader *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__start_campaign_header__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__StartCampaignHeader *
-       sfmedir__v1__start_campaign_header__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__StartCampaignHeader *)
-     protobuf_c_message_unpack (&sfmedir__v1__start_campaign_header__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__start_campaign_header__free_unpacked
-                     (Sfmedir__V1__StartCampaignHeader *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__start_campaign_header__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__export_campaign_request__init
                      (Sfmedir__V1__ExportCampaignRequest         *message)
@@ -913,89 +133,11 @@ void   sfmedir__v1__export_campaign_request__init
   static const Sfmedir__V1__ExportCampaignRequest init_value = SFMEDIR__V1__EXPORT_CAMPAIGN_REQUEST__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__export_campaign_request__get_packed_size
-                     (const Sfmedir__V1__ExportCampaignRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__export_campaign_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__export_campaign_request__pack
-                     (const Sfmedir__V1__ExportCampaignRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__export_campaign_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__export_campaign_request__pack_to_buffer
-                     (const Sfmedir__V1__ExportCampaignRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__export_campaign_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ExportCampaignRequest *
-       sfmedir__v1__export_campaign_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ExportCampaignRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__export_campaign_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__export_campaign_request__free_unpacked
-                     (Sfmedir__V1__ExportCampaignRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__export_campaign_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__stored_consent__init
                      (Sfmedir__V1__StoredConsent         *message)
 {
   static const Sfmedir__V1__StoredConsent init_value = SFMEDIR__V1__STORED_CONSENT__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__stored_consent__get_packed_size
-                     (const Sfmedir__V1__StoredConsent *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_consent__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__stored_consent__pack
-                     (const Sfmedir__V1__StoredConsent *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_consent__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__stored_consent__pack_to_buffer
-                     (const Sfmedir__V1__StoredConsent *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_consent__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__StoredConsent *
-       sfmedir__v1__stored_consent__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__StoredConsent *)
-     protobuf_c_message_unpack (&sfmedir__v1__stored_consent__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__stored_consent__free_unpacked
-                     (Sfmedir__V1__StoredConsent *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__stored_consent__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__stored_consents__init
                      (Sfmedir__V1__StoredConsents         *message)
@@ -1003,89 +145,11 @@ void   sfmedir__v1__stored_consents__init
   static const Sfmedir__V1__StoredConsents init_value = SFMEDIR__V1__STORED_CONSENTS__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__stored_consents__get_packed_size
-                     (const Sfmedir__V1__StoredConsents *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_consents__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__stored_consents__pack
-                     (const Sfmedir__V1__StoredConsents *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_consents__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__stored_consents__pack_to_buffer
-                     (const Sfmedir__V1__StoredConsents *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_consents__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__StoredConsents *
-       sfmedir__v1__stored_consents__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__StoredConsents *)
-     protobuf_c_message_unpack (&sfmedir__v1__stored_consents__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__stored_consents__free_unpacked
-                     (Sfmedir__V1__StoredConsents *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__stored_consents__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__stored_history__init
                      (Sfmedir__V1__StoredHistory         *message)
 {
   static const Sfmedir__V1__StoredHistory init_value = SFMEDIR__V1__STORED_HISTORY__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__stored_history__get_packed_size
-                     (const Sfmedir__V1__StoredHistory *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_history__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__stored_history__pack
-                     (const Sfmedir__V1__StoredHistory *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_history__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__stored_history__pack_to_buffer
-                     (const Sfmedir__V1__StoredHistory *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_history__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__StoredHistory *
-       sfmedir__v1__stored_history__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__StoredHistory *)
-     protobuf_c_message_unpack (&sfmedir__v1__stored_history__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__stored_history__free_unpacked
-                     (Sfmedir__V1__StoredHistory *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__stored_history__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__stored_model__init
                      (Sfmedir__V1__StoredModel         *message)
@@ -1093,89 +157,11 @@ void   sfmedir__v1__stored_model__init
   static const Sfmedir__V1__StoredModel init_value = SFMEDIR__V1__STORED_MODEL__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__stored_model__get_packed_size
-                     (const Sfmedir__V1__StoredModel *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_model__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__stored_model__pack
-                     (const Sfmedir__V1__StoredModel *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_model__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__stored_model__pack_to_buffer
-                     (const Sfmedir__V1__StoredModel *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_model__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__StoredModel *
-       sfmedir__v1__stored_model__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__StoredModel *)
-     protobuf_c_message_unpack (&sfmedir__v1__stored_model__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__stored_model__free_unpacked
-                     (Sfmedir__V1__StoredModel *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__stored_model__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__stored_decline__init
                      (Sfmedir__V1__StoredDecline         *message)
 {
   static const Sfmedir__V1__StoredDecline init_value = SFMEDIR__V1__STORED_DECLINE__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__stored_decline__get_packed_size
-                     (const Sfmedir__V1__StoredDecline *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_decline__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__stored_decline__pack
-                     (const Sfmedir__V1__StoredDecline *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_decline__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__stored_decline__pack_to_buffer
-                     (const Sfmedir__V1__StoredDecline *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_decline__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__StoredDecline *
-       sfmedir__v1__stored_decline__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__StoredDecline *)
-     protobuf_c_message_unpack (&sfmedir__v1__stored_decline__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__stored_decline__free_unpacked
-                     (Sfmedir__V1__StoredDecline *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__stored_decline__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__stored_order__init
                      (Sfmedir__V1__StoredOrder         *message)
@@ -1183,89 +169,11 @@ void   sfmedir__v1__stored_order__init
   static const Sfmedir__V1__StoredOrder init_value = SFMEDIR__V1__STORED_ORDER__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__stored_order__get_packed_size
-                     (const Sfmedir__V1__StoredOrder *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_order__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__stored_order__pack
-                     (const Sfmedir__V1__StoredOrder *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_order__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__stored_order__pack_to_buffer
-                     (const Sfmedir__V1__StoredOrder *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_order__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__StoredOrder *
-       sfmedir__v1__stored_order__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__StoredOrder *)
-     protobuf_c_message_unpack (&sfmedir__v1__stored_order__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__stored_order__free_unpacked
-                     (Sfmedir__V1__StoredOrder *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__stored_order__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__stored_campaign__init
                      (Sfmedir__V1__StoredCampaign         *message)
 {
   static const Sfmedir__V1__StoredCampaign init_value = SFMEDIR__V1__STORED_CAMPAIGN__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__stored_campaign__get_packed_size
-                     (const Sfmedir__V1__StoredCampaign *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_campaign__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__stored_campaign__pack
-                     (const Sfmedir__V1__StoredCampaign *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_campaign__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__stored_campaign__pack_to_buffer
-                     (const Sfmedir__V1__StoredCampaign *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_campaign__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__StoredCampaign *
-       sfmedir__v1__stored_campaign__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__StoredCampaign *)
-     protobuf_c_message_unpack (&sfmedir__v1__stored_campaign__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__stored_campaign__free_unpacked
-                     (Sfmedir__V1__StoredCampaign *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__stored_campaign__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__stored_turn__init
                      (Sfmedir__V1__StoredTurn         *message)
@@ -1273,89 +181,11 @@ void   sfmedir__v1__stored_turn__init
   static const Sfmedir__V1__StoredTurn init_value = SFMEDIR__V1__STORED_TURN__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__stored_turn__get_packed_size
-                     (const Sfmedir__V1__StoredTurn *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_turn__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__stored_turn__pack
-                     (const Sfmedir__V1__StoredTurn *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_turn__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__stored_turn__pack_to_buffer
-                     (const Sfmedir__V1__StoredTurn *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_turn__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__StoredTurn *
-       sfmedir__v1__stored_turn__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__StoredTurn *)
-     protobuf_c_message_unpack (&sfmedir__v1__stored_turn__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__stored_turn__free_unpacked
-                     (Sfmedir__V1__StoredTurn *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__stored_turn__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__stored_fault__init
                      (Sfmedir__V1__StoredFault         *message)
 {
   static const Sfmedir__V1__StoredFault init_value = SFMEDIR__V1__STORED_FAULT__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__stored_fault__get_packed_size
-                     (const Sfmedir__V1__StoredFault *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_fault__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__stored_fault__pack
-                     (const Sfmedir__V1__StoredFault *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_fault__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__stored_fault__pack_to_buffer
-                     (const Sfmedir__V1__StoredFault *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_fault__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__StoredFault *
-       sfmedir__v1__stored_fault__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__StoredFault *)
-     protobuf_c_message_unpack (&sfmedir__v1__stored_fault__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__stored_fault__free_unpacked
-                     (Sfmedir__V1__StoredFault *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__stored_fault__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__stored_round__init
                      (Sfmedir__V1__StoredRound         *message)
@@ -1363,134 +193,17 @@ void   sfmedir__v1__stored_round__init
   static const Sfmedir__V1__StoredRound init_value = SFMEDIR__V1__STORED_ROUND__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__stored_round__get_packed_size
-                     (const Sfmedir__V1__StoredRound *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_round__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__stored_round__pack
-                     (const Sfmedir__V1__StoredRound *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_round__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__stored_round__pack_to_buffer
-                     (const Sfmedir__V1__StoredRound *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_round__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__StoredRound *
-       sfmedir__v1__stored_round__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__StoredRound *)
-     protobuf_c_message_unpack (&sfmedir__v1__stored_round__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__stored_round__free_unpacked
-                     (Sfmedir__V1__StoredRound *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__stored_round__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__stored_part__init
                      (Sfmedir__V1__StoredPart         *message)
 {
   static const Sfmedir__V1__StoredPart init_value = SFMEDIR__V1__STORED_PART__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__stored_part__get_packed_size
-                     (const Sfmedir__V1__StoredPart *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_part__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__stored_part__pack
-                     (const Sfmedir__V1__StoredPart *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_part__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__stored_part__pack_to_buffer
-                     (const Sfmedir__V1__StoredPart *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_part__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__StoredPart *
-       sfmedir__v1__stored_part__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__StoredPart *)
-     protobuf_c_message_unpack (&sfmedir__v1__stored_part__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__stored_part__free_unpacked
-                     (Sfmedir__V1__StoredPart *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__stored_part__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__stored_commit__init
                      (Sfmedir__V1__StoredCommit         *message)
 {
   static const Sfmedir__V1__StoredCommit init_value = SFMEDIR__V1__STORED_COMMIT__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__stored_commit__get_packed_size
-                     (const Sfmedir__V1__StoredCommit *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_commit__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__stored_commit__pack
-                     (const Sfmedir__V1__StoredCommit *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_commit__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__stored_commit__pack_to_buffer
-                     (const Sfmedir__V1__StoredCommit *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_commit__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__StoredCommit *
-       sfmedir__v1__stored_commit__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__StoredCommit *)
-     protobuf_c_message_unpack (&sfmedir__v1__stored_commit__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__stored_commit__free_unpacked
-                     (Sfmedir__V1__StoredCommit *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__stored_commit__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 static const ProtobufCFieldDescriptor sfmedir__v1__held_out_precision__field_descriptors[2] =
 {
@@ -2195,7 +908,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__campaign_description__field_d
     offsetof(Sfmedir__V1__CampaignDescription, pictures),
     NULL,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -3296,7 +2009,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__stored_model__field_descripto
     offsetof(Sfmedir__V1__StoredModel, pictures),
     NULL,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
@@ -4231,130 +2944,3 @@ const ProtobufCServiceDescriptor sfmedir__v1__federation__descriptor =
   sfmedir__v1__federation__method_descriptors,
   sfmedir__v1__federation__method_indices_by_name
 };
-void sfmedir__v1__federation__list_campaigns(ProtobufCService *service,
-                                             const Sfmedir__V1__Empty *input,
-                                             Sfmedir__V1__ListCampaignsReply_Closure closure,
-                                             void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__federation__descriptor);
-  service->invoke(service, 0, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__federation__describe_campaign(ProtobufCService *service,
-                                                const Sfmedir__V1__CampaignName *input,
-                                                Sfmedir__V1__CampaignDescription_Closure closure,
-                                                void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__federation__descriptor);
-  service->invoke(service, 1, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__federation__consent(ProtobufCService *service,
-                                      const Sfmedir__V1__ConsentRequest *input,
-                                      Sfmedir__V1__Empty_Closure closure,
-                                      void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__federation__descriptor);
-  service->invoke(service, 2, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__federation__leave(ProtobufCService *service,
-                                    const Sfmedir__V1__LeaveRequest *input,
-                                    Sfmedir__V1__Empty_Closure closure,
-                                    void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__federation__descriptor);
-  service->invoke(service, 3, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__federation__follow(ProtobufCService *service,
-                                     const Sfmedir__V1__FollowRequest *input,
-                                     Sfmedir__V1__CampaignView_Closure closure,
-                                     void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__federation__descriptor);
-  service->invoke(service, 4, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__federation__get_common_model(ProtobufCService *service,
-                                               const Sfmedir__V1__CommonModelRequest *input,
-                                               Sfmedir__V1__ParametersHeader_Closure closure,
-                                               void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__federation__descriptor);
-  service->invoke(service, 5, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__federation__judge(ProtobufCService *service,
-                                    const Sfmedir__V1__JudgeRequest *input,
-                                    Sfmedir__V1__Empty_Closure closure,
-                                    void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__federation__descriptor);
-  service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__federation__decline(ProtobufCService *service,
-                                      const Sfmedir__V1__DeclineRequest *input,
-                                      Sfmedir__V1__Empty_Closure closure,
-                                      void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__federation__descriptor);
-  service->invoke(service, 7, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__federation__answer(ProtobufCService *service,
-                                     const Sfmedir__V1__AnswerRequest *input,
-                                     Sfmedir__V1__Empty_Closure closure,
-                                     void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__federation__descriptor);
-  service->invoke(service, 8, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__federation__upload(ProtobufCService *service,
-                                     const Sfmedir__V1__UpdateHeader *input,
-                                     Sfmedir__V1__Empty_Closure closure,
-                                     void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__federation__descriptor);
-  service->invoke(service, 9, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__federation__start_campaign(ProtobufCService *service,
-                                             const Sfmedir__V1__StartCampaignHeader *input,
-                                             Sfmedir__V1__CampaignSummary_Closure closure,
-                                             void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__federation__descriptor);
-  service->invoke(service, 10, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__federation__pause_campaign(ProtobufCService *service,
-                                             const Sfmedir__V1__CampaignName *input,
-                                             Sfmedir__V1__CampaignSummary_Closure closure,
-                                             void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__federation__descriptor);
-  service->invoke(service, 11, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__federation__resume_campaign(ProtobufCService *service,
-                                              const Sfmedir__V1__CampaignName *input,
-                                              Sfmedir__V1__CampaignSummary_Closure closure,
-                                              void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__federation__descriptor);
-  service->invoke(service, 12, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__federation__stop_campaign(ProtobufCService *service,
-                                            const Sfmedir__V1__CampaignName *input,
-                                            Sfmedir__V1__CampaignSummary_Closure closure,
-                                            void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__federation__descriptor);
-  service->invoke(service, 13, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__federation__export_campaign(ProtobufCService *service,
-                                              const Sfmedir__V1__ExportCampaignRequest *input,
-                                              Sfmedir__V1__ParametersHeader_Closure closure,
-                                              void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__federation__descriptor);
-  service->invoke(service, 14, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__federation__init (Sfmedir__V1__Federation_Service *service,
-                                    Sfmedir__V1__Federation_ServiceDestroy destroy)
-{
-  protobuf_c_service_generated_init (&service->base,
-                                     &sfmedir__v1__federation__descriptor,
-                                     (ProtobufCServiceDestroy) destroy);
-}

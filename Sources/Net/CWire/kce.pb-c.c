@@ -13,89 +13,11 @@ void   sfmedir__v1__join_request__init
   static const Sfmedir__V1__JoinRequest init_value = SFMEDIR__V1__JOIN_REQUEST__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__join_request__get_packed_size
-                     (const Sfmedir__V1__JoinRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__join_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__join_request__pack
-                     (const Sfmedir__V1__JoinRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__join_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__join_request__pack_to_buffer
-                     (const Sfmedir__V1__JoinRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__join_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__JoinRequest *
-       sfmedir__v1__join_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__JoinRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__join_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__join_request__free_unpacked
-                     (Sfmedir__V1__JoinRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__join_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__join_reply__init
                      (Sfmedir__V1__JoinReply         *message)
 {
   static const Sfmedir__V1__JoinReply init_value = SFMEDIR__V1__JOIN_REPLY__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__join_reply__get_packed_size
-                     (const Sfmedir__V1__JoinReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__join_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__join_reply__pack
-                     (const Sfmedir__V1__JoinReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__join_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__join_reply__pack_to_buffer
-                     (const Sfmedir__V1__JoinReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__join_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__JoinReply *
-       sfmedir__v1__join_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__JoinReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__join_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__join_reply__free_unpacked
-                     (Sfmedir__V1__JoinReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__join_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__renew_request__init
                      (Sfmedir__V1__RenewRequest         *message)
@@ -103,89 +25,11 @@ void   sfmedir__v1__renew_request__init
   static const Sfmedir__V1__RenewRequest init_value = SFMEDIR__V1__RENEW_REQUEST__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__renew_request__get_packed_size
-                     (const Sfmedir__V1__RenewRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__renew_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__renew_request__pack
-                     (const Sfmedir__V1__RenewRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__renew_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__renew_request__pack_to_buffer
-                     (const Sfmedir__V1__RenewRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__renew_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__RenewRequest *
-       sfmedir__v1__renew_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__RenewRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__renew_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__renew_request__free_unpacked
-                     (Sfmedir__V1__RenewRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__renew_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__fetch_keys_request__init
                      (Sfmedir__V1__FetchKeysRequest         *message)
 {
   static const Sfmedir__V1__FetchKeysRequest init_value = SFMEDIR__V1__FETCH_KEYS_REQUEST__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__fetch_keys_request__get_packed_size
-                     (const Sfmedir__V1__FetchKeysRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__fetch_keys_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__fetch_keys_request__pack
-                     (const Sfmedir__V1__FetchKeysRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__fetch_keys_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__fetch_keys_request__pack_to_buffer
-                     (const Sfmedir__V1__FetchKeysRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__fetch_keys_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__FetchKeysRequest *
-       sfmedir__v1__fetch_keys_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__FetchKeysRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__fetch_keys_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__fetch_keys_request__free_unpacked
-                     (Sfmedir__V1__FetchKeysRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__fetch_keys_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__sealed_keys__init
                      (Sfmedir__V1__SealedKeys         *message)
@@ -193,89 +37,11 @@ void   sfmedir__v1__sealed_keys__init
   static const Sfmedir__V1__SealedKeys init_value = SFMEDIR__V1__SEALED_KEYS__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__sealed_keys__get_packed_size
-                     (const Sfmedir__V1__SealedKeys *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__sealed_keys__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__sealed_keys__pack
-                     (const Sfmedir__V1__SealedKeys *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__sealed_keys__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__sealed_keys__pack_to_buffer
-                     (const Sfmedir__V1__SealedKeys *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__sealed_keys__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__SealedKeys *
-       sfmedir__v1__sealed_keys__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__SealedKeys *)
-     protobuf_c_message_unpack (&sfmedir__v1__sealed_keys__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__sealed_keys__free_unpacked
-                     (Sfmedir__V1__SealedKeys *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__sealed_keys__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__fetch_keys_reply__init
                      (Sfmedir__V1__FetchKeysReply         *message)
 {
   static const Sfmedir__V1__FetchKeysReply init_value = SFMEDIR__V1__FETCH_KEYS_REPLY__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__fetch_keys_reply__get_packed_size
-                     (const Sfmedir__V1__FetchKeysReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__fetch_keys_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__fetch_keys_reply__pack
-                     (const Sfmedir__V1__FetchKeysReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__fetch_keys_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__fetch_keys_reply__pack_to_buffer
-                     (const Sfmedir__V1__FetchKeysReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__fetch_keys_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__FetchKeysReply *
-       sfmedir__v1__fetch_keys_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__FetchKeysReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__fetch_keys_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__fetch_keys_reply__free_unpacked
-                     (Sfmedir__V1__FetchKeysReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__fetch_keys_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__key_summary__init
                      (Sfmedir__V1__KeySummary         *message)
@@ -283,89 +49,11 @@ void   sfmedir__v1__key_summary__init
   static const Sfmedir__V1__KeySummary init_value = SFMEDIR__V1__KEY_SUMMARY__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__key_summary__get_packed_size
-                     (const Sfmedir__V1__KeySummary *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__key_summary__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__key_summary__pack
-                     (const Sfmedir__V1__KeySummary *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__key_summary__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__key_summary__pack_to_buffer
-                     (const Sfmedir__V1__KeySummary *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__key_summary__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__KeySummary *
-       sfmedir__v1__key_summary__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__KeySummary *)
-     protobuf_c_message_unpack (&sfmedir__v1__key_summary__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__key_summary__free_unpacked
-                     (Sfmedir__V1__KeySummary *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__key_summary__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__list_keys_reply__init
                      (Sfmedir__V1__ListKeysReply         *message)
 {
   static const Sfmedir__V1__ListKeysReply init_value = SFMEDIR__V1__LIST_KEYS_REPLY__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__list_keys_reply__get_packed_size
-                     (const Sfmedir__V1__ListKeysReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_keys_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__list_keys_reply__pack
-                     (const Sfmedir__V1__ListKeysReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_keys_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__list_keys_reply__pack_to_buffer
-                     (const Sfmedir__V1__ListKeysReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_keys_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ListKeysReply *
-       sfmedir__v1__list_keys_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ListKeysReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__list_keys_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__list_keys_reply__free_unpacked
-                     (Sfmedir__V1__ListKeysReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__list_keys_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__keys_request__init
                      (Sfmedir__V1__KeysRequest         *message)
@@ -373,89 +61,11 @@ void   sfmedir__v1__keys_request__init
   static const Sfmedir__V1__KeysRequest init_value = SFMEDIR__V1__KEYS_REQUEST__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__keys_request__get_packed_size
-                     (const Sfmedir__V1__KeysRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__keys_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__keys_request__pack
-                     (const Sfmedir__V1__KeysRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__keys_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__keys_request__pack_to_buffer
-                     (const Sfmedir__V1__KeysRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__keys_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__KeysRequest *
-       sfmedir__v1__keys_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__KeysRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__keys_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__keys_request__free_unpacked
-                     (Sfmedir__V1__KeysRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__keys_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__changed_keys__init
                      (Sfmedir__V1__ChangedKeys         *message)
 {
   static const Sfmedir__V1__ChangedKeys init_value = SFMEDIR__V1__CHANGED_KEYS__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__changed_keys__get_packed_size
-                     (const Sfmedir__V1__ChangedKeys *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__changed_keys__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__changed_keys__pack
-                     (const Sfmedir__V1__ChangedKeys *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__changed_keys__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__changed_keys__pack_to_buffer
-                     (const Sfmedir__V1__ChangedKeys *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__changed_keys__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ChangedKeys *
-       sfmedir__v1__changed_keys__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ChangedKeys *)
-     protobuf_c_message_unpack (&sfmedir__v1__changed_keys__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__changed_keys__free_unpacked
-                     (Sfmedir__V1__ChangedKeys *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__changed_keys__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__grant_request__init
                      (Sfmedir__V1__GrantRequest         *message)
@@ -463,89 +73,11 @@ void   sfmedir__v1__grant_request__init
   static const Sfmedir__V1__GrantRequest init_value = SFMEDIR__V1__GRANT_REQUEST__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__grant_request__get_packed_size
-                     (const Sfmedir__V1__GrantRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__grant_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__grant_request__pack
-                     (const Sfmedir__V1__GrantRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__grant_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__grant_request__pack_to_buffer
-                     (const Sfmedir__V1__GrantRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__grant_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__GrantRequest *
-       sfmedir__v1__grant_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__GrantRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__grant_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__grant_request__free_unpacked
-                     (Sfmedir__V1__GrantRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__grant_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__list_grants_reply__init
                      (Sfmedir__V1__ListGrantsReply         *message)
 {
   static const Sfmedir__V1__ListGrantsReply init_value = SFMEDIR__V1__LIST_GRANTS_REPLY__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__list_grants_reply__get_packed_size
-                     (const Sfmedir__V1__ListGrantsReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_grants_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__list_grants_reply__pack
-                     (const Sfmedir__V1__ListGrantsReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_grants_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__list_grants_reply__pack_to_buffer
-                     (const Sfmedir__V1__ListGrantsReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_grants_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ListGrantsReply *
-       sfmedir__v1__list_grants_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ListGrantsReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__list_grants_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__list_grants_reply__free_unpacked
-                     (Sfmedir__V1__ListGrantsReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__list_grants_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__key_store_header__init
                      (Sfmedir__V1__KeyStoreHeader         *message)
@@ -553,89 +85,11 @@ void   sfmedir__v1__key_store_header__init
   static const Sfmedir__V1__KeyStoreHeader init_value = SFMEDIR__V1__KEY_STORE_HEADER__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__key_store_header__get_packed_size
-                     (const Sfmedir__V1__KeyStoreHeader *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__key_store_header__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__key_store_header__pack
-                     (const Sfmedir__V1__KeyStoreHeader *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__key_store_header__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__key_store_header__pack_to_buffer
-                     (const Sfmedir__V1__KeyStoreHeader *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__key_store_header__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__KeyStoreHeader *
-       sfmedir__v1__key_store_header__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__KeyStoreHeader *)
-     protobuf_c_message_unpack (&sfmedir__v1__key_store_header__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__key_store_header__free_unpacked
-                     (Sfmedir__V1__KeyStoreHeader *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__key_store_header__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__backup_record__init
                      (Sfmedir__V1__BackupRecord         *message)
 {
   static const Sfmedir__V1__BackupRecord init_value = SFMEDIR__V1__BACKUP_RECORD__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__backup_record__get_packed_size
-                     (const Sfmedir__V1__BackupRecord *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__backup_record__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__backup_record__pack
-                     (const Sfmedir__V1__BackupRecord *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__backup_record__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__backup_record__pack_to_buffer
-                     (const Sfmedir__V1__BackupRecord *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__backup_record__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__BackupRecord *
-       sfmedir__v1__backup_record__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__BackupRecord *)
-     protobuf_c_message_unpack (&sfmedir__v1__backup_record__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__backup_record__free_unpacked
-                     (Sfmedir__V1__BackupRecord *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__backup_record__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__answer_grant_request__init
                      (Sfmedir__V1__AnswerGrantRequest         *message)
@@ -643,134 +97,17 @@ void   sfmedir__v1__answer_grant_request__init
   static const Sfmedir__V1__AnswerGrantRequest init_value = SFMEDIR__V1__ANSWER_GRANT_REQUEST__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__answer_grant_request__get_packed_size
-                     (const Sfmedir__V1__AnswerGrantRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__answer_grant_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__answer_grant_request__pack
-                     (const Sfmedir__V1__AnswerGrantRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__answer_grant_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__answer_grant_request__pack_to_buffer
-                     (const Sfmedir__V1__AnswerGrantRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__answer_grant_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__AnswerGrantRequest *
-       sfmedir__v1__answer_grant_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__AnswerGrantRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__answer_grant_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__answer_grant_request__free_unpacked
-                     (Sfmedir__V1__AnswerGrantRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__answer_grant_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__stored_authority__init
                      (Sfmedir__V1__StoredAuthority         *message)
 {
   static const Sfmedir__V1__StoredAuthority init_value = SFMEDIR__V1__STORED_AUTHORITY__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__stored_authority__get_packed_size
-                     (const Sfmedir__V1__StoredAuthority *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_authority__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__stored_authority__pack
-                     (const Sfmedir__V1__StoredAuthority *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_authority__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__stored_authority__pack_to_buffer
-                     (const Sfmedir__V1__StoredAuthority *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_authority__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__StoredAuthority *
-       sfmedir__v1__stored_authority__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__StoredAuthority *)
-     protobuf_c_message_unpack (&sfmedir__v1__stored_authority__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__stored_authority__free_unpacked
-                     (Sfmedir__V1__StoredAuthority *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__stored_authority__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__key_store_state__init
                      (Sfmedir__V1__KeyStoreState         *message)
 {
   static const Sfmedir__V1__KeyStoreState init_value = SFMEDIR__V1__KEY_STORE_STATE__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__key_store_state__get_packed_size
-                     (const Sfmedir__V1__KeyStoreState *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__key_store_state__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__key_store_state__pack
-                     (const Sfmedir__V1__KeyStoreState *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__key_store_state__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__key_store_state__pack_to_buffer
-                     (const Sfmedir__V1__KeyStoreState *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__key_store_state__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__KeyStoreState *
-       sfmedir__v1__key_store_state__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__KeyStoreState *)
-     protobuf_c_message_unpack (&sfmedir__v1__key_store_state__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__key_store_state__free_unpacked
-                     (Sfmedir__V1__KeyStoreState *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__key_store_state__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 static const ProtobufCFieldDescriptor sfmedir__v1__join_request__field_descriptors[2] =
 {
@@ -1906,130 +1243,3 @@ const ProtobufCServiceDescriptor sfmedir__v1__key_control__descriptor =
   sfmedir__v1__key_control__method_descriptors,
   sfmedir__v1__key_control__method_indices_by_name
 };
-void sfmedir__v1__key_control__join(ProtobufCService *service,
-                                    const Sfmedir__V1__JoinRequest *input,
-                                    Sfmedir__V1__JoinReply_Closure closure,
-                                    void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__key_control__descriptor);
-  service->invoke(service, 0, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__key_control__renew(ProtobufCService *service,
-                                     const Sfmedir__V1__RenewRequest *input,
-                                     Sfmedir__V1__JoinReply_Closure closure,
-                                     void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__key_control__descriptor);
-  service->invoke(service, 1, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__key_control__fetch_keys(ProtobufCService *service,
-                                          const Sfmedir__V1__FetchKeysRequest *input,
-                                          Sfmedir__V1__FetchKeysReply_Closure closure,
-                                          void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__key_control__descriptor);
-  service->invoke(service, 2, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__key_control__return_keys(ProtobufCService *service,
-                                           const Sfmedir__V1__SealedKeys *input,
-                                           Sfmedir__V1__Empty_Closure closure,
-                                           void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__key_control__descriptor);
-  service->invoke(service, 3, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__key_control__list_keys(ProtobufCService *service,
-                                         const Sfmedir__V1__Empty *input,
-                                         Sfmedir__V1__ListKeysReply_Closure closure,
-                                         void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__key_control__descriptor);
-  service->invoke(service, 4, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__key_control__copy_key_store(ProtobufCService *service,
-                                              const Sfmedir__V1__Empty *input,
-                                              Sfmedir__V1__KeyStoreHeader_Closure closure,
-                                              void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__key_control__descriptor);
-  service->invoke(service, 5, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__key_control__record_backup(ProtobufCService *service,
-                                             const Sfmedir__V1__BackupRecord *input,
-                                             Sfmedir__V1__Empty_Closure closure,
-                                             void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__key_control__descriptor);
-  service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__key_control__rotate_keys(ProtobufCService *service,
-                                           const Sfmedir__V1__KeysRequest *input,
-                                           Sfmedir__V1__ChangedKeys_Closure closure,
-                                           void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__key_control__descriptor);
-  service->invoke(service, 7, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__key_control__rewrap_keys(ProtobufCService *service,
-                                           const Sfmedir__V1__KeysRequest *input,
-                                           Sfmedir__V1__ChangedKeys_Closure closure,
-                                           void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__key_control__descriptor);
-  service->invoke(service, 8, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__key_control__retire_keys(ProtobufCService *service,
-                                           const Sfmedir__V1__KeysRequest *input,
-                                           Sfmedir__V1__ChangedKeys_Closure closure,
-                                           void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__key_control__descriptor);
-  service->invoke(service, 9, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__key_control__add_collection(ProtobufCService *service,
-                                              const Sfmedir__V1__GrantRequest *input,
-                                              Sfmedir__V1__KnownKey_Closure closure,
-                                              void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__key_control__descriptor);
-  service->invoke(service, 10, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__key_control__add_grant(ProtobufCService *service,
-                                         const Sfmedir__V1__GrantRequest *input,
-                                         Sfmedir__V1__Grant_Closure closure,
-                                         void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__key_control__descriptor);
-  service->invoke(service, 11, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__key_control__answer_grant(ProtobufCService *service,
-                                            const Sfmedir__V1__AnswerGrantRequest *input,
-                                            Sfmedir__V1__Grant_Closure closure,
-                                            void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__key_control__descriptor);
-  service->invoke(service, 12, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__key_control__withdraw_grant(ProtobufCService *service,
-                                              const Sfmedir__V1__GrantRequest *input,
-                                              Sfmedir__V1__Grant_Closure closure,
-                                              void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__key_control__descriptor);
-  service->invoke(service, 13, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__key_control__list_grants(ProtobufCService *service,
-                                           const Sfmedir__V1__Empty *input,
-                                           Sfmedir__V1__ListGrantsReply_Closure closure,
-                                           void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__key_control__descriptor);
-  service->invoke(service, 14, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__key_control__init (Sfmedir__V1__KeyControl_Service *service,
-                                     Sfmedir__V1__KeyControl_ServiceDestroy destroy)
-{
-  protobuf_c_service_generated_init (&service->base,
-                                     &sfmedir__v1__key_control__descriptor,
-                                     (ProtobufCServiceDestroy) destroy);
-}

@@ -13,89 +13,11 @@ void   sfmedir__v1__known_key__init
   static const Sfmedir__V1__KnownKey init_value = SFMEDIR__V1__KNOWN_KEY__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__known_key__get_packed_size
-                     (const Sfmedir__V1__KnownKey *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__known_key__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__known_key__pack
-                     (const Sfmedir__V1__KnownKey *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__known_key__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__known_key__pack_to_buffer
-                     (const Sfmedir__V1__KnownKey *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__known_key__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__KnownKey *
-       sfmedir__v1__known_key__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__KnownKey *)
-     protobuf_c_message_unpack (&sfmedir__v1__known_key__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__known_key__free_unpacked
-                     (Sfmedir__V1__KnownKey *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__known_key__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__key_inventory__init
                      (Sfmedir__V1__KeyInventory         *message)
 {
   static const Sfmedir__V1__KeyInventory init_value = SFMEDIR__V1__KEY_INVENTORY__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__key_inventory__get_packed_size
-                     (const Sfmedir__V1__KeyInventory *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__key_inventory__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__key_inventory__pack
-                     (const Sfmedir__V1__KeyInventory *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__key_inventory__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__key_inventory__pack_to_buffer
-                     (const Sfmedir__V1__KeyInventory *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__key_inventory__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__KeyInventory *
-       sfmedir__v1__key_inventory__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__KeyInventory *)
-     protobuf_c_message_unpack (&sfmedir__v1__key_inventory__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__key_inventory__free_unpacked
-                     (Sfmedir__V1__KeyInventory *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__key_inventory__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__signed_inventory__init
                      (Sfmedir__V1__SignedInventory         *message)
@@ -103,134 +25,17 @@ void   sfmedir__v1__signed_inventory__init
   static const Sfmedir__V1__SignedInventory init_value = SFMEDIR__V1__SIGNED_INVENTORY__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__signed_inventory__get_packed_size
-                     (const Sfmedir__V1__SignedInventory *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__signed_inventory__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__signed_inventory__pack
-                     (const Sfmedir__V1__SignedInventory *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__signed_inventory__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__signed_inventory__pack_to_buffer
-                     (const Sfmedir__V1__SignedInventory *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__signed_inventory__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__SignedInventory *
-       sfmedir__v1__signed_inventory__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__SignedInventory *)
-     protobuf_c_message_unpack (&sfmedir__v1__signed_inventory__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__signed_inventory__free_unpacked
-                     (Sfmedir__V1__SignedInventory *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__signed_inventory__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__grant__init
                      (Sfmedir__V1__Grant         *message)
 {
   static const Sfmedir__V1__Grant init_value = SFMEDIR__V1__GRANT__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__grant__get_packed_size
-                     (const Sfmedir__V1__Grant *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__grant__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__grant__pack
-                     (const Sfmedir__V1__Grant *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__grant__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__grant__pack_to_buffer
-                     (const Sfmedir__V1__Grant *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__grant__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__Grant *
-       sfmedir__v1__grant__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__Grant *)
-     protobuf_c_message_unpack (&sfmedir__v1__grant__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__grant__free_unpacked
-                     (Sfmedir__V1__Grant *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__grant__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__key_usage__init
                      (Sfmedir__V1__KeyUsage         *message)
 {
   static const Sfmedir__V1__KeyUsage init_value = SFMEDIR__V1__KEY_USAGE__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__key_usage__get_packed_size
-                     (const Sfmedir__V1__KeyUsage *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__key_usage__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__key_usage__pack
-                     (const Sfmedir__V1__KeyUsage *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__key_usage__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__key_usage__pack_to_buffer
-                     (const Sfmedir__V1__KeyUsage *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__key_usage__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__KeyUsage *
-       sfmedir__v1__key_usage__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__KeyUsage *)
-     protobuf_c_message_unpack (&sfmedir__v1__key_usage__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__key_usage__free_unpacked
-                     (Sfmedir__V1__KeyUsage *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__key_usage__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 static const ProtobufCFieldDescriptor sfmedir__v1__known_key__field_descriptors[7] =
 {

@@ -13,89 +13,11 @@ void   sfmedir__v1__put_image_header__init
   static const Sfmedir__V1__PutImageHeader init_value = SFMEDIR__V1__PUT_IMAGE_HEADER__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__put_image_header__get_packed_size
-                     (const Sfmedir__V1__PutImageHeader *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__put_image_header__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__put_image_header__pack
-                     (const Sfmedir__V1__PutImageHeader *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__put_image_header__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__put_image_header__pack_to_buffer
-                     (const Sfmedir__V1__PutImageHeader *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__put_image_header__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__PutImageHeader *
-       sfmedir__v1__put_image_header__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__PutImageHeader *)
-     protobuf_c_message_unpack (&sfmedir__v1__put_image_header__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__put_image_header__free_unpacked
-                     (Sfmedir__V1__PutImageHeader *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__put_image_header__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__put_image_reply__init
                      (Sfmedir__V1__PutImageReply         *message)
 {
   static const Sfmedir__V1__PutImageReply init_value = SFMEDIR__V1__PUT_IMAGE_REPLY__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__put_image_reply__get_packed_size
-                     (const Sfmedir__V1__PutImageReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__put_image_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__put_image_reply__pack
-                     (const Sfmedir__V1__PutImageReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__put_image_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__put_image_reply__pack_to_buffer
-                     (const Sfmedir__V1__PutImageReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__put_image_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__PutImageReply *
-       sfmedir__v1__put_image_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__PutImageReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__put_image_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__put_image_reply__free_unpacked
-                     (Sfmedir__V1__PutImageReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__put_image_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__has_images_request__init
                      (Sfmedir__V1__HasImagesRequest         *message)
@@ -103,89 +25,11 @@ void   sfmedir__v1__has_images_request__init
   static const Sfmedir__V1__HasImagesRequest init_value = SFMEDIR__V1__HAS_IMAGES_REQUEST__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__has_images_request__get_packed_size
-                     (const Sfmedir__V1__HasImagesRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__has_images_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__has_images_request__pack
-                     (const Sfmedir__V1__HasImagesRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__has_images_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__has_images_request__pack_to_buffer
-                     (const Sfmedir__V1__HasImagesRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__has_images_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__HasImagesRequest *
-       sfmedir__v1__has_images_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__HasImagesRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__has_images_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__has_images_request__free_unpacked
-                     (Sfmedir__V1__HasImagesRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__has_images_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__has_images_reply__init
                      (Sfmedir__V1__HasImagesReply         *message)
 {
   static const Sfmedir__V1__HasImagesReply init_value = SFMEDIR__V1__HAS_IMAGES_REPLY__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__has_images_reply__get_packed_size
-                     (const Sfmedir__V1__HasImagesReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__has_images_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__has_images_reply__pack
-                     (const Sfmedir__V1__HasImagesReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__has_images_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__has_images_reply__pack_to_buffer
-                     (const Sfmedir__V1__HasImagesReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__has_images_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__HasImagesReply *
-       sfmedir__v1__has_images_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__HasImagesReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__has_images_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__has_images_reply__free_unpacked
-                     (Sfmedir__V1__HasImagesReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__has_images_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__check_excluded_request__init
                      (Sfmedir__V1__CheckExcludedRequest         *message)
@@ -193,89 +37,11 @@ void   sfmedir__v1__check_excluded_request__init
   static const Sfmedir__V1__CheckExcludedRequest init_value = SFMEDIR__V1__CHECK_EXCLUDED_REQUEST__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__check_excluded_request__get_packed_size
-                     (const Sfmedir__V1__CheckExcludedRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__check_excluded_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__check_excluded_request__pack
-                     (const Sfmedir__V1__CheckExcludedRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__check_excluded_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__check_excluded_request__pack_to_buffer
-                     (const Sfmedir__V1__CheckExcludedRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__check_excluded_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__CheckExcludedRequest *
-       sfmedir__v1__check_excluded_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__CheckExcludedRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__check_excluded_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__check_excluded_request__free_unpacked
-                     (Sfmedir__V1__CheckExcludedRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__check_excluded_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__check_excluded_reply__init
                      (Sfmedir__V1__CheckExcludedReply         *message)
 {
   static const Sfmedir__V1__CheckExcludedReply init_value = SFMEDIR__V1__CHECK_EXCLUDED_REPLY__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__check_excluded_reply__get_packed_size
-                     (const Sfmedir__V1__CheckExcludedReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__check_excluded_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__check_excluded_reply__pack
-                     (const Sfmedir__V1__CheckExcludedReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__check_excluded_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__check_excluded_reply__pack_to_buffer
-                     (const Sfmedir__V1__CheckExcludedReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__check_excluded_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__CheckExcludedReply *
-       sfmedir__v1__check_excluded_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__CheckExcludedReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__check_excluded_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__check_excluded_reply__free_unpacked
-                     (Sfmedir__V1__CheckExcludedReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__check_excluded_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__translation__init
                      (Sfmedir__V1__Translation         *message)
@@ -283,89 +49,11 @@ void   sfmedir__v1__translation__init
   static const Sfmedir__V1__Translation init_value = SFMEDIR__V1__TRANSLATION__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__translation__get_packed_size
-                     (const Sfmedir__V1__Translation *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__translation__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__translation__pack
-                     (const Sfmedir__V1__Translation *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__translation__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__translation__pack_to_buffer
-                     (const Sfmedir__V1__Translation *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__translation__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__Translation *
-       sfmedir__v1__translation__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__Translation *)
-     protobuf_c_message_unpack (&sfmedir__v1__translation__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__translation__free_unpacked
-                     (Sfmedir__V1__Translation *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__translation__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__search_images_request__init
                      (Sfmedir__V1__SearchImagesRequest         *message)
 {
   static const Sfmedir__V1__SearchImagesRequest init_value = SFMEDIR__V1__SEARCH_IMAGES_REQUEST__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__search_images_request__get_packed_size
-                     (const Sfmedir__V1__SearchImagesRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__search_images_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__search_images_request__pack
-                     (const Sfmedir__V1__SearchImagesRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__search_images_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__search_images_request__pack_to_buffer
-                     (const Sfmedir__V1__SearchImagesRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__search_images_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__SearchImagesRequest *
-       sfmedir__v1__search_images_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__SearchImagesRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__search_images_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__search_images_request__free_unpacked
-                     (Sfmedir__V1__SearchImagesRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__search_images_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__search_result__init
                      (Sfmedir__V1__SearchResult         *message)
@@ -373,89 +61,11 @@ void   sfmedir__v1__search_result__init
   static const Sfmedir__V1__SearchResult init_value = SFMEDIR__V1__SEARCH_RESULT__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__search_result__get_packed_size
-                     (const Sfmedir__V1__SearchResult *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__search_result__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__search_result__pack
-                     (const Sfmedir__V1__SearchResult *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__search_result__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__search_result__pack_to_buffer
-                     (const Sfmedir__V1__SearchResult *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__search_result__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__SearchResult *
-       sfmedir__v1__search_result__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__SearchResult *)
-     protobuf_c_message_unpack (&sfmedir__v1__search_result__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__search_result__free_unpacked
-                     (Sfmedir__V1__SearchResult *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__search_result__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__fetch_image_request__init
                      (Sfmedir__V1__FetchImageRequest         *message)
 {
   static const Sfmedir__V1__FetchImageRequest init_value = SFMEDIR__V1__FETCH_IMAGE_REQUEST__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__fetch_image_request__get_packed_size
-                     (const Sfmedir__V1__FetchImageRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__fetch_image_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__fetch_image_request__pack
-                     (const Sfmedir__V1__FetchImageRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__fetch_image_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__fetch_image_request__pack_to_buffer
-                     (const Sfmedir__V1__FetchImageRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__fetch_image_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__FetchImageRequest *
-       sfmedir__v1__fetch_image_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__FetchImageRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__fetch_image_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__fetch_image_request__free_unpacked
-                     (Sfmedir__V1__FetchImageRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__fetch_image_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__fetch_image_header__init
                      (Sfmedir__V1__FetchImageHeader         *message)
@@ -463,89 +73,11 @@ void   sfmedir__v1__fetch_image_header__init
   static const Sfmedir__V1__FetchImageHeader init_value = SFMEDIR__V1__FETCH_IMAGE_HEADER__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__fetch_image_header__get_packed_size
-                     (const Sfmedir__V1__FetchImageHeader *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__fetch_image_header__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__fetch_image_header__pack
-                     (const Sfmedir__V1__FetchImageHeader *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__fetch_image_header__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__fetch_image_header__pack_to_buffer
-                     (const Sfmedir__V1__FetchImageHeader *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__fetch_image_header__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__FetchImageHeader *
-       sfmedir__v1__fetch_image_header__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__FetchImageHeader *)
-     protobuf_c_message_unpack (&sfmedir__v1__fetch_image_header__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__fetch_image_header__free_unpacked
-                     (Sfmedir__V1__FetchImageHeader *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__fetch_image_header__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__change_position__init
                      (Sfmedir__V1__ChangePosition         *message)
 {
   static const Sfmedir__V1__ChangePosition init_value = SFMEDIR__V1__CHANGE_POSITION__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__change_position__get_packed_size
-                     (const Sfmedir__V1__ChangePosition *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__change_position__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__change_position__pack
-                     (const Sfmedir__V1__ChangePosition *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__change_position__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__change_position__pack_to_buffer
-                     (const Sfmedir__V1__ChangePosition *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__change_position__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ChangePosition *
-       sfmedir__v1__change_position__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ChangePosition *)
-     protobuf_c_message_unpack (&sfmedir__v1__change_position__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__change_position__free_unpacked
-                     (Sfmedir__V1__ChangePosition *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__change_position__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__stream_changes_request__init
                      (Sfmedir__V1__StreamChangesRequest         *message)
@@ -553,89 +85,11 @@ void   sfmedir__v1__stream_changes_request__init
   static const Sfmedir__V1__StreamChangesRequest init_value = SFMEDIR__V1__STREAM_CHANGES_REQUEST__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__stream_changes_request__get_packed_size
-                     (const Sfmedir__V1__StreamChangesRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stream_changes_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__stream_changes_request__pack
-                     (const Sfmedir__V1__StreamChangesRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stream_changes_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__stream_changes_request__pack_to_buffer
-                     (const Sfmedir__V1__StreamChangesRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stream_changes_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__StreamChangesRequest *
-       sfmedir__v1__stream_changes_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__StreamChangesRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__stream_changes_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__stream_changes_request__free_unpacked
-                     (Sfmedir__V1__StreamChangesRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__stream_changes_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__image_change__init
                      (Sfmedir__V1__ImageChange         *message)
 {
   static const Sfmedir__V1__ImageChange init_value = SFMEDIR__V1__IMAGE_CHANGE__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__image_change__get_packed_size
-                     (const Sfmedir__V1__ImageChange *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__image_change__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__image_change__pack
-                     (const Sfmedir__V1__ImageChange *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__image_change__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__image_change__pack_to_buffer
-                     (const Sfmedir__V1__ImageChange *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__image_change__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ImageChange *
-       sfmedir__v1__image_change__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ImageChange *)
-     protobuf_c_message_unpack (&sfmedir__v1__image_change__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__image_change__free_unpacked
-                     (Sfmedir__V1__ImageChange *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__image_change__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__image_changes__init
                      (Sfmedir__V1__ImageChanges         *message)
@@ -643,89 +97,11 @@ void   sfmedir__v1__image_changes__init
   static const Sfmedir__V1__ImageChanges init_value = SFMEDIR__V1__IMAGE_CHANGES__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__image_changes__get_packed_size
-                     (const Sfmedir__V1__ImageChanges *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__image_changes__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__image_changes__pack
-                     (const Sfmedir__V1__ImageChanges *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__image_changes__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__image_changes__pack_to_buffer
-                     (const Sfmedir__V1__ImageChanges *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__image_changes__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ImageChanges *
-       sfmedir__v1__image_changes__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ImageChanges *)
-     protobuf_c_message_unpack (&sfmedir__v1__image_changes__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__image_changes__free_unpacked
-                     (Sfmedir__V1__ImageChanges *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__image_changes__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__fetch_regions_request__init
                      (Sfmedir__V1__FetchRegionsRequest         *message)
 {
   static const Sfmedir__V1__FetchRegionsRequest init_value = SFMEDIR__V1__FETCH_REGIONS_REQUEST__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__fetch_regions_request__get_packed_size
-                     (const Sfmedir__V1__FetchRegionsRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__fetch_regions_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__fetch_regions_request__pack
-                     (const Sfmedir__V1__FetchRegionsRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__fetch_regions_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__fetch_regions_request__pack_to_buffer
-                     (const Sfmedir__V1__FetchRegionsRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__fetch_regions_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__FetchRegionsRequest *
-       sfmedir__v1__fetch_regions_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__FetchRegionsRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__fetch_regions_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__fetch_regions_request__free_unpacked
-                     (Sfmedir__V1__FetchRegionsRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__fetch_regions_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__report_results_request__init
                      (Sfmedir__V1__ReportResultsRequest         *message)
@@ -733,89 +109,11 @@ void   sfmedir__v1__report_results_request__init
   static const Sfmedir__V1__ReportResultsRequest init_value = SFMEDIR__V1__REPORT_RESULTS_REQUEST__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__report_results_request__get_packed_size
-                     (const Sfmedir__V1__ReportResultsRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__report_results_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__report_results_request__pack
-                     (const Sfmedir__V1__ReportResultsRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__report_results_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__report_results_request__pack_to_buffer
-                     (const Sfmedir__V1__ReportResultsRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__report_results_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ReportResultsRequest *
-       sfmedir__v1__report_results_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ReportResultsRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__report_results_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__report_results_request__free_unpacked
-                     (Sfmedir__V1__ReportResultsRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__report_results_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__described_regions__init
                      (Sfmedir__V1__DescribedRegions         *message)
 {
   static const Sfmedir__V1__DescribedRegions init_value = SFMEDIR__V1__DESCRIBED_REGIONS__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__described_regions__get_packed_size
-                     (const Sfmedir__V1__DescribedRegions *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__described_regions__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__described_regions__pack
-                     (const Sfmedir__V1__DescribedRegions *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__described_regions__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__described_regions__pack_to_buffer
-                     (const Sfmedir__V1__DescribedRegions *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__described_regions__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__DescribedRegions *
-       sfmedir__v1__described_regions__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__DescribedRegions *)
-     protobuf_c_message_unpack (&sfmedir__v1__described_regions__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__described_regions__free_unpacked
-                     (Sfmedir__V1__DescribedRegions *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__described_regions__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__image_regions__init
                      (Sfmedir__V1__ImageRegions         *message)
@@ -823,89 +121,11 @@ void   sfmedir__v1__image_regions__init
   static const Sfmedir__V1__ImageRegions init_value = SFMEDIR__V1__IMAGE_REGIONS__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__image_regions__get_packed_size
-                     (const Sfmedir__V1__ImageRegions *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__image_regions__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__image_regions__pack
-                     (const Sfmedir__V1__ImageRegions *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__image_regions__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__image_regions__pack_to_buffer
-                     (const Sfmedir__V1__ImageRegions *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__image_regions__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ImageRegions *
-       sfmedir__v1__image_regions__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ImageRegions *)
-     protobuf_c_message_unpack (&sfmedir__v1__image_regions__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__image_regions__free_unpacked
-                     (Sfmedir__V1__ImageRegions *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__image_regions__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__delete_image_request__init
                      (Sfmedir__V1__DeleteImageRequest         *message)
 {
   static const Sfmedir__V1__DeleteImageRequest init_value = SFMEDIR__V1__DELETE_IMAGE_REQUEST__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__delete_image_request__get_packed_size
-                     (const Sfmedir__V1__DeleteImageRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__delete_image_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__delete_image_request__pack
-                     (const Sfmedir__V1__DeleteImageRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__delete_image_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__delete_image_request__pack_to_buffer
-                     (const Sfmedir__V1__DeleteImageRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__delete_image_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__DeleteImageRequest *
-       sfmedir__v1__delete_image_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__DeleteImageRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__delete_image_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__delete_image_request__free_unpacked
-                     (Sfmedir__V1__DeleteImageRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__delete_image_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__delete_image_reply__init
                      (Sfmedir__V1__DeleteImageReply         *message)
@@ -913,89 +133,11 @@ void   sfmedir__v1__delete_image_reply__init
   static const Sfmedir__V1__DeleteImageReply init_value = SFMEDIR__V1__DELETE_IMAGE_REPLY__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__delete_image_reply__get_packed_size
-                     (const Sfmedir__V1__DeleteImageReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__delete_image_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__delete_image_reply__pack
-                     (const Sfmedir__V1__DeleteImageReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__delete_image_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__delete_image_reply__pack_to_buffer
-                     (const Sfmedir__V1__DeleteImageReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__delete_image_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__DeleteImageReply *
-       sfmedir__v1__delete_image_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__DeleteImageReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__delete_image_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__delete_image_reply__free_unpacked
-                     (Sfmedir__V1__DeleteImageReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__delete_image_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__list_records_request__init
                      (Sfmedir__V1__ListRecordsRequest         *message)
 {
   static const Sfmedir__V1__ListRecordsRequest init_value = SFMEDIR__V1__LIST_RECORDS_REQUEST__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__list_records_request__get_packed_size
-                     (const Sfmedir__V1__ListRecordsRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_records_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__list_records_request__pack
-                     (const Sfmedir__V1__ListRecordsRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_records_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__list_records_request__pack_to_buffer
-                     (const Sfmedir__V1__ListRecordsRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_records_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ListRecordsRequest *
-       sfmedir__v1__list_records_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ListRecordsRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__list_records_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__list_records_request__free_unpacked
-                     (Sfmedir__V1__ListRecordsRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__list_records_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__reseal_image_request__init
                      (Sfmedir__V1__ResealImageRequest         *message)
@@ -1003,89 +145,11 @@ void   sfmedir__v1__reseal_image_request__init
   static const Sfmedir__V1__ResealImageRequest init_value = SFMEDIR__V1__RESEAL_IMAGE_REQUEST__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__reseal_image_request__get_packed_size
-                     (const Sfmedir__V1__ResealImageRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__reseal_image_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__reseal_image_request__pack
-                     (const Sfmedir__V1__ResealImageRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__reseal_image_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__reseal_image_request__pack_to_buffer
-                     (const Sfmedir__V1__ResealImageRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__reseal_image_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ResealImageRequest *
-       sfmedir__v1__reseal_image_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ResealImageRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__reseal_image_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__reseal_image_request__free_unpacked
-                     (Sfmedir__V1__ResealImageRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__reseal_image_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__set_codes_request__init
                      (Sfmedir__V1__SetCodesRequest         *message)
 {
   static const Sfmedir__V1__SetCodesRequest init_value = SFMEDIR__V1__SET_CODES_REQUEST__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__set_codes_request__get_packed_size
-                     (const Sfmedir__V1__SetCodesRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__set_codes_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__set_codes_request__pack
-                     (const Sfmedir__V1__SetCodesRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__set_codes_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__set_codes_request__pack_to_buffer
-                     (const Sfmedir__V1__SetCodesRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__set_codes_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__SetCodesRequest *
-       sfmedir__v1__set_codes_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__SetCodesRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__set_codes_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__set_codes_request__free_unpacked
-                     (Sfmedir__V1__SetCodesRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__set_codes_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__set_codes_reply__init
                      (Sfmedir__V1__SetCodesReply         *message)
@@ -1093,89 +157,11 @@ void   sfmedir__v1__set_codes_reply__init
   static const Sfmedir__V1__SetCodesReply init_value = SFMEDIR__V1__SET_CODES_REPLY__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__set_codes_reply__get_packed_size
-                     (const Sfmedir__V1__SetCodesReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__set_codes_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__set_codes_reply__pack
-                     (const Sfmedir__V1__SetCodesReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__set_codes_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__set_codes_reply__pack_to_buffer
-                     (const Sfmedir__V1__SetCodesReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__set_codes_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__SetCodesReply *
-       sfmedir__v1__set_codes_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__SetCodesReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__set_codes_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__set_codes_reply__free_unpacked
-                     (Sfmedir__V1__SetCodesReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__set_codes_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__coding_count__init
                      (Sfmedir__V1__CodingCount         *message)
 {
   static const Sfmedir__V1__CodingCount init_value = SFMEDIR__V1__CODING_COUNT__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__coding_count__get_packed_size
-                     (const Sfmedir__V1__CodingCount *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__coding_count__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__coding_count__pack
-                     (const Sfmedir__V1__CodingCount *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__coding_count__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__coding_count__pack_to_buffer
-                     (const Sfmedir__V1__CodingCount *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__coding_count__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__CodingCount *
-       sfmedir__v1__coding_count__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__CodingCount *)
-     protobuf_c_message_unpack (&sfmedir__v1__coding_count__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__coding_count__free_unpacked
-                     (Sfmedir__V1__CodingCount *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__coding_count__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__count_codes_reply__init
                      (Sfmedir__V1__CountCodesReply         *message)
@@ -1183,89 +169,11 @@ void   sfmedir__v1__count_codes_reply__init
   static const Sfmedir__V1__CountCodesReply init_value = SFMEDIR__V1__COUNT_CODES_REPLY__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__count_codes_reply__get_packed_size
-                     (const Sfmedir__V1__CountCodesReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__count_codes_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__count_codes_reply__pack
-                     (const Sfmedir__V1__CountCodesReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__count_codes_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__count_codes_reply__pack_to_buffer
-                     (const Sfmedir__V1__CountCodesReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__count_codes_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__CountCodesReply *
-       sfmedir__v1__count_codes_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__CountCodesReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__count_codes_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__count_codes_reply__free_unpacked
-                     (Sfmedir__V1__CountCodesReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__count_codes_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__set_withheld_request__init
                      (Sfmedir__V1__SetWithheldRequest         *message)
 {
   static const Sfmedir__V1__SetWithheldRequest init_value = SFMEDIR__V1__SET_WITHHELD_REQUEST__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__set_withheld_request__get_packed_size
-                     (const Sfmedir__V1__SetWithheldRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__set_withheld_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__set_withheld_request__pack
-                     (const Sfmedir__V1__SetWithheldRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__set_withheld_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__set_withheld_request__pack_to_buffer
-                     (const Sfmedir__V1__SetWithheldRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__set_withheld_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__SetWithheldRequest *
-       sfmedir__v1__set_withheld_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__SetWithheldRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__set_withheld_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__set_withheld_request__free_unpacked
-                     (Sfmedir__V1__SetWithheldRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__set_withheld_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__list_images_request__init
                      (Sfmedir__V1__ListImagesRequest         *message)
@@ -1273,89 +181,11 @@ void   sfmedir__v1__list_images_request__init
   static const Sfmedir__V1__ListImagesRequest init_value = SFMEDIR__V1__LIST_IMAGES_REQUEST__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__list_images_request__get_packed_size
-                     (const Sfmedir__V1__ListImagesRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_images_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__list_images_request__pack
-                     (const Sfmedir__V1__ListImagesRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_images_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__list_images_request__pack_to_buffer
-                     (const Sfmedir__V1__ListImagesRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_images_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ListImagesRequest *
-       sfmedir__v1__list_images_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ListImagesRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__list_images_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__list_images_request__free_unpacked
-                     (Sfmedir__V1__ListImagesRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__list_images_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__list_images_reply__init
                      (Sfmedir__V1__ListImagesReply         *message)
 {
   static const Sfmedir__V1__ListImagesReply init_value = SFMEDIR__V1__LIST_IMAGES_REPLY__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__list_images_reply__get_packed_size
-                     (const Sfmedir__V1__ListImagesReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_images_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__list_images_reply__pack
-                     (const Sfmedir__V1__ListImagesReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_images_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__list_images_reply__pack_to_buffer
-                     (const Sfmedir__V1__ListImagesReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_images_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ListImagesReply *
-       sfmedir__v1__list_images_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ListImagesReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__list_images_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__list_images_reply__free_unpacked
-                     (Sfmedir__V1__ListImagesReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__list_images_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__slave_health__init
                      (Sfmedir__V1__SlaveHealth         *message)
@@ -1363,89 +193,11 @@ void   sfmedir__v1__slave_health__init
   static const Sfmedir__V1__SlaveHealth init_value = SFMEDIR__V1__SLAVE_HEALTH__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__slave_health__get_packed_size
-                     (const Sfmedir__V1__SlaveHealth *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__slave_health__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__slave_health__pack
-                     (const Sfmedir__V1__SlaveHealth *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__slave_health__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__slave_health__pack_to_buffer
-                     (const Sfmedir__V1__SlaveHealth *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__slave_health__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__SlaveHealth *
-       sfmedir__v1__slave_health__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__SlaveHealth *)
-     protobuf_c_message_unpack (&sfmedir__v1__slave_health__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__slave_health__free_unpacked
-                     (Sfmedir__V1__SlaveHealth *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__slave_health__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__repair_status__init
                      (Sfmedir__V1__RepairStatus         *message)
 {
   static const Sfmedir__V1__RepairStatus init_value = SFMEDIR__V1__REPAIR_STATUS__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__repair_status__get_packed_size
-                     (const Sfmedir__V1__RepairStatus *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__repair_status__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__repair_status__pack
-                     (const Sfmedir__V1__RepairStatus *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__repair_status__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__repair_status__pack_to_buffer
-                     (const Sfmedir__V1__RepairStatus *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__repair_status__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__RepairStatus *
-       sfmedir__v1__repair_status__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__RepairStatus *)
-     protobuf_c_message_unpack (&sfmedir__v1__repair_status__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__repair_status__free_unpacked
-                     (Sfmedir__V1__RepairStatus *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__repair_status__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__cluster_status_reply__init
                      (Sfmedir__V1__ClusterStatusReply         *message)
@@ -1453,89 +205,11 @@ void   sfmedir__v1__cluster_status_reply__init
   static const Sfmedir__V1__ClusterStatusReply init_value = SFMEDIR__V1__CLUSTER_STATUS_REPLY__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__cluster_status_reply__get_packed_size
-                     (const Sfmedir__V1__ClusterStatusReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__cluster_status_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__cluster_status_reply__pack
-                     (const Sfmedir__V1__ClusterStatusReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__cluster_status_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__cluster_status_reply__pack_to_buffer
-                     (const Sfmedir__V1__ClusterStatusReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__cluster_status_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ClusterStatusReply *
-       sfmedir__v1__cluster_status_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ClusterStatusReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__cluster_status_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__cluster_status_reply__free_unpacked
-                     (Sfmedir__V1__ClusterStatusReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__cluster_status_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__upgrade_cluster_reply__init
                      (Sfmedir__V1__UpgradeClusterReply         *message)
 {
   static const Sfmedir__V1__UpgradeClusterReply init_value = SFMEDIR__V1__UPGRADE_CLUSTER_REPLY__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__upgrade_cluster_reply__get_packed_size
-                     (const Sfmedir__V1__UpgradeClusterReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__upgrade_cluster_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__upgrade_cluster_reply__pack
-                     (const Sfmedir__V1__UpgradeClusterReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__upgrade_cluster_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__upgrade_cluster_reply__pack_to_buffer
-                     (const Sfmedir__V1__UpgradeClusterReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__upgrade_cluster_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__UpgradeClusterReply *
-       sfmedir__v1__upgrade_cluster_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__UpgradeClusterReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__upgrade_cluster_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__upgrade_cluster_reply__free_unpacked
-                     (Sfmedir__V1__UpgradeClusterReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__upgrade_cluster_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__master_entry__init
                      (Sfmedir__V1__MasterEntry         *message)
@@ -1543,89 +217,11 @@ void   sfmedir__v1__master_entry__init
   static const Sfmedir__V1__MasterEntry init_value = SFMEDIR__V1__MASTER_ENTRY__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__master_entry__get_packed_size
-                     (const Sfmedir__V1__MasterEntry *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__master_entry__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__master_entry__pack
-                     (const Sfmedir__V1__MasterEntry *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__master_entry__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__master_entry__pack_to_buffer
-                     (const Sfmedir__V1__MasterEntry *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__master_entry__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__MasterEntry *
-       sfmedir__v1__master_entry__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__MasterEntry *)
-     protobuf_c_message_unpack (&sfmedir__v1__master_entry__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__master_entry__free_unpacked
-                     (Sfmedir__V1__MasterEntry *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__master_entry__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__list_masters_reply__init
                      (Sfmedir__V1__ListMastersReply         *message)
 {
   static const Sfmedir__V1__ListMastersReply init_value = SFMEDIR__V1__LIST_MASTERS_REPLY__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__list_masters_reply__get_packed_size
-                     (const Sfmedir__V1__ListMastersReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_masters_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__list_masters_reply__pack
-                     (const Sfmedir__V1__ListMastersReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_masters_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__list_masters_reply__pack_to_buffer
-                     (const Sfmedir__V1__ListMastersReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_masters_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ListMastersReply *
-       sfmedir__v1__list_masters_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ListMastersReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__list_masters_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__list_masters_reply__free_unpacked
-                     (Sfmedir__V1__ListMastersReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__list_masters_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__explain_image_request__init
                      (Sfmedir__V1__ExplainImageRequest         *message)
@@ -1633,89 +229,11 @@ void   sfmedir__v1__explain_image_request__init
   static const Sfmedir__V1__ExplainImageRequest init_value = SFMEDIR__V1__EXPLAIN_IMAGE_REQUEST__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__explain_image_request__get_packed_size
-                     (const Sfmedir__V1__ExplainImageRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__explain_image_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__explain_image_request__pack
-                     (const Sfmedir__V1__ExplainImageRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__explain_image_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__explain_image_request__pack_to_buffer
-                     (const Sfmedir__V1__ExplainImageRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__explain_image_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ExplainImageRequest *
-       sfmedir__v1__explain_image_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ExplainImageRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__explain_image_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__explain_image_request__free_unpacked
-                     (Sfmedir__V1__ExplainImageRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__explain_image_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__explained_shadow__init
                      (Sfmedir__V1__ExplainedShadow         *message)
 {
   static const Sfmedir__V1__ExplainedShadow init_value = SFMEDIR__V1__EXPLAINED_SHADOW__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__explained_shadow__get_packed_size
-                     (const Sfmedir__V1__ExplainedShadow *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__explained_shadow__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__explained_shadow__pack
-                     (const Sfmedir__V1__ExplainedShadow *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__explained_shadow__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__explained_shadow__pack_to_buffer
-                     (const Sfmedir__V1__ExplainedShadow *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__explained_shadow__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ExplainedShadow *
-       sfmedir__v1__explained_shadow__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ExplainedShadow *)
-     protobuf_c_message_unpack (&sfmedir__v1__explained_shadow__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__explained_shadow__free_unpacked
-                     (Sfmedir__V1__ExplainedShadow *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__explained_shadow__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__explain_image_reply__init
                      (Sfmedir__V1__ExplainImageReply         *message)
@@ -1723,89 +241,11 @@ void   sfmedir__v1__explain_image_reply__init
   static const Sfmedir__V1__ExplainImageReply init_value = SFMEDIR__V1__EXPLAIN_IMAGE_REPLY__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__explain_image_reply__get_packed_size
-                     (const Sfmedir__V1__ExplainImageReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__explain_image_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__explain_image_reply__pack
-                     (const Sfmedir__V1__ExplainImageReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__explain_image_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__explain_image_reply__pack_to_buffer
-                     (const Sfmedir__V1__ExplainImageReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__explain_image_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ExplainImageReply *
-       sfmedir__v1__explain_image_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ExplainImageReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__explain_image_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__explain_image_reply__free_unpacked
-                     (Sfmedir__V1__ExplainImageReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__explain_image_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__list_endangered_request__init
                      (Sfmedir__V1__ListEndangeredRequest         *message)
 {
   static const Sfmedir__V1__ListEndangeredRequest init_value = SFMEDIR__V1__LIST_ENDANGERED_REQUEST__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__list_endangered_request__get_packed_size
-                     (const Sfmedir__V1__ListEndangeredRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_endangered_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__list_endangered_request__pack
-                     (const Sfmedir__V1__ListEndangeredRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_endangered_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__list_endangered_request__pack_to_buffer
-                     (const Sfmedir__V1__ListEndangeredRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_endangered_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ListEndangeredRequest *
-       sfmedir__v1__list_endangered_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ListEndangeredRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__list_endangered_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__list_endangered_request__free_unpacked
-                     (Sfmedir__V1__ListEndangeredRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__list_endangered_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__endangered_image__init
                      (Sfmedir__V1__EndangeredImage         *message)
@@ -1813,89 +253,11 @@ void   sfmedir__v1__endangered_image__init
   static const Sfmedir__V1__EndangeredImage init_value = SFMEDIR__V1__ENDANGERED_IMAGE__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__endangered_image__get_packed_size
-                     (const Sfmedir__V1__EndangeredImage *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__endangered_image__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__endangered_image__pack
-                     (const Sfmedir__V1__EndangeredImage *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__endangered_image__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__endangered_image__pack_to_buffer
-                     (const Sfmedir__V1__EndangeredImage *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__endangered_image__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__EndangeredImage *
-       sfmedir__v1__endangered_image__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__EndangeredImage *)
-     protobuf_c_message_unpack (&sfmedir__v1__endangered_image__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__endangered_image__free_unpacked
-                     (Sfmedir__V1__EndangeredImage *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__endangered_image__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__list_endangered_reply__init
                      (Sfmedir__V1__ListEndangeredReply         *message)
 {
   static const Sfmedir__V1__ListEndangeredReply init_value = SFMEDIR__V1__LIST_ENDANGERED_REPLY__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__list_endangered_reply__get_packed_size
-                     (const Sfmedir__V1__ListEndangeredReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_endangered_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__list_endangered_reply__pack
-                     (const Sfmedir__V1__ListEndangeredReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_endangered_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__list_endangered_reply__pack_to_buffer
-                     (const Sfmedir__V1__ListEndangeredReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_endangered_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ListEndangeredReply *
-       sfmedir__v1__list_endangered_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ListEndangeredReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__list_endangered_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__list_endangered_reply__free_unpacked
-                     (Sfmedir__V1__ListEndangeredReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__list_endangered_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__set_slave_condition_request__init
                      (Sfmedir__V1__SetSlaveConditionRequest         *message)
@@ -1903,89 +265,11 @@ void   sfmedir__v1__set_slave_condition_request__init
   static const Sfmedir__V1__SetSlaveConditionRequest init_value = SFMEDIR__V1__SET_SLAVE_CONDITION_REQUEST__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__set_slave_condition_request__get_packed_size
-                     (const Sfmedir__V1__SetSlaveConditionRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__set_slave_condition_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__set_slave_condition_request__pack
-                     (const Sfmedir__V1__SetSlaveConditionRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__set_slave_condition_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__set_slave_condition_request__pack_to_buffer
-                     (const Sfmedir__V1__SetSlaveConditionRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__set_slave_condition_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__SetSlaveConditionRequest *
-       sfmedir__v1__set_slave_condition_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__SetSlaveConditionRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__set_slave_condition_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__set_slave_condition_request__free_unpacked
-                     (Sfmedir__V1__SetSlaveConditionRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__set_slave_condition_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__remove_slave_request__init
                      (Sfmedir__V1__RemoveSlaveRequest         *message)
 {
   static const Sfmedir__V1__RemoveSlaveRequest init_value = SFMEDIR__V1__REMOVE_SLAVE_REQUEST__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__remove_slave_request__get_packed_size
-                     (const Sfmedir__V1__RemoveSlaveRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__remove_slave_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__remove_slave_request__pack
-                     (const Sfmedir__V1__RemoveSlaveRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__remove_slave_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__remove_slave_request__pack_to_buffer
-                     (const Sfmedir__V1__RemoveSlaveRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__remove_slave_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__RemoveSlaveRequest *
-       sfmedir__v1__remove_slave_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__RemoveSlaveRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__remove_slave_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__remove_slave_request__free_unpacked
-                     (Sfmedir__V1__RemoveSlaveRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__remove_slave_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__set_quota_request__init
                      (Sfmedir__V1__SetQuotaRequest         *message)
@@ -1993,89 +277,11 @@ void   sfmedir__v1__set_quota_request__init
   static const Sfmedir__V1__SetQuotaRequest init_value = SFMEDIR__V1__SET_QUOTA_REQUEST__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__set_quota_request__get_packed_size
-                     (const Sfmedir__V1__SetQuotaRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__set_quota_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__set_quota_request__pack
-                     (const Sfmedir__V1__SetQuotaRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__set_quota_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__set_quota_request__pack_to_buffer
-                     (const Sfmedir__V1__SetQuotaRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__set_quota_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__SetQuotaRequest *
-       sfmedir__v1__set_quota_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__SetQuotaRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__set_quota_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__set_quota_request__free_unpacked
-                     (Sfmedir__V1__SetQuotaRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__set_quota_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__owner_usage__init
                      (Sfmedir__V1__OwnerUsage         *message)
 {
   static const Sfmedir__V1__OwnerUsage init_value = SFMEDIR__V1__OWNER_USAGE__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__owner_usage__get_packed_size
-                     (const Sfmedir__V1__OwnerUsage *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__owner_usage__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__owner_usage__pack
-                     (const Sfmedir__V1__OwnerUsage *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__owner_usage__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__owner_usage__pack_to_buffer
-                     (const Sfmedir__V1__OwnerUsage *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__owner_usage__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__OwnerUsage *
-       sfmedir__v1__owner_usage__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__OwnerUsage *)
-     protobuf_c_message_unpack (&sfmedir__v1__owner_usage__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__owner_usage__free_unpacked
-                     (Sfmedir__V1__OwnerUsage *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__owner_usage__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__list_owners_reply__init
                      (Sfmedir__V1__ListOwnersReply         *message)
@@ -2083,89 +289,11 @@ void   sfmedir__v1__list_owners_reply__init
   static const Sfmedir__V1__ListOwnersReply init_value = SFMEDIR__V1__LIST_OWNERS_REPLY__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__list_owners_reply__get_packed_size
-                     (const Sfmedir__V1__ListOwnersReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_owners_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__list_owners_reply__pack
-                     (const Sfmedir__V1__ListOwnersReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_owners_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__list_owners_reply__pack_to_buffer
-                     (const Sfmedir__V1__ListOwnersReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_owners_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ListOwnersReply *
-       sfmedir__v1__list_owners_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ListOwnersReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__list_owners_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__list_owners_reply__free_unpacked
-                     (Sfmedir__V1__ListOwnersReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__list_owners_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__state_copy_header__init
                      (Sfmedir__V1__StateCopyHeader         *message)
 {
   static const Sfmedir__V1__StateCopyHeader init_value = SFMEDIR__V1__STATE_COPY_HEADER__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__state_copy_header__get_packed_size
-                     (const Sfmedir__V1__StateCopyHeader *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__state_copy_header__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__state_copy_header__pack
-                     (const Sfmedir__V1__StateCopyHeader *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__state_copy_header__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__state_copy_header__pack_to_buffer
-                     (const Sfmedir__V1__StateCopyHeader *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__state_copy_header__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__StateCopyHeader *
-       sfmedir__v1__state_copy_header__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__StateCopyHeader *)
-     protobuf_c_message_unpack (&sfmedir__v1__state_copy_header__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__state_copy_header__free_unpacked
-                     (Sfmedir__V1__StateCopyHeader *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__state_copy_header__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 static const ProtobufCFieldDescriptor sfmedir__v1__put_image_header__field_descriptors[2] =
 {
@@ -2370,7 +498,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__has_images_reply__field_descr
     offsetof(Sfmedir__V1__HasImagesReply, stored),
     NULL,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
@@ -2446,7 +574,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__check_excluded_reply__field_d
     offsetof(Sfmedir__V1__CheckExcludedReply, excluded),
     NULL,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -3470,7 +1598,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_records_request__field_d
     offsetof(Sfmedir__V1__ListRecordsRequest, image_id),
     NULL,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -3482,7 +1610,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_records_request__field_d
     offsetof(Sfmedir__V1__ListRecordsRequest, token),
     NULL,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -3494,7 +1622,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_records_request__field_d
     offsetof(Sfmedir__V1__ListRecordsRequest, outdated),
     &sfmedir__v1__empty__descriptor,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -3506,7 +1634,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_records_request__field_d
     offsetof(Sfmedir__V1__ListRecordsRequest, superseded_id),
     NULL,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -3542,7 +1670,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__list_records_request__field_d
     offsetof(Sfmedir__V1__ListRecordsRequest, coding),
     &sfmedir__v1__coding__descriptor,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
@@ -6184,242 +4312,3 @@ const ProtobufCServiceDescriptor sfmedir__v1__master_cloud__descriptor =
   sfmedir__v1__master_cloud__method_descriptors,
   sfmedir__v1__master_cloud__method_indices_by_name
 };
-void sfmedir__v1__master_cloud__put_image(ProtobufCService *service,
-                                          const Sfmedir__V1__PutImageHeader *input,
-                                          Sfmedir__V1__PutImageReply_Closure closure,
-                                          void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 0, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__master_cloud__has_images(ProtobufCService *service,
-                                           const Sfmedir__V1__HasImagesRequest *input,
-                                           Sfmedir__V1__HasImagesReply_Closure closure,
-                                           void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 1, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__master_cloud__search_images(ProtobufCService *service,
-                                              const Sfmedir__V1__SearchImagesRequest *input,
-                                              Sfmedir__V1__SearchResult_Closure closure,
-                                              void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 2, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__master_cloud__fetch_image(ProtobufCService *service,
-                                            const Sfmedir__V1__FetchImageRequest *input,
-                                            Sfmedir__V1__FetchImageHeader_Closure closure,
-                                            void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 3, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__master_cloud__stream_changes(ProtobufCService *service,
-                                               const Sfmedir__V1__StreamChangesRequest *input,
-                                               Sfmedir__V1__ImageChanges_Closure closure,
-                                               void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 4, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__master_cloud__fetch_regions(ProtobufCService *service,
-                                              const Sfmedir__V1__FetchRegionsRequest *input,
-                                              Sfmedir__V1__ImageRegions_Closure closure,
-                                              void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 5, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__master_cloud__report_results(ProtobufCService *service,
-                                               const Sfmedir__V1__ReportResultsRequest *input,
-                                               Sfmedir__V1__Empty_Closure closure,
-                                               void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__master_cloud__delete_image(ProtobufCService *service,
-                                             const Sfmedir__V1__DeleteImageRequest *input,
-                                             Sfmedir__V1__DeleteImageReply_Closure closure,
-                                             void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 7, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__master_cloud__restore_image(ProtobufCService *service,
-                                              const Sfmedir__V1__DeleteImageRequest *input,
-                                              Sfmedir__V1__DeleteImageReply_Closure closure,
-                                              void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 8, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__master_cloud__list_records(ProtobufCService *service,
-                                             const Sfmedir__V1__ListRecordsRequest *input,
-                                             Sfmedir__V1__ListImagesReply_Closure closure,
-                                             void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 9, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__master_cloud__reseal_image(ProtobufCService *service,
-                                             const Sfmedir__V1__ResealImageRequest *input,
-                                             Sfmedir__V1__Empty_Closure closure,
-                                             void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 10, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__master_cloud__check_excluded(ProtobufCService *service,
-                                               const Sfmedir__V1__CheckExcludedRequest *input,
-                                               Sfmedir__V1__CheckExcludedReply_Closure closure,
-                                               void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 11, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__master_cloud__set_codes(ProtobufCService *service,
-                                          const Sfmedir__V1__SetCodesRequest *input,
-                                          Sfmedir__V1__SetCodesReply_Closure closure,
-                                          void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 12, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__master_cloud__count_codes(ProtobufCService *service,
-                                            const Sfmedir__V1__Empty *input,
-                                            Sfmedir__V1__CountCodesReply_Closure closure,
-                                            void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 13, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__master_cloud__set_withheld(ProtobufCService *service,
-                                             const Sfmedir__V1__SetWithheldRequest *input,
-                                             Sfmedir__V1__Empty_Closure closure,
-                                             void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 14, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__master_cloud__list_images(ProtobufCService *service,
-                                            const Sfmedir__V1__ListImagesRequest *input,
-                                            Sfmedir__V1__ListImagesReply_Closure closure,
-                                            void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 15, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__master_cloud__complete_id(ProtobufCService *service,
-                                            const Sfmedir__V1__CompletionRequest *input,
-                                            Sfmedir__V1__CompletionReply_Closure closure,
-                                            void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 16, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__master_cloud__cluster_status(ProtobufCService *service,
-                                               const Sfmedir__V1__Empty *input,
-                                               Sfmedir__V1__ClusterStatusReply_Closure closure,
-                                               void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 17, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__master_cloud__explain_image(ProtobufCService *service,
-                                              const Sfmedir__V1__ExplainImageRequest *input,
-                                              Sfmedir__V1__ExplainImageReply_Closure closure,
-                                              void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 18, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__master_cloud__list_endangered(ProtobufCService *service,
-                                                const Sfmedir__V1__ListEndangeredRequest *input,
-                                                Sfmedir__V1__ListEndangeredReply_Closure closure,
-                                                void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 19, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__master_cloud__set_slave_condition(ProtobufCService *service,
-                                                    const Sfmedir__V1__SetSlaveConditionRequest *input,
-                                                    Sfmedir__V1__Empty_Closure closure,
-                                                    void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 20, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__master_cloud__add_slave(ProtobufCService *service,
-                                          const Sfmedir__V1__SlaveEntry *input,
-                                          Sfmedir__V1__Empty_Closure closure,
-                                          void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 21, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__master_cloud__remove_slave(ProtobufCService *service,
-                                             const Sfmedir__V1__RemoveSlaveRequest *input,
-                                             Sfmedir__V1__Empty_Closure closure,
-                                             void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 22, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__master_cloud__set_quota(ProtobufCService *service,
-                                          const Sfmedir__V1__SetQuotaRequest *input,
-                                          Sfmedir__V1__Empty_Closure closure,
-                                          void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 23, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__master_cloud__accept_state(ProtobufCService *service,
-                                             const Sfmedir__V1__Empty *input,
-                                             Sfmedir__V1__Empty_Closure closure,
-                                             void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 24, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__master_cloud__copy_state(ProtobufCService *service,
-                                           const Sfmedir__V1__Empty *input,
-                                           Sfmedir__V1__StateCopyHeader_Closure closure,
-                                           void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 25, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__master_cloud__list_masters(ProtobufCService *service,
-                                             const Sfmedir__V1__Empty *input,
-                                             Sfmedir__V1__ListMastersReply_Closure closure,
-                                             void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 26, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__master_cloud__upgrade_cluster(ProtobufCService *service,
-                                                const Sfmedir__V1__Empty *input,
-                                                Sfmedir__V1__UpgradeClusterReply_Closure closure,
-                                                void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 27, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__master_cloud__list_owners(ProtobufCService *service,
-                                            const Sfmedir__V1__Empty *input,
-                                            Sfmedir__V1__ListOwnersReply_Closure closure,
-                                            void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__master_cloud__descriptor);
-  service->invoke(service, 28, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__master_cloud__init (Sfmedir__V1__MasterCloud_Service *service,
-                                      Sfmedir__V1__MasterCloud_ServiceDestroy destroy)
-{
-  protobuf_c_service_generated_init (&service->base,
-                                     &sfmedir__v1__master_cloud__descriptor,
-                                     (ProtobufCServiceDestroy) destroy);
-}

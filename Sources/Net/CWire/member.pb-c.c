@@ -13,89 +13,11 @@ void   sfmedir__v1__shown_owner__init
   static const Sfmedir__V1__ShownOwner init_value = SFMEDIR__V1__SHOWN_OWNER__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__shown_owner__get_packed_size
-                     (const Sfmedir__V1__ShownOwner *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__shown_owner__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__shown_owner__pack
-                     (const Sfmedir__V1__ShownOwner *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__shown_owner__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__shown_owner__pack_to_buffer
-                     (const Sfmedir__V1__ShownOwner *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__shown_owner__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ShownOwner *
-       sfmedir__v1__shown_owner__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ShownOwner *)
-     protobuf_c_message_unpack (&sfmedir__v1__shown_owner__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__shown_owner__free_unpacked
-                     (Sfmedir__V1__ShownOwner *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__shown_owner__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__shown_campaign__init
                      (Sfmedir__V1__ShownCampaign         *message)
 {
   static const Sfmedir__V1__ShownCampaign init_value = SFMEDIR__V1__SHOWN_CAMPAIGN__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__shown_campaign__get_packed_size
-                     (const Sfmedir__V1__ShownCampaign *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__shown_campaign__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__shown_campaign__pack
-                     (const Sfmedir__V1__ShownCampaign *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__shown_campaign__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__shown_campaign__pack_to_buffer
-                     (const Sfmedir__V1__ShownCampaign *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__shown_campaign__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ShownCampaign *
-       sfmedir__v1__shown_campaign__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ShownCampaign *)
-     protobuf_c_message_unpack (&sfmedir__v1__shown_campaign__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__shown_campaign__free_unpacked
-                     (Sfmedir__V1__ShownCampaign *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__shown_campaign__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__show_campaigns_reply__init
                      (Sfmedir__V1__ShowCampaignsReply         *message)
@@ -103,89 +25,11 @@ void   sfmedir__v1__show_campaigns_reply__init
   static const Sfmedir__V1__ShowCampaignsReply init_value = SFMEDIR__V1__SHOW_CAMPAIGNS_REPLY__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__show_campaigns_reply__get_packed_size
-                     (const Sfmedir__V1__ShowCampaignsReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__show_campaigns_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__show_campaigns_reply__pack
-                     (const Sfmedir__V1__ShowCampaignsReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__show_campaigns_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__show_campaigns_reply__pack_to_buffer
-                     (const Sfmedir__V1__ShowCampaignsReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__show_campaigns_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ShowCampaignsReply *
-       sfmedir__v1__show_campaigns_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ShowCampaignsReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__show_campaigns_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__show_campaigns_reply__free_unpacked
-                     (Sfmedir__V1__ShowCampaignsReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__show_campaigns_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__accept_campaign_request__init
                      (Sfmedir__V1__AcceptCampaignRequest         *message)
 {
   static const Sfmedir__V1__AcceptCampaignRequest init_value = SFMEDIR__V1__ACCEPT_CAMPAIGN_REQUEST__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__accept_campaign_request__get_packed_size
-                     (const Sfmedir__V1__AcceptCampaignRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__accept_campaign_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__accept_campaign_request__pack
-                     (const Sfmedir__V1__AcceptCampaignRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__accept_campaign_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__accept_campaign_request__pack_to_buffer
-                     (const Sfmedir__V1__AcceptCampaignRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__accept_campaign_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__AcceptCampaignRequest *
-       sfmedir__v1__accept_campaign_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__AcceptCampaignRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__accept_campaign_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__accept_campaign_request__free_unpacked
-                     (Sfmedir__V1__AcceptCampaignRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__accept_campaign_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__accept_campaign_reply__init
                      (Sfmedir__V1__AcceptCampaignReply         *message)
@@ -193,89 +37,11 @@ void   sfmedir__v1__accept_campaign_reply__init
   static const Sfmedir__V1__AcceptCampaignReply init_value = SFMEDIR__V1__ACCEPT_CAMPAIGN_REPLY__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__accept_campaign_reply__get_packed_size
-                     (const Sfmedir__V1__AcceptCampaignReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__accept_campaign_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__accept_campaign_reply__pack
-                     (const Sfmedir__V1__AcceptCampaignReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__accept_campaign_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__accept_campaign_reply__pack_to_buffer
-                     (const Sfmedir__V1__AcceptCampaignReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__accept_campaign_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__AcceptCampaignReply *
-       sfmedir__v1__accept_campaign_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__AcceptCampaignReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__accept_campaign_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__accept_campaign_reply__free_unpacked
-                     (Sfmedir__V1__AcceptCampaignReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__accept_campaign_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__class_pictures__init
                      (Sfmedir__V1__ClassPictures         *message)
 {
   static const Sfmedir__V1__ClassPictures init_value = SFMEDIR__V1__CLASS_PICTURES__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__class_pictures__get_packed_size
-                     (const Sfmedir__V1__ClassPictures *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__class_pictures__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__class_pictures__pack
-                     (const Sfmedir__V1__ClassPictures *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__class_pictures__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__class_pictures__pack_to_buffer
-                     (const Sfmedir__V1__ClassPictures *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__class_pictures__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ClassPictures *
-       sfmedir__v1__class_pictures__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ClassPictures *)
-     protobuf_c_message_unpack (&sfmedir__v1__class_pictures__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__class_pictures__free_unpacked
-                     (Sfmedir__V1__ClassPictures *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__class_pictures__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__site_pictures__init
                      (Sfmedir__V1__SitePictures         *message)
@@ -283,89 +49,11 @@ void   sfmedir__v1__site_pictures__init
   static const Sfmedir__V1__SitePictures init_value = SFMEDIR__V1__SITE_PICTURES__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__site_pictures__get_packed_size
-                     (const Sfmedir__V1__SitePictures *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__site_pictures__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__site_pictures__pack
-                     (const Sfmedir__V1__SitePictures *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__site_pictures__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__site_pictures__pack_to_buffer
-                     (const Sfmedir__V1__SitePictures *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__site_pictures__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__SitePictures *
-       sfmedir__v1__site_pictures__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__SitePictures *)
-     protobuf_c_message_unpack (&sfmedir__v1__site_pictures__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__site_pictures__free_unpacked
-                     (Sfmedir__V1__SitePictures *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__site_pictures__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__member_round__init
                      (Sfmedir__V1__MemberRound         *message)
 {
   static const Sfmedir__V1__MemberRound init_value = SFMEDIR__V1__MEMBER_ROUND__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__member_round__get_packed_size
-                     (const Sfmedir__V1__MemberRound *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__member_round__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__member_round__pack
-                     (const Sfmedir__V1__MemberRound *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__member_round__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__member_round__pack_to_buffer
-                     (const Sfmedir__V1__MemberRound *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__member_round__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__MemberRound *
-       sfmedir__v1__member_round__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__MemberRound *)
-     protobuf_c_message_unpack (&sfmedir__v1__member_round__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__member_round__free_unpacked
-                     (Sfmedir__V1__MemberRound *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__member_round__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__membership_status__init
                      (Sfmedir__V1__MembershipStatus         *message)
@@ -373,89 +61,11 @@ void   sfmedir__v1__membership_status__init
   static const Sfmedir__V1__MembershipStatus init_value = SFMEDIR__V1__MEMBERSHIP_STATUS__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__membership_status__get_packed_size
-                     (const Sfmedir__V1__MembershipStatus *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__membership_status__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__membership_status__pack
-                     (const Sfmedir__V1__MembershipStatus *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__membership_status__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__membership_status__pack_to_buffer
-                     (const Sfmedir__V1__MembershipStatus *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__membership_status__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__MembershipStatus *
-       sfmedir__v1__membership_status__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__MembershipStatus *)
-     protobuf_c_message_unpack (&sfmedir__v1__membership_status__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__membership_status__free_unpacked
-                     (Sfmedir__V1__MembershipStatus *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__membership_status__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__stored_membership__init
                      (Sfmedir__V1__StoredMembership         *message)
 {
   static const Sfmedir__V1__StoredMembership init_value = SFMEDIR__V1__STORED_MEMBERSHIP__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__stored_membership__get_packed_size
-                     (const Sfmedir__V1__StoredMembership *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_membership__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__stored_membership__pack
-                     (const Sfmedir__V1__StoredMembership *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_membership__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__stored_membership__pack_to_buffer
-                     (const Sfmedir__V1__StoredMembership *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_membership__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__StoredMembership *
-       sfmedir__v1__stored_membership__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__StoredMembership *)
-     protobuf_c_message_unpack (&sfmedir__v1__stored_membership__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__stored_membership__free_unpacked
-                     (Sfmedir__V1__StoredMembership *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__stored_membership__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 static const ProtobufCFieldDescriptor sfmedir__v1__shown_owner__field_descriptors[4] =
 {
@@ -937,7 +547,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__site_pictures__field_descript
     offsetof(Sfmedir__V1__SitePictures, epoch_milliseconds),
     NULL,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -1430,50 +1040,3 @@ const ProtobufCServiceDescriptor sfmedir__v1__member__descriptor =
   sfmedir__v1__member__method_descriptors,
   sfmedir__v1__member__method_indices_by_name
 };
-void sfmedir__v1__member__show_campaigns(ProtobufCService *service,
-                                         const Sfmedir__V1__CampaignName *input,
-                                         Sfmedir__V1__ShowCampaignsReply_Closure closure,
-                                         void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__member__descriptor);
-  service->invoke(service, 0, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__member__accept_campaign(ProtobufCService *service,
-                                          const Sfmedir__V1__AcceptCampaignRequest *input,
-                                          Sfmedir__V1__AcceptCampaignReply_Closure closure,
-                                          void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__member__descriptor);
-  service->invoke(service, 1, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__member__leave_campaign(ProtobufCService *service,
-                                         const Sfmedir__V1__CampaignName *input,
-                                         Sfmedir__V1__MembershipStatus_Closure closure,
-                                         void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__member__descriptor);
-  service->invoke(service, 2, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__member__member_status(ProtobufCService *service,
-                                        const Sfmedir__V1__CampaignName *input,
-                                        Sfmedir__V1__MembershipStatus_Closure closure,
-                                        void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__member__descriptor);
-  service->invoke(service, 3, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__member__check_pictures(ProtobufCService *service,
-                                         const Sfmedir__V1__CampaignName *input,
-                                         Sfmedir__V1__SitePictures_Closure closure,
-                                         void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__member__descriptor);
-  service->invoke(service, 4, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__member__init (Sfmedir__V1__Member_Service *service,
-                                Sfmedir__V1__Member_ServiceDestroy destroy)
-{
-  protobuf_c_service_generated_init (&service->base,
-                                     &sfmedir__v1__member__descriptor,
-                                     (ProtobufCServiceDestroy) destroy);
-}

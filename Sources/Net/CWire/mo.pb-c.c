@@ -13,89 +13,11 @@ void   sfmedir__v1__label__init
   static const Sfmedir__V1__Label init_value = SFMEDIR__V1__LABEL__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__label__get_packed_size
-                     (const Sfmedir__V1__Label *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__label__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__label__pack
-                     (const Sfmedir__V1__Label *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__label__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__label__pack_to_buffer
-                     (const Sfmedir__V1__Label *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__label__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__Label *
-       sfmedir__v1__label__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__Label *)
-     protobuf_c_message_unpack (&sfmedir__v1__label__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__label__free_unpacked
-                     (Sfmedir__V1__Label *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__label__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__dicom_tags__init
                      (Sfmedir__V1__DicomTags         *message)
 {
   static const Sfmedir__V1__DicomTags init_value = SFMEDIR__V1__DICOM_TAGS__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__dicom_tags__get_packed_size
-                     (const Sfmedir__V1__DicomTags *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__dicom_tags__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__dicom_tags__pack
-                     (const Sfmedir__V1__DicomTags *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__dicom_tags__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__dicom_tags__pack_to_buffer
-                     (const Sfmedir__V1__DicomTags *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__dicom_tags__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__DicomTags *
-       sfmedir__v1__dicom_tags__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__DicomTags *)
-     protobuf_c_message_unpack (&sfmedir__v1__dicom_tags__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__dicom_tags__free_unpacked
-                     (Sfmedir__V1__DicomTags *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__dicom_tags__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__file_labels__init
                      (Sfmedir__V1__FileLabels         *message)
@@ -103,89 +25,11 @@ void   sfmedir__v1__file_labels__init
   static const Sfmedir__V1__FileLabels init_value = SFMEDIR__V1__FILE_LABELS__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__file_labels__get_packed_size
-                     (const Sfmedir__V1__FileLabels *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__file_labels__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__file_labels__pack
-                     (const Sfmedir__V1__FileLabels *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__file_labels__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__file_labels__pack_to_buffer
-                     (const Sfmedir__V1__FileLabels *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__file_labels__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__FileLabels *
-       sfmedir__v1__file_labels__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__FileLabels *)
-     protobuf_c_message_unpack (&sfmedir__v1__file_labels__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__file_labels__free_unpacked
-                     (Sfmedir__V1__FileLabels *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__file_labels__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__image_tags__init
                      (Sfmedir__V1__ImageTags         *message)
 {
   static const Sfmedir__V1__ImageTags init_value = SFMEDIR__V1__IMAGE_TAGS__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__image_tags__get_packed_size
-                     (const Sfmedir__V1__ImageTags *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__image_tags__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__image_tags__pack
-                     (const Sfmedir__V1__ImageTags *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__image_tags__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__image_tags__pack_to_buffer
-                     (const Sfmedir__V1__ImageTags *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__image_tags__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ImageTags *
-       sfmedir__v1__image_tags__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ImageTags *)
-     protobuf_c_message_unpack (&sfmedir__v1__image_tags__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__image_tags__free_unpacked
-                     (Sfmedir__V1__ImageTags *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__image_tags__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__image_identity__init
                      (Sfmedir__V1__ImageIdentity         *message)
@@ -193,89 +37,11 @@ void   sfmedir__v1__image_identity__init
   static const Sfmedir__V1__ImageIdentity init_value = SFMEDIR__V1__IMAGE_IDENTITY__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__image_identity__get_packed_size
-                     (const Sfmedir__V1__ImageIdentity *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__image_identity__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__image_identity__pack
-                     (const Sfmedir__V1__ImageIdentity *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__image_identity__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__image_identity__pack_to_buffer
-                     (const Sfmedir__V1__ImageIdentity *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__image_identity__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ImageIdentity *
-       sfmedir__v1__image_identity__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ImageIdentity *)
-     protobuf_c_message_unpack (&sfmedir__v1__image_identity__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__image_identity__free_unpacked
-                     (Sfmedir__V1__ImageIdentity *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__image_identity__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__store_image_header__init
                      (Sfmedir__V1__StoreImageHeader         *message)
 {
   static const Sfmedir__V1__StoreImageHeader init_value = SFMEDIR__V1__STORE_IMAGE_HEADER__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__store_image_header__get_packed_size
-                     (const Sfmedir__V1__StoreImageHeader *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__store_image_header__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__store_image_header__pack
-                     (const Sfmedir__V1__StoreImageHeader *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__store_image_header__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__store_image_header__pack_to_buffer
-                     (const Sfmedir__V1__StoreImageHeader *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__store_image_header__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__StoreImageHeader *
-       sfmedir__v1__store_image_header__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__StoreImageHeader *)
-     protobuf_c_message_unpack (&sfmedir__v1__store_image_header__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__store_image_header__free_unpacked
-                     (Sfmedir__V1__StoreImageHeader *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__store_image_header__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__store_image_reply__init
                      (Sfmedir__V1__StoreImageReply         *message)
@@ -283,89 +49,11 @@ void   sfmedir__v1__store_image_reply__init
   static const Sfmedir__V1__StoreImageReply init_value = SFMEDIR__V1__STORE_IMAGE_REPLY__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__store_image_reply__get_packed_size
-                     (const Sfmedir__V1__StoreImageReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__store_image_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__store_image_reply__pack
-                     (const Sfmedir__V1__StoreImageReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__store_image_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__store_image_reply__pack_to_buffer
-                     (const Sfmedir__V1__StoreImageReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__store_image_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__StoreImageReply *
-       sfmedir__v1__store_image_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__StoreImageReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__store_image_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__store_image_reply__free_unpacked
-                     (Sfmedir__V1__StoreImageReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__store_image_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__series_file__init
                      (Sfmedir__V1__SeriesFile         *message)
 {
   static const Sfmedir__V1__SeriesFile init_value = SFMEDIR__V1__SERIES_FILE__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__series_file__get_packed_size
-                     (const Sfmedir__V1__SeriesFile *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__series_file__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__series_file__pack
-                     (const Sfmedir__V1__SeriesFile *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__series_file__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__series_file__pack_to_buffer
-                     (const Sfmedir__V1__SeriesFile *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__series_file__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__SeriesFile *
-       sfmedir__v1__series_file__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__SeriesFile *)
-     protobuf_c_message_unpack (&sfmedir__v1__series_file__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__series_file__free_unpacked
-                     (Sfmedir__V1__SeriesFile *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__series_file__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__store_series_header__init
                      (Sfmedir__V1__StoreSeriesHeader         *message)
@@ -373,89 +61,11 @@ void   sfmedir__v1__store_series_header__init
   static const Sfmedir__V1__StoreSeriesHeader init_value = SFMEDIR__V1__STORE_SERIES_HEADER__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__store_series_header__get_packed_size
-                     (const Sfmedir__V1__StoreSeriesHeader *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__store_series_header__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__store_series_header__pack
-                     (const Sfmedir__V1__StoreSeriesHeader *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__store_series_header__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__store_series_header__pack_to_buffer
-                     (const Sfmedir__V1__StoreSeriesHeader *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__store_series_header__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__StoreSeriesHeader *
-       sfmedir__v1__store_series_header__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__StoreSeriesHeader *)
-     protobuf_c_message_unpack (&sfmedir__v1__store_series_header__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__store_series_header__free_unpacked
-                     (Sfmedir__V1__StoreSeriesHeader *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__store_series_header__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__stored_series_file__init
                      (Sfmedir__V1__StoredSeriesFile         *message)
 {
   static const Sfmedir__V1__StoredSeriesFile init_value = SFMEDIR__V1__STORED_SERIES_FILE__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__stored_series_file__get_packed_size
-                     (const Sfmedir__V1__StoredSeriesFile *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_series_file__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__stored_series_file__pack
-                     (const Sfmedir__V1__StoredSeriesFile *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_series_file__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__stored_series_file__pack_to_buffer
-                     (const Sfmedir__V1__StoredSeriesFile *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_series_file__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__StoredSeriesFile *
-       sfmedir__v1__stored_series_file__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__StoredSeriesFile *)
-     protobuf_c_message_unpack (&sfmedir__v1__stored_series_file__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__stored_series_file__free_unpacked
-                     (Sfmedir__V1__StoredSeriesFile *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__stored_series_file__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__check_images_request__init
                      (Sfmedir__V1__CheckImagesRequest         *message)
@@ -463,89 +73,11 @@ void   sfmedir__v1__check_images_request__init
   static const Sfmedir__V1__CheckImagesRequest init_value = SFMEDIR__V1__CHECK_IMAGES_REQUEST__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__check_images_request__get_packed_size
-                     (const Sfmedir__V1__CheckImagesRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__check_images_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__check_images_request__pack
-                     (const Sfmedir__V1__CheckImagesRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__check_images_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__check_images_request__pack_to_buffer
-                     (const Sfmedir__V1__CheckImagesRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__check_images_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__CheckImagesRequest *
-       sfmedir__v1__check_images_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__CheckImagesRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__check_images_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__check_images_request__free_unpacked
-                     (Sfmedir__V1__CheckImagesRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__check_images_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__check_images_reply__init
                      (Sfmedir__V1__CheckImagesReply         *message)
 {
   static const Sfmedir__V1__CheckImagesReply init_value = SFMEDIR__V1__CHECK_IMAGES_REPLY__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__check_images_reply__get_packed_size
-                     (const Sfmedir__V1__CheckImagesReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__check_images_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__check_images_reply__pack
-                     (const Sfmedir__V1__CheckImagesReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__check_images_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__check_images_reply__pack_to_buffer
-                     (const Sfmedir__V1__CheckImagesReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__check_images_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__CheckImagesReply *
-       sfmedir__v1__check_images_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__CheckImagesReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__check_images_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__check_images_reply__free_unpacked
-                     (Sfmedir__V1__CheckImagesReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__check_images_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__check_instances_request__init
                      (Sfmedir__V1__CheckInstancesRequest         *message)
@@ -553,89 +85,11 @@ void   sfmedir__v1__check_instances_request__init
   static const Sfmedir__V1__CheckInstancesRequest init_value = SFMEDIR__V1__CHECK_INSTANCES_REQUEST__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__check_instances_request__get_packed_size
-                     (const Sfmedir__V1__CheckInstancesRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__check_instances_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__check_instances_request__pack
-                     (const Sfmedir__V1__CheckInstancesRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__check_instances_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__check_instances_request__pack_to_buffer
-                     (const Sfmedir__V1__CheckInstancesRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__check_instances_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__CheckInstancesRequest *
-       sfmedir__v1__check_instances_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__CheckInstancesRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__check_instances_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__check_instances_request__free_unpacked
-                     (Sfmedir__V1__CheckInstancesRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__check_instances_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__check_instances_reply__init
                      (Sfmedir__V1__CheckInstancesReply         *message)
 {
   static const Sfmedir__V1__CheckInstancesReply init_value = SFMEDIR__V1__CHECK_INSTANCES_REPLY__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__check_instances_reply__get_packed_size
-                     (const Sfmedir__V1__CheckInstancesReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__check_instances_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__check_instances_reply__pack
-                     (const Sfmedir__V1__CheckInstancesReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__check_instances_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__check_instances_reply__pack_to_buffer
-                     (const Sfmedir__V1__CheckInstancesReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__check_instances_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__CheckInstancesReply *
-       sfmedir__v1__check_instances_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__CheckInstancesReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__check_instances_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__check_instances_reply__free_unpacked
-                     (Sfmedir__V1__CheckInstancesReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__check_instances_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__instance_state__init
                      (Sfmedir__V1__InstanceState         *message)
@@ -643,89 +97,11 @@ void   sfmedir__v1__instance_state__init
   static const Sfmedir__V1__InstanceState init_value = SFMEDIR__V1__INSTANCE_STATE__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__instance_state__get_packed_size
-                     (const Sfmedir__V1__InstanceState *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__instance_state__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__instance_state__pack
-                     (const Sfmedir__V1__InstanceState *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__instance_state__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__instance_state__pack_to_buffer
-                     (const Sfmedir__V1__InstanceState *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__instance_state__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__InstanceState *
-       sfmedir__v1__instance_state__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__InstanceState *)
-     protobuf_c_message_unpack (&sfmedir__v1__instance_state__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__instance_state__free_unpacked
-                     (Sfmedir__V1__InstanceState *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__instance_state__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__label_images_request__init
                      (Sfmedir__V1__LabelImagesRequest         *message)
 {
   static const Sfmedir__V1__LabelImagesRequest init_value = SFMEDIR__V1__LABEL_IMAGES_REQUEST__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__label_images_request__get_packed_size
-                     (const Sfmedir__V1__LabelImagesRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__label_images_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__label_images_request__pack
-                     (const Sfmedir__V1__LabelImagesRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__label_images_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__label_images_request__pack_to_buffer
-                     (const Sfmedir__V1__LabelImagesRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__label_images_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__LabelImagesRequest *
-       sfmedir__v1__label_images_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__LabelImagesRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__label_images_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__label_images_request__free_unpacked
-                     (Sfmedir__V1__LabelImagesRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__label_images_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__label_images_reply__init
                      (Sfmedir__V1__LabelImagesReply         *message)
@@ -733,89 +109,11 @@ void   sfmedir__v1__label_images_reply__init
   static const Sfmedir__V1__LabelImagesReply init_value = SFMEDIR__V1__LABEL_IMAGES_REPLY__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__label_images_reply__get_packed_size
-                     (const Sfmedir__V1__LabelImagesReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__label_images_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__label_images_reply__pack
-                     (const Sfmedir__V1__LabelImagesReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__label_images_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__label_images_reply__pack_to_buffer
-                     (const Sfmedir__V1__LabelImagesReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__label_images_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__LabelImagesReply *
-       sfmedir__v1__label_images_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__LabelImagesReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__label_images_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__label_images_reply__free_unpacked
-                     (Sfmedir__V1__LabelImagesReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__label_images_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__remove_image_request__init
                      (Sfmedir__V1__RemoveImageRequest         *message)
 {
   static const Sfmedir__V1__RemoveImageRequest init_value = SFMEDIR__V1__REMOVE_IMAGE_REQUEST__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__remove_image_request__get_packed_size
-                     (const Sfmedir__V1__RemoveImageRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__remove_image_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__remove_image_request__pack
-                     (const Sfmedir__V1__RemoveImageRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__remove_image_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__remove_image_request__pack_to_buffer
-                     (const Sfmedir__V1__RemoveImageRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__remove_image_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__RemoveImageRequest *
-       sfmedir__v1__remove_image_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__RemoveImageRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__remove_image_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__remove_image_request__free_unpacked
-                     (Sfmedir__V1__RemoveImageRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__remove_image_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__remove_image_reply__init
                      (Sfmedir__V1__RemoveImageReply         *message)
@@ -823,89 +121,11 @@ void   sfmedir__v1__remove_image_reply__init
   static const Sfmedir__V1__RemoveImageReply init_value = SFMEDIR__V1__REMOVE_IMAGE_REPLY__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__remove_image_reply__get_packed_size
-                     (const Sfmedir__V1__RemoveImageReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__remove_image_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__remove_image_reply__pack
-                     (const Sfmedir__V1__RemoveImageReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__remove_image_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__remove_image_reply__pack_to_buffer
-                     (const Sfmedir__V1__RemoveImageReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__remove_image_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__RemoveImageReply *
-       sfmedir__v1__remove_image_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__RemoveImageReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__remove_image_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__remove_image_reply__free_unpacked
-                     (Sfmedir__V1__RemoveImageReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__remove_image_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__move_image_request__init
                      (Sfmedir__V1__MoveImageRequest         *message)
 {
   static const Sfmedir__V1__MoveImageRequest init_value = SFMEDIR__V1__MOVE_IMAGE_REQUEST__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__move_image_request__get_packed_size
-                     (const Sfmedir__V1__MoveImageRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__move_image_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__move_image_request__pack
-                     (const Sfmedir__V1__MoveImageRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__move_image_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__move_image_request__pack_to_buffer
-                     (const Sfmedir__V1__MoveImageRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__move_image_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__MoveImageRequest *
-       sfmedir__v1__move_image_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__MoveImageRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__move_image_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__move_image_request__free_unpacked
-                     (Sfmedir__V1__MoveImageRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__move_image_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__move_image_reply__init
                      (Sfmedir__V1__MoveImageReply         *message)
@@ -913,89 +133,11 @@ void   sfmedir__v1__move_image_reply__init
   static const Sfmedir__V1__MoveImageReply init_value = SFMEDIR__V1__MOVE_IMAGE_REPLY__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__move_image_reply__get_packed_size
-                     (const Sfmedir__V1__MoveImageReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__move_image_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__move_image_reply__pack
-                     (const Sfmedir__V1__MoveImageReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__move_image_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__move_image_reply__pack_to_buffer
-                     (const Sfmedir__V1__MoveImageReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__move_image_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__MoveImageReply *
-       sfmedir__v1__move_image_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__MoveImageReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__move_image_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__move_image_reply__free_unpacked
-                     (Sfmedir__V1__MoveImageReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__move_image_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__withhold_request__init
                      (Sfmedir__V1__WithholdRequest         *message)
 {
   static const Sfmedir__V1__WithholdRequest init_value = SFMEDIR__V1__WITHHOLD_REQUEST__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__withhold_request__get_packed_size
-                     (const Sfmedir__V1__WithholdRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__withhold_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__withhold_request__pack
-                     (const Sfmedir__V1__WithholdRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__withhold_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__withhold_request__pack_to_buffer
-                     (const Sfmedir__V1__WithholdRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__withhold_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__WithholdRequest *
-       sfmedir__v1__withhold_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__WithholdRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__withhold_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__withhold_request__free_unpacked
-                     (Sfmedir__V1__WithholdRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__withhold_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__withhold_reply__init
                      (Sfmedir__V1__WithholdReply         *message)
@@ -1003,89 +145,11 @@ void   sfmedir__v1__withhold_reply__init
   static const Sfmedir__V1__WithholdReply init_value = SFMEDIR__V1__WITHHOLD_REPLY__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__withhold_reply__get_packed_size
-                     (const Sfmedir__V1__WithholdReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__withhold_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__withhold_reply__pack
-                     (const Sfmedir__V1__WithholdReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__withhold_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__withhold_reply__pack_to_buffer
-                     (const Sfmedir__V1__WithholdReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__withhold_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__WithholdReply *
-       sfmedir__v1__withhold_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__WithholdReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__withhold_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__withhold_reply__free_unpacked
-                     (Sfmedir__V1__WithholdReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__withhold_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__list_own_images_request__init
                      (Sfmedir__V1__ListOwnImagesRequest         *message)
 {
   static const Sfmedir__V1__ListOwnImagesRequest init_value = SFMEDIR__V1__LIST_OWN_IMAGES_REQUEST__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__list_own_images_request__get_packed_size
-                     (const Sfmedir__V1__ListOwnImagesRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_own_images_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__list_own_images_request__pack
-                     (const Sfmedir__V1__ListOwnImagesRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_own_images_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__list_own_images_request__pack_to_buffer
-                     (const Sfmedir__V1__ListOwnImagesRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_own_images_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ListOwnImagesRequest *
-       sfmedir__v1__list_own_images_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ListOwnImagesRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__list_own_images_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__list_own_images_request__free_unpacked
-                     (Sfmedir__V1__ListOwnImagesRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__list_own_images_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__own_image__init
                      (Sfmedir__V1__OwnImage         *message)
@@ -1093,89 +157,11 @@ void   sfmedir__v1__own_image__init
   static const Sfmedir__V1__OwnImage init_value = SFMEDIR__V1__OWN_IMAGE__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__own_image__get_packed_size
-                     (const Sfmedir__V1__OwnImage *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__own_image__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__own_image__pack
-                     (const Sfmedir__V1__OwnImage *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__own_image__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__own_image__pack_to_buffer
-                     (const Sfmedir__V1__OwnImage *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__own_image__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__OwnImage *
-       sfmedir__v1__own_image__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__OwnImage *)
-     protobuf_c_message_unpack (&sfmedir__v1__own_image__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__own_image__free_unpacked
-                     (Sfmedir__V1__OwnImage *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__own_image__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__list_own_images_reply__init
                      (Sfmedir__V1__ListOwnImagesReply         *message)
 {
   static const Sfmedir__V1__ListOwnImagesReply init_value = SFMEDIR__V1__LIST_OWN_IMAGES_REPLY__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__list_own_images_reply__get_packed_size
-                     (const Sfmedir__V1__ListOwnImagesReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_own_images_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__list_own_images_reply__pack
-                     (const Sfmedir__V1__ListOwnImagesReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_own_images_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__list_own_images_reply__pack_to_buffer
-                     (const Sfmedir__V1__ListOwnImagesReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_own_images_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ListOwnImagesReply *
-       sfmedir__v1__list_own_images_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ListOwnImagesReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__list_own_images_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__list_own_images_reply__free_unpacked
-                     (Sfmedir__V1__ListOwnImagesReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__list_own_images_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__head_status__init
                      (Sfmedir__V1__HeadStatus         *message)
@@ -1183,89 +169,11 @@ void   sfmedir__v1__head_status__init
   static const Sfmedir__V1__HeadStatus init_value = SFMEDIR__V1__HEAD_STATUS__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__head_status__get_packed_size
-                     (const Sfmedir__V1__HeadStatus *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__head_status__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__head_status__pack
-                     (const Sfmedir__V1__HeadStatus *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__head_status__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__head_status__pack_to_buffer
-                     (const Sfmedir__V1__HeadStatus *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__head_status__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__HeadStatus *
-       sfmedir__v1__head_status__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__HeadStatus *)
-     protobuf_c_message_unpack (&sfmedir__v1__head_status__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__head_status__free_unpacked
-                     (Sfmedir__V1__HeadStatus *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__head_status__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__node_status_reply__init
                      (Sfmedir__V1__NodeStatusReply         *message)
 {
   static const Sfmedir__V1__NodeStatusReply init_value = SFMEDIR__V1__NODE_STATUS_REPLY__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__node_status_reply__get_packed_size
-                     (const Sfmedir__V1__NodeStatusReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__node_status_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__node_status_reply__pack
-                     (const Sfmedir__V1__NodeStatusReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__node_status_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__node_status_reply__pack_to_buffer
-                     (const Sfmedir__V1__NodeStatusReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__node_status_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__NodeStatusReply *
-       sfmedir__v1__node_status_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__NodeStatusReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__node_status_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__node_status_reply__free_unpacked
-                     (Sfmedir__V1__NodeStatusReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__node_status_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 static const ProtobufCFieldDescriptor sfmedir__v1__label__field_descriptors[3] =
 {
@@ -1653,7 +561,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__file_labels__field_descriptor
     offsetof(Sfmedir__V1__FileLabels, numbers),
     NULL,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -1896,7 +804,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors
     offsetof(Sfmedir__V1__ImageTags, instance_numbers),
     NULL,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -1908,7 +816,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__image_tags__field_descriptors
     offsetof(Sfmedir__V1__ImageTags, slice_positions),
     NULL,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -2258,7 +1166,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__store_image_reply__field_desc
     offsetof(Sfmedir__V1__StoreImageReply, remarks),
     &sfmedir__v1__picture_remark__descriptor,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -2544,7 +1452,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__check_images_reply__field_des
     offsetof(Sfmedir__V1__CheckImagesReply, stored),
     NULL,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -2735,7 +1643,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__label_images_request__field_d
     offsetof(Sfmedir__V1__LabelImagesRequest, image_id),
     NULL,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -2747,7 +1655,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__label_images_request__field_d
     offsetof(Sfmedir__V1__LabelImagesRequest, file_digest),
     NULL,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -2759,7 +1667,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__label_images_request__field_d
     offsetof(Sfmedir__V1__LabelImagesRequest, uid),
     NULL,
     &protobuf_c_empty_string,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -2771,7 +1679,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__label_images_request__field_d
     offsetof(Sfmedir__V1__LabelImagesRequest, accession),
     NULL,
     &protobuf_c_empty_string,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -2807,7 +1715,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__label_images_request__field_d
     offsetof(Sfmedir__V1__LabelImagesRequest, series_of),
     NULL,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
@@ -3934,106 +2842,3 @@ const ProtobufCServiceDescriptor sfmedir__v1__image_owner__descriptor =
   sfmedir__v1__image_owner__method_descriptors,
   sfmedir__v1__image_owner__method_indices_by_name
 };
-void sfmedir__v1__image_owner__store_image(ProtobufCService *service,
-                                           const Sfmedir__V1__StoreImageHeader *input,
-                                           Sfmedir__V1__StoreImageReply_Closure closure,
-                                           void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
-  service->invoke(service, 0, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__image_owner__store_series(ProtobufCService *service,
-                                            const Sfmedir__V1__StoreSeriesHeader *input,
-                                            Sfmedir__V1__StoredSeriesFile_Closure closure,
-                                            void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
-  service->invoke(service, 1, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__image_owner__check_images(ProtobufCService *service,
-                                            const Sfmedir__V1__CheckImagesRequest *input,
-                                            Sfmedir__V1__CheckImagesReply_Closure closure,
-                                            void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
-  service->invoke(service, 2, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__image_owner__check_instances(ProtobufCService *service,
-                                               const Sfmedir__V1__CheckInstancesRequest *input,
-                                               Sfmedir__V1__CheckInstancesReply_Closure closure,
-                                               void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
-  service->invoke(service, 3, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__image_owner__remove_image(ProtobufCService *service,
-                                            const Sfmedir__V1__RemoveImageRequest *input,
-                                            Sfmedir__V1__RemoveImageReply_Closure closure,
-                                            void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
-  service->invoke(service, 4, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__image_owner__restore_image(ProtobufCService *service,
-                                             const Sfmedir__V1__RemoveImageRequest *input,
-                                             Sfmedir__V1__RemoveImageReply_Closure closure,
-                                             void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
-  service->invoke(service, 5, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__image_owner__move_image(ProtobufCService *service,
-                                          const Sfmedir__V1__MoveImageRequest *input,
-                                          Sfmedir__V1__MoveImageReply_Closure closure,
-                                          void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
-  service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__image_owner__withhold_patient(ProtobufCService *service,
-                                                const Sfmedir__V1__WithholdRequest *input,
-                                                Sfmedir__V1__WithholdReply_Closure closure,
-                                                void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
-  service->invoke(service, 7, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__image_owner__label_images(ProtobufCService *service,
-                                            const Sfmedir__V1__LabelImagesRequest *input,
-                                            Sfmedir__V1__LabelImagesReply_Closure closure,
-                                            void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
-  service->invoke(service, 8, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__image_owner__list_own_images(ProtobufCService *service,
-                                               const Sfmedir__V1__ListOwnImagesRequest *input,
-                                               Sfmedir__V1__ListOwnImagesReply_Closure closure,
-                                               void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
-  service->invoke(service, 9, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__image_owner__complete_id(ProtobufCService *service,
-                                           const Sfmedir__V1__CompletionRequest *input,
-                                           Sfmedir__V1__CompletionReply_Closure closure,
-                                           void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
-  service->invoke(service, 10, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__image_owner__owner_status(ProtobufCService *service,
-                                            const Sfmedir__V1__Empty *input,
-                                            Sfmedir__V1__NodeStatusReply_Closure closure,
-                                            void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__image_owner__descriptor);
-  service->invoke(service, 11, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__image_owner__init (Sfmedir__V1__ImageOwner_Service *service,
-                                     Sfmedir__V1__ImageOwner_ServiceDestroy destroy)
-{
-  protobuf_c_service_generated_init (&service->base,
-                                     &sfmedir__v1__image_owner__descriptor,
-                                     (ProtobufCServiceDestroy) destroy);
-}

@@ -13,89 +13,11 @@ void   sfmedir__v1__registered_model__init
   static const Sfmedir__V1__RegisteredModel init_value = SFMEDIR__V1__REGISTERED_MODEL__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__registered_model__get_packed_size
-                     (const Sfmedir__V1__RegisteredModel *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__registered_model__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__registered_model__pack
-                     (const Sfmedir__V1__RegisteredModel *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__registered_model__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__registered_model__pack_to_buffer
-                     (const Sfmedir__V1__RegisteredModel *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__registered_model__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__RegisteredModel *
-       sfmedir__v1__registered_model__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__RegisteredModel *)
-     protobuf_c_message_unpack (&sfmedir__v1__registered_model__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__registered_model__free_unpacked
-                     (Sfmedir__V1__RegisteredModel *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__registered_model__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__search_model__init
                      (Sfmedir__V1__SearchModel         *message)
 {
   static const Sfmedir__V1__SearchModel init_value = SFMEDIR__V1__SEARCH_MODEL__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__search_model__get_packed_size
-                     (const Sfmedir__V1__SearchModel *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__search_model__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__search_model__pack
-                     (const Sfmedir__V1__SearchModel *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__search_model__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__search_model__pack_to_buffer
-                     (const Sfmedir__V1__SearchModel *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__search_model__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__SearchModel *
-       sfmedir__v1__search_model__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__SearchModel *)
-     protobuf_c_message_unpack (&sfmedir__v1__search_model__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__search_model__free_unpacked
-                     (Sfmedir__V1__SearchModel *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__search_model__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__model_catalog__init
                      (Sfmedir__V1__ModelCatalog         *message)
@@ -103,89 +25,11 @@ void   sfmedir__v1__model_catalog__init
   static const Sfmedir__V1__ModelCatalog init_value = SFMEDIR__V1__MODEL_CATALOG__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__model_catalog__get_packed_size
-                     (const Sfmedir__V1__ModelCatalog *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__model_catalog__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__model_catalog__pack
-                     (const Sfmedir__V1__ModelCatalog *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__model_catalog__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__model_catalog__pack_to_buffer
-                     (const Sfmedir__V1__ModelCatalog *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__model_catalog__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ModelCatalog *
-       sfmedir__v1__model_catalog__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ModelCatalog *)
-     protobuf_c_message_unpack (&sfmedir__v1__model_catalog__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__model_catalog__free_unpacked
-                     (Sfmedir__V1__ModelCatalog *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__model_catalog__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__model_report__init
                      (Sfmedir__V1__ModelReport         *message)
 {
   static const Sfmedir__V1__ModelReport init_value = SFMEDIR__V1__MODEL_REPORT__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__model_report__get_packed_size
-                     (const Sfmedir__V1__ModelReport *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__model_report__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__model_report__pack
-                     (const Sfmedir__V1__ModelReport *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__model_report__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__model_report__pack_to_buffer
-                     (const Sfmedir__V1__ModelReport *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__model_report__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ModelReport *
-       sfmedir__v1__model_report__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ModelReport *)
-     protobuf_c_message_unpack (&sfmedir__v1__model_report__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__model_report__free_unpacked
-                     (Sfmedir__V1__ModelReport *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__model_report__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__follow_models_reply__init
                      (Sfmedir__V1__FollowModelsReply         *message)
@@ -193,89 +37,11 @@ void   sfmedir__v1__follow_models_reply__init
   static const Sfmedir__V1__FollowModelsReply init_value = SFMEDIR__V1__FOLLOW_MODELS_REPLY__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__follow_models_reply__get_packed_size
-                     (const Sfmedir__V1__FollowModelsReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__follow_models_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__follow_models_reply__pack
-                     (const Sfmedir__V1__FollowModelsReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__follow_models_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__follow_models_reply__pack_to_buffer
-                     (const Sfmedir__V1__FollowModelsReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__follow_models_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__FollowModelsReply *
-       sfmedir__v1__follow_models_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__FollowModelsReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__follow_models_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__follow_models_reply__free_unpacked
-                     (Sfmedir__V1__FollowModelsReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__follow_models_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__model_version_request__init
                      (Sfmedir__V1__ModelVersionRequest         *message)
 {
   static const Sfmedir__V1__ModelVersionRequest init_value = SFMEDIR__V1__MODEL_VERSION_REQUEST__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__model_version_request__get_packed_size
-                     (const Sfmedir__V1__ModelVersionRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__model_version_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__model_version_request__pack
-                     (const Sfmedir__V1__ModelVersionRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__model_version_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__model_version_request__pack_to_buffer
-                     (const Sfmedir__V1__ModelVersionRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__model_version_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ModelVersionRequest *
-       sfmedir__v1__model_version_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ModelVersionRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__model_version_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__model_version_request__free_unpacked
-                     (Sfmedir__V1__ModelVersionRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__model_version_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__model_record_reply__init
                      (Sfmedir__V1__ModelRecordReply         *message)
@@ -283,89 +49,11 @@ void   sfmedir__v1__model_record_reply__init
   static const Sfmedir__V1__ModelRecordReply init_value = SFMEDIR__V1__MODEL_RECORD_REPLY__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__model_record_reply__get_packed_size
-                     (const Sfmedir__V1__ModelRecordReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__model_record_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__model_record_reply__pack
-                     (const Sfmedir__V1__ModelRecordReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__model_record_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__model_record_reply__pack_to_buffer
-                     (const Sfmedir__V1__ModelRecordReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__model_record_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ModelRecordReply *
-       sfmedir__v1__model_record_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ModelRecordReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__model_record_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__model_record_reply__free_unpacked
-                     (Sfmedir__V1__ModelRecordReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__model_record_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__model_file_header__init
                      (Sfmedir__V1__ModelFileHeader         *message)
 {
   static const Sfmedir__V1__ModelFileHeader init_value = SFMEDIR__V1__MODEL_FILE_HEADER__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__model_file_header__get_packed_size
-                     (const Sfmedir__V1__ModelFileHeader *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__model_file_header__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__model_file_header__pack
-                     (const Sfmedir__V1__ModelFileHeader *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__model_file_header__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__model_file_header__pack_to_buffer
-                     (const Sfmedir__V1__ModelFileHeader *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__model_file_header__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ModelFileHeader *
-       sfmedir__v1__model_file_header__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ModelFileHeader *)
-     protobuf_c_message_unpack (&sfmedir__v1__model_file_header__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__model_file_header__free_unpacked
-                     (Sfmedir__V1__ModelFileHeader *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__model_file_header__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__publish_model_header__init
                      (Sfmedir__V1__PublishModelHeader         *message)
@@ -373,89 +61,11 @@ void   sfmedir__v1__publish_model_header__init
   static const Sfmedir__V1__PublishModelHeader init_value = SFMEDIR__V1__PUBLISH_MODEL_HEADER__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__publish_model_header__get_packed_size
-                     (const Sfmedir__V1__PublishModelHeader *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__publish_model_header__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__publish_model_header__pack
-                     (const Sfmedir__V1__PublishModelHeader *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__publish_model_header__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__publish_model_header__pack_to_buffer
-                     (const Sfmedir__V1__PublishModelHeader *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__publish_model_header__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__PublishModelHeader *
-       sfmedir__v1__publish_model_header__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__PublishModelHeader *)
-     protobuf_c_message_unpack (&sfmedir__v1__publish_model_header__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__publish_model_header__free_unpacked
-                     (Sfmedir__V1__PublishModelHeader *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__publish_model_header__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__activate_model_request__init
                      (Sfmedir__V1__ActivateModelRequest         *message)
 {
   static const Sfmedir__V1__ActivateModelRequest init_value = SFMEDIR__V1__ACTIVATE_MODEL_REQUEST__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__activate_model_request__get_packed_size
-                     (const Sfmedir__V1__ActivateModelRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__activate_model_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__activate_model_request__pack
-                     (const Sfmedir__V1__ActivateModelRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__activate_model_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__activate_model_request__pack_to_buffer
-                     (const Sfmedir__V1__ActivateModelRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__activate_model_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ActivateModelRequest *
-       sfmedir__v1__activate_model_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ActivateModelRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__activate_model_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__activate_model_request__free_unpacked
-                     (Sfmedir__V1__ActivateModelRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__activate_model_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__retire_space_request__init
                      (Sfmedir__V1__RetireSpaceRequest         *message)
@@ -463,89 +73,11 @@ void   sfmedir__v1__retire_space_request__init
   static const Sfmedir__V1__RetireSpaceRequest init_value = SFMEDIR__V1__RETIRE_SPACE_REQUEST__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__retire_space_request__get_packed_size
-                     (const Sfmedir__V1__RetireSpaceRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__retire_space_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__retire_space_request__pack
-                     (const Sfmedir__V1__RetireSpaceRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__retire_space_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__retire_space_request__pack_to_buffer
-                     (const Sfmedir__V1__RetireSpaceRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__retire_space_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__RetireSpaceRequest *
-       sfmedir__v1__retire_space_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__RetireSpaceRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__retire_space_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__retire_space_request__free_unpacked
-                     (Sfmedir__V1__RetireSpaceRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__retire_space_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__daemon_models__init
                      (Sfmedir__V1__DaemonModels         *message)
 {
   static const Sfmedir__V1__DaemonModels init_value = SFMEDIR__V1__DAEMON_MODELS__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__daemon_models__get_packed_size
-                     (const Sfmedir__V1__DaemonModels *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__daemon_models__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__daemon_models__pack
-                     (const Sfmedir__V1__DaemonModels *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__daemon_models__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__daemon_models__pack_to_buffer
-                     (const Sfmedir__V1__DaemonModels *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__daemon_models__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__DaemonModels *
-       sfmedir__v1__daemon_models__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__DaemonModels *)
-     protobuf_c_message_unpack (&sfmedir__v1__daemon_models__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__daemon_models__free_unpacked
-                     (Sfmedir__V1__DaemonModels *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__daemon_models__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__model_status_reply__init
                      (Sfmedir__V1__ModelStatusReply         *message)
@@ -553,89 +85,11 @@ void   sfmedir__v1__model_status_reply__init
   static const Sfmedir__V1__ModelStatusReply init_value = SFMEDIR__V1__MODEL_STATUS_REPLY__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__model_status_reply__get_packed_size
-                     (const Sfmedir__V1__ModelStatusReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__model_status_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__model_status_reply__pack
-                     (const Sfmedir__V1__ModelStatusReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__model_status_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__model_status_reply__pack_to_buffer
-                     (const Sfmedir__V1__ModelStatusReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__model_status_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ModelStatusReply *
-       sfmedir__v1__model_status_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ModelStatusReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__model_status_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__model_status_reply__free_unpacked
-                     (Sfmedir__V1__ModelStatusReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__model_status_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__site_model_state__init
                      (Sfmedir__V1__SiteModelState         *message)
 {
   static const Sfmedir__V1__SiteModelState init_value = SFMEDIR__V1__SITE_MODEL_STATE__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__site_model_state__get_packed_size
-                     (const Sfmedir__V1__SiteModelState *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__site_model_state__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__site_model_state__pack
-                     (const Sfmedir__V1__SiteModelState *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__site_model_state__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__site_model_state__pack_to_buffer
-                     (const Sfmedir__V1__SiteModelState *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__site_model_state__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__SiteModelState *
-       sfmedir__v1__site_model_state__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__SiteModelState *)
-     protobuf_c_message_unpack (&sfmedir__v1__site_model_state__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__site_model_state__free_unpacked
-                     (Sfmedir__V1__SiteModelState *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__site_model_state__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__model_offer__init
                      (Sfmedir__V1__ModelOffer         *message)
@@ -643,134 +97,17 @@ void   sfmedir__v1__model_offer__init
   static const Sfmedir__V1__ModelOffer init_value = SFMEDIR__V1__MODEL_OFFER__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__model_offer__get_packed_size
-                     (const Sfmedir__V1__ModelOffer *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__model_offer__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__model_offer__pack
-                     (const Sfmedir__V1__ModelOffer *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__model_offer__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__model_offer__pack_to_buffer
-                     (const Sfmedir__V1__ModelOffer *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__model_offer__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ModelOffer *
-       sfmedir__v1__model_offer__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ModelOffer *)
-     protobuf_c_message_unpack (&sfmedir__v1__model_offer__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__model_offer__free_unpacked
-                     (Sfmedir__V1__ModelOffer *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__model_offer__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__site_model_figures__init
                      (Sfmedir__V1__SiteModelFigures         *message)
 {
   static const Sfmedir__V1__SiteModelFigures init_value = SFMEDIR__V1__SITE_MODEL_FIGURES__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__site_model_figures__get_packed_size
-                     (const Sfmedir__V1__SiteModelFigures *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__site_model_figures__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__site_model_figures__pack
-                     (const Sfmedir__V1__SiteModelFigures *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__site_model_figures__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__site_model_figures__pack_to_buffer
-                     (const Sfmedir__V1__SiteModelFigures *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__site_model_figures__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__SiteModelFigures *
-       sfmedir__v1__site_model_figures__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__SiteModelFigures *)
-     protobuf_c_message_unpack (&sfmedir__v1__site_model_figures__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__site_model_figures__free_unpacked
-                     (Sfmedir__V1__SiteModelFigures *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__site_model_figures__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__accept_model_request__init
                      (Sfmedir__V1__AcceptModelRequest         *message)
 {
   static const Sfmedir__V1__AcceptModelRequest init_value = SFMEDIR__V1__ACCEPT_MODEL_REQUEST__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__accept_model_request__get_packed_size
-                     (const Sfmedir__V1__AcceptModelRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__accept_model_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__accept_model_request__pack
-                     (const Sfmedir__V1__AcceptModelRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__accept_model_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__accept_model_request__pack_to_buffer
-                     (const Sfmedir__V1__AcceptModelRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__accept_model_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__AcceptModelRequest *
-       sfmedir__v1__accept_model_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__AcceptModelRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__accept_model_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__accept_model_request__free_unpacked
-                     (Sfmedir__V1__AcceptModelRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__accept_model_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 static const ProtobufCFieldDescriptor sfmedir__v1__registered_model__field_descriptors[5] =
 {
@@ -1974,77 +1311,6 @@ const ProtobufCServiceDescriptor sfmedir__v1__model_registry__descriptor =
   sfmedir__v1__model_registry__method_descriptors,
   sfmedir__v1__model_registry__method_indices_by_name
 };
-void sfmedir__v1__model_registry__follow_models(ProtobufCService *service,
-                                                const Sfmedir__V1__ModelReport *input,
-                                                Sfmedir__V1__FollowModelsReply_Closure closure,
-                                                void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__model_registry__descriptor);
-  service->invoke(service, 0, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__model_registry__get_model_record(ProtobufCService *service,
-                                                   const Sfmedir__V1__ModelVersionRequest *input,
-                                                   Sfmedir__V1__ModelRecordReply_Closure closure,
-                                                   void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__model_registry__descriptor);
-  service->invoke(service, 1, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__model_registry__get_model_file(ProtobufCService *service,
-                                                 const Sfmedir__V1__ModelVersionRequest *input,
-                                                 Sfmedir__V1__ModelFileHeader_Closure closure,
-                                                 void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__model_registry__descriptor);
-  service->invoke(service, 2, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__model_registry__publish_model(ProtobufCService *service,
-                                                const Sfmedir__V1__PublishModelHeader *input,
-                                                Sfmedir__V1__RegisteredModel_Closure closure,
-                                                void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__model_registry__descriptor);
-  service->invoke(service, 3, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__model_registry__activate_model(ProtobufCService *service,
-                                                 const Sfmedir__V1__ActivateModelRequest *input,
-                                                 Sfmedir__V1__ModelCatalog_Closure closure,
-                                                 void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__model_registry__descriptor);
-  service->invoke(service, 4, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__model_registry__roll_back_model(ProtobufCService *service,
-                                                  const Sfmedir__V1__ModelVersionRequest *input,
-                                                  Sfmedir__V1__ModelCatalog_Closure closure,
-                                                  void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__model_registry__descriptor);
-  service->invoke(service, 5, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__model_registry__retire_space(ProtobufCService *service,
-                                               const Sfmedir__V1__RetireSpaceRequest *input,
-                                               Sfmedir__V1__ModelCatalog_Closure closure,
-                                               void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__model_registry__descriptor);
-  service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__model_registry__model_status(ProtobufCService *service,
-                                               const Sfmedir__V1__Empty *input,
-                                               Sfmedir__V1__ModelStatusReply_Closure closure,
-                                               void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__model_registry__descriptor);
-  service->invoke(service, 7, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__model_registry__init (Sfmedir__V1__ModelRegistry_Service *service,
-                                        Sfmedir__V1__ModelRegistry_ServiceDestroy destroy)
-{
-  protobuf_c_service_generated_init (&service->base,
-                                     &sfmedir__v1__model_registry__descriptor,
-                                     (ProtobufCServiceDestroy) destroy);
-}
 static const ProtobufCMethodDescriptor sfmedir__v1__site_models__method_descriptors[4] =
 {
   { "OfferModel", &sfmedir__v1__model_version_request__descriptor, &sfmedir__v1__model_offer__descriptor },
@@ -2069,42 +1335,3 @@ const ProtobufCServiceDescriptor sfmedir__v1__site_models__descriptor =
   sfmedir__v1__site_models__method_descriptors,
   sfmedir__v1__site_models__method_indices_by_name
 };
-void sfmedir__v1__site_models__offer_model(ProtobufCService *service,
-                                           const Sfmedir__V1__ModelVersionRequest *input,
-                                           Sfmedir__V1__ModelOffer_Closure closure,
-                                           void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__site_models__descriptor);
-  service->invoke(service, 0, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__site_models__copy_model(ProtobufCService *service,
-                                          const Sfmedir__V1__ModelVersionRequest *input,
-                                          Sfmedir__V1__ModelFileHeader_Closure closure,
-                                          void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__site_models__descriptor);
-  service->invoke(service, 1, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__site_models__measure_model(ProtobufCService *service,
-                                             const Sfmedir__V1__ModelVersionRequest *input,
-                                             Sfmedir__V1__SiteModelFigures_Closure closure,
-                                             void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__site_models__descriptor);
-  service->invoke(service, 2, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__site_models__accept_model(ProtobufCService *service,
-                                            const Sfmedir__V1__AcceptModelRequest *input,
-                                            Sfmedir__V1__ModelReport_Closure closure,
-                                            void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__site_models__descriptor);
-  service->invoke(service, 3, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__site_models__init (Sfmedir__V1__SiteModels_Service *service,
-                                     Sfmedir__V1__SiteModels_ServiceDestroy destroy)
-{
-  protobuf_c_service_generated_init (&service->base,
-                                     &sfmedir__v1__site_models__descriptor,
-                                     (ProtobufCServiceDestroy) destroy);
-}

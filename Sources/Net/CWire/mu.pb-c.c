@@ -13,89 +13,11 @@ void   sfmedir__v1__picture_region__init
   static const Sfmedir__V1__PictureRegion init_value = SFMEDIR__V1__PICTURE_REGION__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__picture_region__get_packed_size
-                     (const Sfmedir__V1__PictureRegion *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__picture_region__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__picture_region__pack
-                     (const Sfmedir__V1__PictureRegion *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__picture_region__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__picture_region__pack_to_buffer
-                     (const Sfmedir__V1__PictureRegion *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__picture_region__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__PictureRegion *
-       sfmedir__v1__picture_region__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__PictureRegion *)
-     protobuf_c_message_unpack (&sfmedir__v1__picture_region__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__picture_region__free_unpacked
-                     (Sfmedir__V1__PictureRegion *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__picture_region__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__age_range__init
                      (Sfmedir__V1__AgeRange         *message)
 {
   static const Sfmedir__V1__AgeRange init_value = SFMEDIR__V1__AGE_RANGE__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__age_range__get_packed_size
-                     (const Sfmedir__V1__AgeRange *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__age_range__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__age_range__pack
-                     (const Sfmedir__V1__AgeRange *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__age_range__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__age_range__pack_to_buffer
-                     (const Sfmedir__V1__AgeRange *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__age_range__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__AgeRange *
-       sfmedir__v1__age_range__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__AgeRange *)
-     protobuf_c_message_unpack (&sfmedir__v1__age_range__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__age_range__free_unpacked
-                     (Sfmedir__V1__AgeRange *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__age_range__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__series_filter__init
                      (Sfmedir__V1__SeriesFilter         *message)
@@ -103,89 +25,11 @@ void   sfmedir__v1__series_filter__init
   static const Sfmedir__V1__SeriesFilter init_value = SFMEDIR__V1__SERIES_FILTER__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__series_filter__get_packed_size
-                     (const Sfmedir__V1__SeriesFilter *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__series_filter__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__series_filter__pack
-                     (const Sfmedir__V1__SeriesFilter *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__series_filter__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__series_filter__pack_to_buffer
-                     (const Sfmedir__V1__SeriesFilter *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__series_filter__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__SeriesFilter *
-       sfmedir__v1__series_filter__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__SeriesFilter *)
-     protobuf_c_message_unpack (&sfmedir__v1__series_filter__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__series_filter__free_unpacked
-                     (Sfmedir__V1__SeriesFilter *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__series_filter__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__filter_count__init
                      (Sfmedir__V1__FilterCount         *message)
 {
   static const Sfmedir__V1__FilterCount init_value = SFMEDIR__V1__FILTER_COUNT__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__filter_count__get_packed_size
-                     (const Sfmedir__V1__FilterCount *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__filter_count__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__filter_count__pack
-                     (const Sfmedir__V1__FilterCount *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__filter_count__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__filter_count__pack_to_buffer
-                     (const Sfmedir__V1__FilterCount *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__filter_count__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__FilterCount *
-       sfmedir__v1__filter_count__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__FilterCount *)
-     protobuf_c_message_unpack (&sfmedir__v1__filter_count__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__filter_count__free_unpacked
-                     (Sfmedir__V1__FilterCount *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__filter_count__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__filter_counts__init
                      (Sfmedir__V1__FilterCounts         *message)
@@ -193,89 +37,11 @@ void   sfmedir__v1__filter_counts__init
   static const Sfmedir__V1__FilterCounts init_value = SFMEDIR__V1__FILTER_COUNTS__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__filter_counts__get_packed_size
-                     (const Sfmedir__V1__FilterCounts *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__filter_counts__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__filter_counts__pack
-                     (const Sfmedir__V1__FilterCounts *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__filter_counts__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__filter_counts__pack_to_buffer
-                     (const Sfmedir__V1__FilterCounts *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__filter_counts__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__FilterCounts *
-       sfmedir__v1__filter_counts__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__FilterCounts *)
-     protobuf_c_message_unpack (&sfmedir__v1__filter_counts__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__filter_counts__free_unpacked
-                     (Sfmedir__V1__FilterCounts *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__filter_counts__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__series_entry__init
                      (Sfmedir__V1__SeriesEntry         *message)
 {
   static const Sfmedir__V1__SeriesEntry init_value = SFMEDIR__V1__SERIES_ENTRY__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__series_entry__get_packed_size
-                     (const Sfmedir__V1__SeriesEntry *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__series_entry__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__series_entry__pack
-                     (const Sfmedir__V1__SeriesEntry *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__series_entry__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__series_entry__pack_to_buffer
-                     (const Sfmedir__V1__SeriesEntry *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__series_entry__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__SeriesEntry *
-       sfmedir__v1__series_entry__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__SeriesEntry *)
-     protobuf_c_message_unpack (&sfmedir__v1__series_entry__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__series_entry__free_unpacked
-                     (Sfmedir__V1__SeriesEntry *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__series_entry__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__list_series_request__init
                      (Sfmedir__V1__ListSeriesRequest         *message)
@@ -283,89 +49,11 @@ void   sfmedir__v1__list_series_request__init
   static const Sfmedir__V1__ListSeriesRequest init_value = SFMEDIR__V1__LIST_SERIES_REQUEST__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__list_series_request__get_packed_size
-                     (const Sfmedir__V1__ListSeriesRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_series_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__list_series_request__pack
-                     (const Sfmedir__V1__ListSeriesRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_series_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__list_series_request__pack_to_buffer
-                     (const Sfmedir__V1__ListSeriesRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_series_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ListSeriesRequest *
-       sfmedir__v1__list_series_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ListSeriesRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__list_series_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__list_series_request__free_unpacked
-                     (Sfmedir__V1__ListSeriesRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__list_series_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__listed_item__init
                      (Sfmedir__V1__ListedItem         *message)
 {
   static const Sfmedir__V1__ListedItem init_value = SFMEDIR__V1__LISTED_ITEM__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__listed_item__get_packed_size
-                     (const Sfmedir__V1__ListedItem *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__listed_item__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__listed_item__pack
-                     (const Sfmedir__V1__ListedItem *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__listed_item__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__listed_item__pack_to_buffer
-                     (const Sfmedir__V1__ListedItem *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__listed_item__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ListedItem *
-       sfmedir__v1__listed_item__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ListedItem *)
-     protobuf_c_message_unpack (&sfmedir__v1__listed_item__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__listed_item__free_unpacked
-                     (Sfmedir__V1__ListedItem *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__listed_item__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__list_series_reply__init
                      (Sfmedir__V1__ListSeriesReply         *message)
@@ -373,89 +61,11 @@ void   sfmedir__v1__list_series_reply__init
   static const Sfmedir__V1__ListSeriesReply init_value = SFMEDIR__V1__LIST_SERIES_REPLY__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__list_series_reply__get_packed_size
-                     (const Sfmedir__V1__ListSeriesReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_series_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__list_series_reply__pack
-                     (const Sfmedir__V1__ListSeriesReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_series_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__list_series_reply__pack_to_buffer
-                     (const Sfmedir__V1__ListSeriesReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_series_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ListSeriesReply *
-       sfmedir__v1__list_series_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ListSeriesReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__list_series_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__list_series_reply__free_unpacked
-                     (Sfmedir__V1__ListSeriesReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__list_series_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__preview__init
                      (Sfmedir__V1__Preview         *message)
 {
   static const Sfmedir__V1__Preview init_value = SFMEDIR__V1__PREVIEW__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__preview__get_packed_size
-                     (const Sfmedir__V1__Preview *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__preview__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__preview__pack
-                     (const Sfmedir__V1__Preview *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__preview__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__preview__pack_to_buffer
-                     (const Sfmedir__V1__Preview *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__preview__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__Preview *
-       sfmedir__v1__preview__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__Preview *)
-     protobuf_c_message_unpack (&sfmedir__v1__preview__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__preview__free_unpacked
-                     (Sfmedir__V1__Preview *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__preview__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__query_images_header__init
                      (Sfmedir__V1__QueryImagesHeader         *message)
@@ -463,89 +73,11 @@ void   sfmedir__v1__query_images_header__init
   static const Sfmedir__V1__QueryImagesHeader init_value = SFMEDIR__V1__QUERY_IMAGES_HEADER__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__query_images_header__get_packed_size
-                     (const Sfmedir__V1__QueryImagesHeader *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__query_images_header__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__query_images_header__pack
-                     (const Sfmedir__V1__QueryImagesHeader *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__query_images_header__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__query_images_header__pack_to_buffer
-                     (const Sfmedir__V1__QueryImagesHeader *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__query_images_header__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__QueryImagesHeader *
-       sfmedir__v1__query_images_header__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__QueryImagesHeader *)
-     protobuf_c_message_unpack (&sfmedir__v1__query_images_header__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__query_images_header__free_unpacked
-                     (Sfmedir__V1__QueryImagesHeader *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__query_images_header__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__query_summary__init
                      (Sfmedir__V1__QuerySummary         *message)
 {
   static const Sfmedir__V1__QuerySummary init_value = SFMEDIR__V1__QUERY_SUMMARY__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__query_summary__get_packed_size
-                     (const Sfmedir__V1__QuerySummary *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__query_summary__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__query_summary__pack
-                     (const Sfmedir__V1__QuerySummary *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__query_summary__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__query_summary__pack_to_buffer
-                     (const Sfmedir__V1__QuerySummary *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__query_summary__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__QuerySummary *
-       sfmedir__v1__query_summary__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__QuerySummary *)
-     protobuf_c_message_unpack (&sfmedir__v1__query_summary__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__query_summary__free_unpacked
-                     (Sfmedir__V1__QuerySummary *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__query_summary__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__query_reply__init
                      (Sfmedir__V1__QueryReply         *message)
@@ -553,89 +85,11 @@ void   sfmedir__v1__query_reply__init
   static const Sfmedir__V1__QueryReply init_value = SFMEDIR__V1__QUERY_REPLY__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__query_reply__get_packed_size
-                     (const Sfmedir__V1__QueryReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__query_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__query_reply__pack
-                     (const Sfmedir__V1__QueryReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__query_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__query_reply__pack_to_buffer
-                     (const Sfmedir__V1__QueryReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__query_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__QueryReply *
-       sfmedir__v1__query_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__QueryReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__query_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__query_reply__free_unpacked
-                     (Sfmedir__V1__QueryReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__query_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__query_result__init
                      (Sfmedir__V1__QueryResult         *message)
 {
   static const Sfmedir__V1__QueryResult init_value = SFMEDIR__V1__QUERY_RESULT__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__query_result__get_packed_size
-                     (const Sfmedir__V1__QueryResult *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__query_result__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__query_result__pack
-                     (const Sfmedir__V1__QueryResult *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__query_result__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__query_result__pack_to_buffer
-                     (const Sfmedir__V1__QueryResult *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__query_result__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__QueryResult *
-       sfmedir__v1__query_result__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__QueryResult *)
-     protobuf_c_message_unpack (&sfmedir__v1__query_result__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__query_result__free_unpacked
-                     (Sfmedir__V1__QueryResult *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__query_result__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__get_image_request__init
                      (Sfmedir__V1__GetImageRequest         *message)
@@ -643,89 +97,11 @@ void   sfmedir__v1__get_image_request__init
   static const Sfmedir__V1__GetImageRequest init_value = SFMEDIR__V1__GET_IMAGE_REQUEST__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__get_image_request__get_packed_size
-                     (const Sfmedir__V1__GetImageRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__get_image_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__get_image_request__pack
-                     (const Sfmedir__V1__GetImageRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__get_image_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__get_image_request__pack_to_buffer
-                     (const Sfmedir__V1__GetImageRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__get_image_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__GetImageRequest *
-       sfmedir__v1__get_image_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__GetImageRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__get_image_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__get_image_request__free_unpacked
-                     (Sfmedir__V1__GetImageRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__get_image_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__get_heads_request__init
                      (Sfmedir__V1__GetHeadsRequest         *message)
 {
   static const Sfmedir__V1__GetHeadsRequest init_value = SFMEDIR__V1__GET_HEADS_REQUEST__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__get_heads_request__get_packed_size
-                     (const Sfmedir__V1__GetHeadsRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__get_heads_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__get_heads_request__pack
-                     (const Sfmedir__V1__GetHeadsRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__get_heads_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__get_heads_request__pack_to_buffer
-                     (const Sfmedir__V1__GetHeadsRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__get_heads_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__GetHeadsRequest *
-       sfmedir__v1__get_heads_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__GetHeadsRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__get_heads_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__get_heads_request__free_unpacked
-                     (Sfmedir__V1__GetHeadsRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__get_heads_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__get_pixels_request__init
                      (Sfmedir__V1__GetPixelsRequest         *message)
@@ -733,89 +109,11 @@ void   sfmedir__v1__get_pixels_request__init
   static const Sfmedir__V1__GetPixelsRequest init_value = SFMEDIR__V1__GET_PIXELS_REQUEST__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__get_pixels_request__get_packed_size
-                     (const Sfmedir__V1__GetPixelsRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__get_pixels_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__get_pixels_request__pack
-                     (const Sfmedir__V1__GetPixelsRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__get_pixels_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__get_pixels_request__pack_to_buffer
-                     (const Sfmedir__V1__GetPixelsRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__get_pixels_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__GetPixelsRequest *
-       sfmedir__v1__get_pixels_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__GetPixelsRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__get_pixels_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__get_pixels_request__free_unpacked
-                     (Sfmedir__V1__GetPixelsRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__get_pixels_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__pixels_header__init
                      (Sfmedir__V1__PixelsHeader         *message)
 {
   static const Sfmedir__V1__PixelsHeader init_value = SFMEDIR__V1__PIXELS_HEADER__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__pixels_header__get_packed_size
-                     (const Sfmedir__V1__PixelsHeader *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__pixels_header__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__pixels_header__pack
-                     (const Sfmedir__V1__PixelsHeader *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__pixels_header__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__pixels_header__pack_to_buffer
-                     (const Sfmedir__V1__PixelsHeader *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__pixels_header__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__PixelsHeader *
-       sfmedir__v1__pixels_header__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__PixelsHeader *)
-     protobuf_c_message_unpack (&sfmedir__v1__pixels_header__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__pixels_header__free_unpacked
-                     (Sfmedir__V1__PixelsHeader *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__pixels_header__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__get_image_header__init
                      (Sfmedir__V1__GetImageHeader         *message)
@@ -823,89 +121,11 @@ void   sfmedir__v1__get_image_header__init
   static const Sfmedir__V1__GetImageHeader init_value = SFMEDIR__V1__GET_IMAGE_HEADER__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__get_image_header__get_packed_size
-                     (const Sfmedir__V1__GetImageHeader *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__get_image_header__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__get_image_header__pack
-                     (const Sfmedir__V1__GetImageHeader *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__get_image_header__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__get_image_header__pack_to_buffer
-                     (const Sfmedir__V1__GetImageHeader *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__get_image_header__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__GetImageHeader *
-       sfmedir__v1__get_image_header__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__GetImageHeader *)
-     protobuf_c_message_unpack (&sfmedir__v1__get_image_header__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__get_image_header__free_unpacked
-                     (Sfmedir__V1__GetImageHeader *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__get_image_header__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__similar_header__init
                      (Sfmedir__V1__SimilarHeader         *message)
 {
   static const Sfmedir__V1__SimilarHeader init_value = SFMEDIR__V1__SIMILAR_HEADER__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__similar_header__get_packed_size
-                     (const Sfmedir__V1__SimilarHeader *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__similar_header__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__similar_header__pack
-                     (const Sfmedir__V1__SimilarHeader *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__similar_header__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__similar_header__pack_to_buffer
-                     (const Sfmedir__V1__SimilarHeader *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__similar_header__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__SimilarHeader *
-       sfmedir__v1__similar_header__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__SimilarHeader *)
-     protobuf_c_message_unpack (&sfmedir__v1__similar_header__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__similar_header__free_unpacked
-                     (Sfmedir__V1__SimilarHeader *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__similar_header__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__keep_query_header__init
                      (Sfmedir__V1__KeepQueryHeader         *message)
@@ -913,89 +133,11 @@ void   sfmedir__v1__keep_query_header__init
   static const Sfmedir__V1__KeepQueryHeader init_value = SFMEDIR__V1__KEEP_QUERY_HEADER__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__keep_query_header__get_packed_size
-                     (const Sfmedir__V1__KeepQueryHeader *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__keep_query_header__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__keep_query_header__pack
-                     (const Sfmedir__V1__KeepQueryHeader *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__keep_query_header__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__keep_query_header__pack_to_buffer
-                     (const Sfmedir__V1__KeepQueryHeader *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__keep_query_header__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__KeepQueryHeader *
-       sfmedir__v1__keep_query_header__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__KeepQueryHeader *)
-     protobuf_c_message_unpack (&sfmedir__v1__keep_query_header__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__keep_query_header__free_unpacked
-                     (Sfmedir__V1__KeepQueryHeader *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__keep_query_header__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__kept_query__init
                      (Sfmedir__V1__KeptQuery         *message)
 {
   static const Sfmedir__V1__KeptQuery init_value = SFMEDIR__V1__KEPT_QUERY__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__kept_query__get_packed_size
-                     (const Sfmedir__V1__KeptQuery *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__kept_query__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__kept_query__pack
-                     (const Sfmedir__V1__KeptQuery *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__kept_query__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__kept_query__pack_to_buffer
-                     (const Sfmedir__V1__KeptQuery *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__kept_query__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__KeptQuery *
-       sfmedir__v1__kept_query__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__KeptQuery *)
-     protobuf_c_message_unpack (&sfmedir__v1__kept_query__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__kept_query__free_unpacked
-                     (Sfmedir__V1__KeptQuery *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__kept_query__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__get_frame_request__init
                      (Sfmedir__V1__GetFrameRequest         *message)
@@ -1003,89 +145,11 @@ void   sfmedir__v1__get_frame_request__init
   static const Sfmedir__V1__GetFrameRequest init_value = SFMEDIR__V1__GET_FRAME_REQUEST__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__get_frame_request__get_packed_size
-                     (const Sfmedir__V1__GetFrameRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__get_frame_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__get_frame_request__pack
-                     (const Sfmedir__V1__GetFrameRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__get_frame_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__get_frame_request__pack_to_buffer
-                     (const Sfmedir__V1__GetFrameRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__get_frame_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__GetFrameRequest *
-       sfmedir__v1__get_frame_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__GetFrameRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__get_frame_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__get_frame_request__free_unpacked
-                     (Sfmedir__V1__GetFrameRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__get_frame_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__frame_reply__init
                      (Sfmedir__V1__FrameReply         *message)
 {
   static const Sfmedir__V1__FrameReply init_value = SFMEDIR__V1__FRAME_REPLY__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__frame_reply__get_packed_size
-                     (const Sfmedir__V1__FrameReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__frame_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__frame_reply__pack
-                     (const Sfmedir__V1__FrameReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__frame_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__frame_reply__pack_to_buffer
-                     (const Sfmedir__V1__FrameReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__frame_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__FrameReply *
-       sfmedir__v1__frame_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__FrameReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__frame_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__frame_reply__free_unpacked
-                     (Sfmedir__V1__FrameReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__frame_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__case_list_entry__init
                      (Sfmedir__V1__CaseListEntry         *message)
@@ -1093,89 +157,11 @@ void   sfmedir__v1__case_list_entry__init
   static const Sfmedir__V1__CaseListEntry init_value = SFMEDIR__V1__CASE_LIST_ENTRY__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__case_list_entry__get_packed_size
-                     (const Sfmedir__V1__CaseListEntry *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__case_list_entry__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__case_list_entry__pack
-                     (const Sfmedir__V1__CaseListEntry *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__case_list_entry__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__case_list_entry__pack_to_buffer
-                     (const Sfmedir__V1__CaseListEntry *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__case_list_entry__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__CaseListEntry *
-       sfmedir__v1__case_list_entry__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__CaseListEntry *)
-     protobuf_c_message_unpack (&sfmedir__v1__case_list_entry__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__case_list_entry__free_unpacked
-                     (Sfmedir__V1__CaseListEntry *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__case_list_entry__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__case_list__init
                      (Sfmedir__V1__CaseList         *message)
 {
   static const Sfmedir__V1__CaseList init_value = SFMEDIR__V1__CASE_LIST__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__case_list__get_packed_size
-                     (const Sfmedir__V1__CaseList *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__case_list__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__case_list__pack
-                     (const Sfmedir__V1__CaseList *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__case_list__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__case_list__pack_to_buffer
-                     (const Sfmedir__V1__CaseList *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__case_list__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__CaseList *
-       sfmedir__v1__case_list__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__CaseList *)
-     protobuf_c_message_unpack (&sfmedir__v1__case_list__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__case_list__free_unpacked
-                     (Sfmedir__V1__CaseList *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__case_list__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__get_lists_request__init
                      (Sfmedir__V1__GetListsRequest         *message)
@@ -1183,89 +169,11 @@ void   sfmedir__v1__get_lists_request__init
   static const Sfmedir__V1__GetListsRequest init_value = SFMEDIR__V1__GET_LISTS_REQUEST__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__get_lists_request__get_packed_size
-                     (const Sfmedir__V1__GetListsRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__get_lists_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__get_lists_request__pack
-                     (const Sfmedir__V1__GetListsRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__get_lists_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__get_lists_request__pack_to_buffer
-                     (const Sfmedir__V1__GetListsRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__get_lists_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__GetListsRequest *
-       sfmedir__v1__get_lists_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__GetListsRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__get_lists_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__get_lists_request__free_unpacked
-                     (Sfmedir__V1__GetListsRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__get_lists_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__change_list_request__init
                      (Sfmedir__V1__ChangeListRequest         *message)
 {
   static const Sfmedir__V1__ChangeListRequest init_value = SFMEDIR__V1__CHANGE_LIST_REQUEST__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__change_list_request__get_packed_size
-                     (const Sfmedir__V1__ChangeListRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__change_list_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__change_list_request__pack
-                     (const Sfmedir__V1__ChangeListRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__change_list_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__change_list_request__pack_to_buffer
-                     (const Sfmedir__V1__ChangeListRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__change_list_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ChangeListRequest *
-       sfmedir__v1__change_list_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ChangeListRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__change_list_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__change_list_request__free_unpacked
-                     (Sfmedir__V1__ChangeListRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__change_list_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 static const ProtobufCFieldDescriptor sfmedir__v1__picture_region__field_descriptors[4] =
 {
@@ -1986,7 +894,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__listed_item__field_descriptor
     offsetof(Sfmedir__V1__ListedItem, series),
     &sfmedir__v1__series_entry__descriptor,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -1998,7 +906,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__listed_item__field_descriptor
     offsetof(Sfmedir__V1__ListedItem, file),
     &sfmedir__v1__own_image__descriptor,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
@@ -2273,7 +1181,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__query_images_header__field_de
     offsetof(Sfmedir__V1__QueryImagesHeader, image_id),
     NULL,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -2285,7 +1193,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__query_images_header__field_de
     offsetof(Sfmedir__V1__QueryImagesHeader, series_uid),
     NULL,
     &protobuf_c_empty_string,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -2357,7 +1265,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__query_images_header__field_de
     offsetof(Sfmedir__V1__QueryImagesHeader, query_id),
     NULL,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -2436,7 +1344,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__query_summary__field_descript
     offsetof(Sfmedir__V1__QuerySummary, remarks),
     &sfmedir__v1__picture_remark__descriptor,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -2618,7 +1526,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__query_reply__field_descriptor
     offsetof(Sfmedir__V1__QueryReply, summary),
     &sfmedir__v1__query_summary__descriptor,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -2630,7 +1538,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__query_reply__field_descriptor
     offsetof(Sfmedir__V1__QueryReply, result),
     &sfmedir__v1__query_result__descriptor,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
@@ -3016,7 +1924,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__get_pixels_request__field_des
     offsetof(Sfmedir__V1__GetPixelsRequest, frame_numbers),
     NULL,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -3310,7 +2218,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__get_frame_request__field_desc
     offsetof(Sfmedir__V1__GetFrameRequest, image_id),
     NULL,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -3322,7 +2230,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__get_frame_request__field_desc
     offsetof(Sfmedir__V1__GetFrameRequest, query_id),
     NULL,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -3980,114 +2888,3 @@ const ProtobufCServiceDescriptor sfmedir__v1__image_user__descriptor =
   sfmedir__v1__image_user__method_descriptors,
   sfmedir__v1__image_user__method_indices_by_name
 };
-void sfmedir__v1__image_user__keep_query(ProtobufCService *service,
-                                         const Sfmedir__V1__KeepQueryHeader *input,
-                                         Sfmedir__V1__KeptQuery_Closure closure,
-                                         void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
-  service->invoke(service, 0, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__image_user__get_frame(ProtobufCService *service,
-                                        const Sfmedir__V1__GetFrameRequest *input,
-                                        Sfmedir__V1__FrameReply_Closure closure,
-                                        void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
-  service->invoke(service, 1, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__image_user__get_lists(ProtobufCService *service,
-                                        const Sfmedir__V1__GetListsRequest *input,
-                                        Sfmedir__V1__CaseList_Closure closure,
-                                        void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
-  service->invoke(service, 2, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__image_user__change_list(ProtobufCService *service,
-                                          const Sfmedir__V1__ChangeListRequest *input,
-                                          Sfmedir__V1__CaseList_Closure closure,
-                                          void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
-  service->invoke(service, 3, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__image_user__similar(ProtobufCService *service,
-                                      const Sfmedir__V1__SimilarHeader *input,
-                                      Sfmedir__V1__SimilarHeader_Closure closure,
-                                      void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
-  service->invoke(service, 4, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__image_user__query_images(ProtobufCService *service,
-                                           const Sfmedir__V1__QueryImagesHeader *input,
-                                           Sfmedir__V1__QueryReply_Closure closure,
-                                           void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
-  service->invoke(service, 5, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__image_user__get_image(ProtobufCService *service,
-                                        const Sfmedir__V1__GetImageRequest *input,
-                                        Sfmedir__V1__GetImageHeader_Closure closure,
-                                        void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
-  service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__image_user__get_heads(ProtobufCService *service,
-                                        const Sfmedir__V1__GetHeadsRequest *input,
-                                        Sfmedir__V1__GetImageHeader_Closure closure,
-                                        void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
-  service->invoke(service, 7, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__image_user__get_pixels(ProtobufCService *service,
-                                         const Sfmedir__V1__GetPixelsRequest *input,
-                                         Sfmedir__V1__PixelsHeader_Closure closure,
-                                         void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
-  service->invoke(service, 8, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__image_user__list_series(ProtobufCService *service,
-                                          const Sfmedir__V1__ListSeriesRequest *input,
-                                          Sfmedir__V1__ListSeriesReply_Closure closure,
-                                          void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
-  service->invoke(service, 9, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__image_user__complete_id(ProtobufCService *service,
-                                          const Sfmedir__V1__CompletionRequest *input,
-                                          Sfmedir__V1__CompletionReply_Closure closure,
-                                          void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
-  service->invoke(service, 10, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__image_user__master_status(ProtobufCService *service,
-                                            const Sfmedir__V1__Empty *input,
-                                            Sfmedir__V1__ClusterStatusReply_Closure closure,
-                                            void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
-  service->invoke(service, 11, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__image_user__user_status(ProtobufCService *service,
-                                          const Sfmedir__V1__Empty *input,
-                                          Sfmedir__V1__NodeStatusReply_Closure closure,
-                                          void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__image_user__descriptor);
-  service->invoke(service, 12, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__image_user__init (Sfmedir__V1__ImageUser_Service *service,
-                                    Sfmedir__V1__ImageUser_ServiceDestroy destroy)
-{
-  protobuf_c_service_generated_init (&service->base,
-                                     &sfmedir__v1__image_user__descriptor,
-                                     (ProtobufCServiceDestroy) destroy);
-}

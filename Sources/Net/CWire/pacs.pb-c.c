@@ -13,89 +13,11 @@ void   sfmedir__v1__spooled_object__init
   static const Sfmedir__V1__SpooledObject init_value = SFMEDIR__V1__SPOOLED_OBJECT__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__spooled_object__get_packed_size
-                     (const Sfmedir__V1__SpooledObject *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__spooled_object__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__spooled_object__pack
-                     (const Sfmedir__V1__SpooledObject *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__spooled_object__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__spooled_object__pack_to_buffer
-                     (const Sfmedir__V1__SpooledObject *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__spooled_object__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__SpooledObject *
-       sfmedir__v1__spooled_object__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__SpooledObject *)
-     protobuf_c_message_unpack (&sfmedir__v1__spooled_object__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__spooled_object__free_unpacked
-                     (Sfmedir__V1__SpooledObject *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__spooled_object__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__gateway_status_reply__init
                      (Sfmedir__V1__GatewayStatusReply         *message)
 {
   static const Sfmedir__V1__GatewayStatusReply init_value = SFMEDIR__V1__GATEWAY_STATUS_REPLY__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__gateway_status_reply__get_packed_size
-                     (const Sfmedir__V1__GatewayStatusReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__gateway_status_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__gateway_status_reply__pack
-                     (const Sfmedir__V1__GatewayStatusReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__gateway_status_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__gateway_status_reply__pack_to_buffer
-                     (const Sfmedir__V1__GatewayStatusReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__gateway_status_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__GatewayStatusReply *
-       sfmedir__v1__gateway_status_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__GatewayStatusReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__gateway_status_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__gateway_status_reply__free_unpacked
-                     (Sfmedir__V1__GatewayStatusReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__gateway_status_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__refused_selection__init
                      (Sfmedir__V1__RefusedSelection         *message)
@@ -103,89 +25,11 @@ void   sfmedir__v1__refused_selection__init
   static const Sfmedir__V1__RefusedSelection init_value = SFMEDIR__V1__REFUSED_SELECTION__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__refused_selection__get_packed_size
-                     (const Sfmedir__V1__RefusedSelection *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__refused_selection__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__refused_selection__pack
-                     (const Sfmedir__V1__RefusedSelection *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__refused_selection__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__refused_selection__pack_to_buffer
-                     (const Sfmedir__V1__RefusedSelection *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__refused_selection__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__RefusedSelection *
-       sfmedir__v1__refused_selection__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__RefusedSelection *)
-     protobuf_c_message_unpack (&sfmedir__v1__refused_selection__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__refused_selection__free_unpacked
-                     (Sfmedir__V1__RefusedSelection *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__refused_selection__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__refused_count__init
                      (Sfmedir__V1__RefusedCount         *message)
 {
   static const Sfmedir__V1__RefusedCount init_value = SFMEDIR__V1__REFUSED_COUNT__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__refused_count__get_packed_size
-                     (const Sfmedir__V1__RefusedCount *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__refused_count__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__refused_count__pack
-                     (const Sfmedir__V1__RefusedCount *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__refused_count__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__refused_count__pack_to_buffer
-                     (const Sfmedir__V1__RefusedCount *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__refused_count__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__RefusedCount *
-       sfmedir__v1__refused_count__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__RefusedCount *)
-     protobuf_c_message_unpack (&sfmedir__v1__refused_count__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__refused_count__free_unpacked
-                     (Sfmedir__V1__RefusedCount *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__refused_count__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__sync_day_request__init
                      (Sfmedir__V1__SyncDayRequest         *message)
@@ -193,89 +37,11 @@ void   sfmedir__v1__sync_day_request__init
   static const Sfmedir__V1__SyncDayRequest init_value = SFMEDIR__V1__SYNC_DAY_REQUEST__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__sync_day_request__get_packed_size
-                     (const Sfmedir__V1__SyncDayRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__sync_day_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__sync_day_request__pack
-                     (const Sfmedir__V1__SyncDayRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__sync_day_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__sync_day_request__pack_to_buffer
-                     (const Sfmedir__V1__SyncDayRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__sync_day_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__SyncDayRequest *
-       sfmedir__v1__sync_day_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__SyncDayRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__sync_day_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__sync_day_request__free_unpacked
-                     (Sfmedir__V1__SyncDayRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__sync_day_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__synced_instances__init
                      (Sfmedir__V1__SyncedInstances         *message)
 {
   static const Sfmedir__V1__SyncedInstances init_value = SFMEDIR__V1__SYNCED_INSTANCES__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__synced_instances__get_packed_size
-                     (const Sfmedir__V1__SyncedInstances *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__synced_instances__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__synced_instances__pack
-                     (const Sfmedir__V1__SyncedInstances *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__synced_instances__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__synced_instances__pack_to_buffer
-                     (const Sfmedir__V1__SyncedInstances *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__synced_instances__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__SyncedInstances *
-       sfmedir__v1__synced_instances__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__SyncedInstances *)
-     protobuf_c_message_unpack (&sfmedir__v1__synced_instances__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__synced_instances__free_unpacked
-                     (Sfmedir__V1__SyncedInstances *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__synced_instances__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__send_instance_header__init
                      (Sfmedir__V1__SendInstanceHeader         *message)
@@ -283,89 +49,11 @@ void   sfmedir__v1__send_instance_header__init
   static const Sfmedir__V1__SendInstanceHeader init_value = SFMEDIR__V1__SEND_INSTANCE_HEADER__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__send_instance_header__get_packed_size
-                     (const Sfmedir__V1__SendInstanceHeader *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__send_instance_header__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__send_instance_header__pack
-                     (const Sfmedir__V1__SendInstanceHeader *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__send_instance_header__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__send_instance_header__pack_to_buffer
-                     (const Sfmedir__V1__SendInstanceHeader *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__send_instance_header__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__SendInstanceHeader *
-       sfmedir__v1__send_instance_header__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__SendInstanceHeader *)
-     protobuf_c_message_unpack (&sfmedir__v1__send_instance_header__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__send_instance_header__free_unpacked
-                     (Sfmedir__V1__SendInstanceHeader *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__send_instance_header__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__send_instance_reply__init
                      (Sfmedir__V1__SendInstanceReply         *message)
 {
   static const Sfmedir__V1__SendInstanceReply init_value = SFMEDIR__V1__SEND_INSTANCE_REPLY__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__send_instance_reply__get_packed_size
-                     (const Sfmedir__V1__SendInstanceReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__send_instance_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__send_instance_reply__pack
-                     (const Sfmedir__V1__SendInstanceReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__send_instance_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__send_instance_reply__pack_to_buffer
-                     (const Sfmedir__V1__SendInstanceReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__send_instance_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__SendInstanceReply *
-       sfmedir__v1__send_instance_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__SendInstanceReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__send_instance_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__send_instance_reply__free_unpacked
-                     (Sfmedir__V1__SendInstanceReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__send_instance_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 static const ProtobufCFieldDescriptor sfmedir__v1__spooled_object__field_descriptors[4] =
 {
@@ -701,7 +389,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__refused_selection__field_desc
     offsetof(Sfmedir__V1__RefusedSelection, numbers),
     NULL,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
@@ -1074,50 +762,3 @@ const ProtobufCServiceDescriptor sfmedir__v1__pacs_gateway__descriptor =
   sfmedir__v1__pacs_gateway__method_descriptors,
   sfmedir__v1__pacs_gateway__method_indices_by_name
 };
-void sfmedir__v1__pacs_gateway__gateway_status(ProtobufCService *service,
-                                               const Sfmedir__V1__Empty *input,
-                                               Sfmedir__V1__GatewayStatusReply_Closure closure,
-                                               void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__pacs_gateway__descriptor);
-  service->invoke(service, 0, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__pacs_gateway__retry_refused(ProtobufCService *service,
-                                              const Sfmedir__V1__RefusedSelection *input,
-                                              Sfmedir__V1__RefusedCount_Closure closure,
-                                              void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__pacs_gateway__descriptor);
-  service->invoke(service, 1, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__pacs_gateway__discard_refused(ProtobufCService *service,
-                                                const Sfmedir__V1__RefusedSelection *input,
-                                                Sfmedir__V1__RefusedCount_Closure closure,
-                                                void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__pacs_gateway__descriptor);
-  service->invoke(service, 2, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__pacs_gateway__sync_day(ProtobufCService *service,
-                                         const Sfmedir__V1__SyncDayRequest *input,
-                                         Sfmedir__V1__SyncedInstances_Closure closure,
-                                         void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__pacs_gateway__descriptor);
-  service->invoke(service, 3, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__pacs_gateway__send_instance(ProtobufCService *service,
-                                              const Sfmedir__V1__SendInstanceHeader *input,
-                                              Sfmedir__V1__SendInstanceReply_Closure closure,
-                                              void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__pacs_gateway__descriptor);
-  service->invoke(service, 4, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__pacs_gateway__init (Sfmedir__V1__PacsGateway_Service *service,
-                                      Sfmedir__V1__PacsGateway_ServiceDestroy destroy)
-{
-  protobuf_c_service_generated_init (&service->base,
-                                     &sfmedir__v1__pacs_gateway__descriptor,
-                                     (ProtobufCServiceDestroy) destroy);
-}

@@ -13,89 +13,11 @@ void   sfmedir__v1__shadow_placement__init
   static const Sfmedir__V1__ShadowPlacement init_value = SFMEDIR__V1__SHADOW_PLACEMENT__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__shadow_placement__get_packed_size
-                     (const Sfmedir__V1__ShadowPlacement *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__shadow_placement__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__shadow_placement__pack
-                     (const Sfmedir__V1__ShadowPlacement *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__shadow_placement__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__shadow_placement__pack_to_buffer
-                     (const Sfmedir__V1__ShadowPlacement *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__shadow_placement__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ShadowPlacement *
-       sfmedir__v1__shadow_placement__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ShadowPlacement *)
-     protobuf_c_message_unpack (&sfmedir__v1__shadow_placement__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__shadow_placement__free_unpacked
-                     (Sfmedir__V1__ShadowPlacement *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__shadow_placement__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__begin_upload__init
                      (Sfmedir__V1__BeginUpload         *message)
 {
   static const Sfmedir__V1__BeginUpload init_value = SFMEDIR__V1__BEGIN_UPLOAD__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__begin_upload__get_packed_size
-                     (const Sfmedir__V1__BeginUpload *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__begin_upload__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__begin_upload__pack
-                     (const Sfmedir__V1__BeginUpload *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__begin_upload__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__begin_upload__pack_to_buffer
-                     (const Sfmedir__V1__BeginUpload *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__begin_upload__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__BeginUpload *
-       sfmedir__v1__begin_upload__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__BeginUpload *)
-     protobuf_c_message_unpack (&sfmedir__v1__begin_upload__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__begin_upload__free_unpacked
-                     (Sfmedir__V1__BeginUpload *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__begin_upload__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__commit_upload__init
                      (Sfmedir__V1__CommitUpload         *message)
@@ -103,89 +25,11 @@ void   sfmedir__v1__commit_upload__init
   static const Sfmedir__V1__CommitUpload init_value = SFMEDIR__V1__COMMIT_UPLOAD__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__commit_upload__get_packed_size
-                     (const Sfmedir__V1__CommitUpload *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__commit_upload__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__commit_upload__pack
-                     (const Sfmedir__V1__CommitUpload *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__commit_upload__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__commit_upload__pack_to_buffer
-                     (const Sfmedir__V1__CommitUpload *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__commit_upload__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__CommitUpload *
-       sfmedir__v1__commit_upload__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__CommitUpload *)
-     protobuf_c_message_unpack (&sfmedir__v1__commit_upload__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__commit_upload__free_unpacked
-                     (Sfmedir__V1__CommitUpload *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__commit_upload__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__abort_upload__init
                      (Sfmedir__V1__AbortUpload         *message)
 {
   static const Sfmedir__V1__AbortUpload init_value = SFMEDIR__V1__ABORT_UPLOAD__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__abort_upload__get_packed_size
-                     (const Sfmedir__V1__AbortUpload *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__abort_upload__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__abort_upload__pack
-                     (const Sfmedir__V1__AbortUpload *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__abort_upload__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__abort_upload__pack_to_buffer
-                     (const Sfmedir__V1__AbortUpload *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__abort_upload__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__AbortUpload *
-       sfmedir__v1__abort_upload__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__AbortUpload *)
-     protobuf_c_message_unpack (&sfmedir__v1__abort_upload__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__abort_upload__free_unpacked
-                     (Sfmedir__V1__AbortUpload *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__abort_upload__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__delete_image__init
                      (Sfmedir__V1__DeleteImage         *message)
@@ -193,89 +37,11 @@ void   sfmedir__v1__delete_image__init
   static const Sfmedir__V1__DeleteImage init_value = SFMEDIR__V1__DELETE_IMAGE__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__delete_image__get_packed_size
-                     (const Sfmedir__V1__DeleteImage *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__delete_image__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__delete_image__pack
-                     (const Sfmedir__V1__DeleteImage *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__delete_image__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__delete_image__pack_to_buffer
-                     (const Sfmedir__V1__DeleteImage *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__delete_image__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__DeleteImage *
-       sfmedir__v1__delete_image__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__DeleteImage *)
-     protobuf_c_message_unpack (&sfmedir__v1__delete_image__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__delete_image__free_unpacked
-                     (Sfmedir__V1__DeleteImage *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__delete_image__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__restore_image__init
                      (Sfmedir__V1__RestoreImage         *message)
 {
   static const Sfmedir__V1__RestoreImage init_value = SFMEDIR__V1__RESTORE_IMAGE__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__restore_image__get_packed_size
-                     (const Sfmedir__V1__RestoreImage *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__restore_image__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__restore_image__pack
-                     (const Sfmedir__V1__RestoreImage *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__restore_image__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__restore_image__pack_to_buffer
-                     (const Sfmedir__V1__RestoreImage *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__restore_image__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__RestoreImage *
-       sfmedir__v1__restore_image__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__RestoreImage *)
-     protobuf_c_message_unpack (&sfmedir__v1__restore_image__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__restore_image__free_unpacked
-                     (Sfmedir__V1__RestoreImage *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__restore_image__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__erase_images__init
                      (Sfmedir__V1__EraseImages         *message)
@@ -283,89 +49,11 @@ void   sfmedir__v1__erase_images__init
   static const Sfmedir__V1__EraseImages init_value = SFMEDIR__V1__ERASE_IMAGES__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__erase_images__get_packed_size
-                     (const Sfmedir__V1__EraseImages *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__erase_images__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__erase_images__pack
-                     (const Sfmedir__V1__EraseImages *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__erase_images__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__erase_images__pack_to_buffer
-                     (const Sfmedir__V1__EraseImages *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__erase_images__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__EraseImages *
-       sfmedir__v1__erase_images__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__EraseImages *)
-     protobuf_c_message_unpack (&sfmedir__v1__erase_images__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__erase_images__free_unpacked
-                     (Sfmedir__V1__EraseImages *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__erase_images__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__reseal_image__init
                      (Sfmedir__V1__ResealImage         *message)
 {
   static const Sfmedir__V1__ResealImage init_value = SFMEDIR__V1__RESEAL_IMAGE__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__reseal_image__get_packed_size
-                     (const Sfmedir__V1__ResealImage *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__reseal_image__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__reseal_image__pack
-                     (const Sfmedir__V1__ResealImage *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__reseal_image__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__reseal_image__pack_to_buffer
-                     (const Sfmedir__V1__ResealImage *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__reseal_image__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ResealImage *
-       sfmedir__v1__reseal_image__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ResealImage *)
-     protobuf_c_message_unpack (&sfmedir__v1__reseal_image__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__reseal_image__free_unpacked
-                     (Sfmedir__V1__ResealImage *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__reseal_image__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__set_codes__init
                      (Sfmedir__V1__SetCodes         *message)
@@ -373,89 +61,11 @@ void   sfmedir__v1__set_codes__init
   static const Sfmedir__V1__SetCodes init_value = SFMEDIR__V1__SET_CODES__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__set_codes__get_packed_size
-                     (const Sfmedir__V1__SetCodes *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__set_codes__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__set_codes__pack
-                     (const Sfmedir__V1__SetCodes *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__set_codes__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__set_codes__pack_to_buffer
-                     (const Sfmedir__V1__SetCodes *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__set_codes__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__SetCodes *
-       sfmedir__v1__set_codes__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__SetCodes *)
-     protobuf_c_message_unpack (&sfmedir__v1__set_codes__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__set_codes__free_unpacked
-                     (Sfmedir__V1__SetCodes *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__set_codes__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__reseal_threshold__init
                      (Sfmedir__V1__ResealThreshold         *message)
 {
   static const Sfmedir__V1__ResealThreshold init_value = SFMEDIR__V1__RESEAL_THRESHOLD__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__reseal_threshold__get_packed_size
-                     (const Sfmedir__V1__ResealThreshold *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__reseal_threshold__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__reseal_threshold__pack
-                     (const Sfmedir__V1__ResealThreshold *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__reseal_threshold__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__reseal_threshold__pack_to_buffer
-                     (const Sfmedir__V1__ResealThreshold *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__reseal_threshold__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ResealThreshold *
-       sfmedir__v1__reseal_threshold__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ResealThreshold *)
-     protobuf_c_message_unpack (&sfmedir__v1__reseal_threshold__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__reseal_threshold__free_unpacked
-                     (Sfmedir__V1__ResealThreshold *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__reseal_threshold__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__forget_superseded__init
                      (Sfmedir__V1__ForgetSuperseded         *message)
@@ -463,89 +73,11 @@ void   sfmedir__v1__forget_superseded__init
   static const Sfmedir__V1__ForgetSuperseded init_value = SFMEDIR__V1__FORGET_SUPERSEDED__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__forget_superseded__get_packed_size
-                     (const Sfmedir__V1__ForgetSuperseded *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__forget_superseded__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__forget_superseded__pack
-                     (const Sfmedir__V1__ForgetSuperseded *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__forget_superseded__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__forget_superseded__pack_to_buffer
-                     (const Sfmedir__V1__ForgetSuperseded *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__forget_superseded__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ForgetSuperseded *
-       sfmedir__v1__forget_superseded__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ForgetSuperseded *)
-     protobuf_c_message_unpack (&sfmedir__v1__forget_superseded__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__forget_superseded__free_unpacked
-                     (Sfmedir__V1__ForgetSuperseded *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__forget_superseded__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__set_withheld__init
                      (Sfmedir__V1__SetWithheld         *message)
 {
   static const Sfmedir__V1__SetWithheld init_value = SFMEDIR__V1__SET_WITHHELD__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__set_withheld__get_packed_size
-                     (const Sfmedir__V1__SetWithheld *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__set_withheld__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__set_withheld__pack
-                     (const Sfmedir__V1__SetWithheld *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__set_withheld__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__set_withheld__pack_to_buffer
-                     (const Sfmedir__V1__SetWithheld *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__set_withheld__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__SetWithheld *
-       sfmedir__v1__set_withheld__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__SetWithheld *)
-     protobuf_c_message_unpack (&sfmedir__v1__set_withheld__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__set_withheld__free_unpacked
-                     (Sfmedir__V1__SetWithheld *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__set_withheld__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__shadows_collected__init
                      (Sfmedir__V1__ShadowsCollected         *message)
@@ -553,89 +85,11 @@ void   sfmedir__v1__shadows_collected__init
   static const Sfmedir__V1__ShadowsCollected init_value = SFMEDIR__V1__SHADOWS_COLLECTED__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__shadows_collected__get_packed_size
-                     (const Sfmedir__V1__ShadowsCollected *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__shadows_collected__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__shadows_collected__pack
-                     (const Sfmedir__V1__ShadowsCollected *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__shadows_collected__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__shadows_collected__pack_to_buffer
-                     (const Sfmedir__V1__ShadowsCollected *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__shadows_collected__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ShadowsCollected *
-       sfmedir__v1__shadows_collected__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ShadowsCollected *)
-     protobuf_c_message_unpack (&sfmedir__v1__shadows_collected__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__shadows_collected__free_unpacked
-                     (Sfmedir__V1__ShadowsCollected *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__shadows_collected__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__begin_move__init
                      (Sfmedir__V1__BeginMove         *message)
 {
   static const Sfmedir__V1__BeginMove init_value = SFMEDIR__V1__BEGIN_MOVE__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__begin_move__get_packed_size
-                     (const Sfmedir__V1__BeginMove *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__begin_move__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__begin_move__pack
-                     (const Sfmedir__V1__BeginMove *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__begin_move__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__begin_move__pack_to_buffer
-                     (const Sfmedir__V1__BeginMove *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__begin_move__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__BeginMove *
-       sfmedir__v1__begin_move__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__BeginMove *)
-     protobuf_c_message_unpack (&sfmedir__v1__begin_move__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__begin_move__free_unpacked
-                     (Sfmedir__V1__BeginMove *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__begin_move__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__commit_move__init
                      (Sfmedir__V1__CommitMove         *message)
@@ -643,89 +97,11 @@ void   sfmedir__v1__commit_move__init
   static const Sfmedir__V1__CommitMove init_value = SFMEDIR__V1__COMMIT_MOVE__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__commit_move__get_packed_size
-                     (const Sfmedir__V1__CommitMove *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__commit_move__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__commit_move__pack
-                     (const Sfmedir__V1__CommitMove *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__commit_move__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__commit_move__pack_to_buffer
-                     (const Sfmedir__V1__CommitMove *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__commit_move__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__CommitMove *
-       sfmedir__v1__commit_move__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__CommitMove *)
-     protobuf_c_message_unpack (&sfmedir__v1__commit_move__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__commit_move__free_unpacked
-                     (Sfmedir__V1__CommitMove *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__commit_move__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__abort_move__init
                      (Sfmedir__V1__AbortMove         *message)
 {
   static const Sfmedir__V1__AbortMove init_value = SFMEDIR__V1__ABORT_MOVE__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__abort_move__get_packed_size
-                     (const Sfmedir__V1__AbortMove *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__abort_move__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__abort_move__pack
-                     (const Sfmedir__V1__AbortMove *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__abort_move__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__abort_move__pack_to_buffer
-                     (const Sfmedir__V1__AbortMove *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__abort_move__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__AbortMove *
-       sfmedir__v1__abort_move__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__AbortMove *)
-     protobuf_c_message_unpack (&sfmedir__v1__abort_move__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__abort_move__free_unpacked
-                     (Sfmedir__V1__AbortMove *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__abort_move__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__set_slave_condition__init
                      (Sfmedir__V1__SetSlaveCondition         *message)
@@ -733,89 +109,11 @@ void   sfmedir__v1__set_slave_condition__init
   static const Sfmedir__V1__SetSlaveCondition init_value = SFMEDIR__V1__SET_SLAVE_CONDITION__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__set_slave_condition__get_packed_size
-                     (const Sfmedir__V1__SetSlaveCondition *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__set_slave_condition__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__set_slave_condition__pack
-                     (const Sfmedir__V1__SetSlaveCondition *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__set_slave_condition__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__set_slave_condition__pack_to_buffer
-                     (const Sfmedir__V1__SetSlaveCondition *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__set_slave_condition__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__SetSlaveCondition *
-       sfmedir__v1__set_slave_condition__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__SetSlaveCondition *)
-     protobuf_c_message_unpack (&sfmedir__v1__set_slave_condition__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__set_slave_condition__free_unpacked
-                     (Sfmedir__V1__SetSlaveCondition *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__set_slave_condition__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__add_slave__init
                      (Sfmedir__V1__AddSlave         *message)
 {
   static const Sfmedir__V1__AddSlave init_value = SFMEDIR__V1__ADD_SLAVE__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__add_slave__get_packed_size
-                     (const Sfmedir__V1__AddSlave *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__add_slave__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__add_slave__pack
-                     (const Sfmedir__V1__AddSlave *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__add_slave__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__add_slave__pack_to_buffer
-                     (const Sfmedir__V1__AddSlave *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__add_slave__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__AddSlave *
-       sfmedir__v1__add_slave__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__AddSlave *)
-     protobuf_c_message_unpack (&sfmedir__v1__add_slave__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__add_slave__free_unpacked
-                     (Sfmedir__V1__AddSlave *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__add_slave__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__remove_slave__init
                      (Sfmedir__V1__RemoveSlave         *message)
@@ -823,89 +121,11 @@ void   sfmedir__v1__remove_slave__init
   static const Sfmedir__V1__RemoveSlave init_value = SFMEDIR__V1__REMOVE_SLAVE__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__remove_slave__get_packed_size
-                     (const Sfmedir__V1__RemoveSlave *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__remove_slave__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__remove_slave__pack
-                     (const Sfmedir__V1__RemoveSlave *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__remove_slave__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__remove_slave__pack_to_buffer
-                     (const Sfmedir__V1__RemoveSlave *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__remove_slave__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__RemoveSlave *
-       sfmedir__v1__remove_slave__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__RemoveSlave *)
-     protobuf_c_message_unpack (&sfmedir__v1__remove_slave__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__remove_slave__free_unpacked
-                     (Sfmedir__V1__RemoveSlave *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__remove_slave__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__raise_level__init
                      (Sfmedir__V1__RaiseLevel         *message)
 {
   static const Sfmedir__V1__RaiseLevel init_value = SFMEDIR__V1__RAISE_LEVEL__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__raise_level__get_packed_size
-                     (const Sfmedir__V1__RaiseLevel *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__raise_level__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__raise_level__pack
-                     (const Sfmedir__V1__RaiseLevel *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__raise_level__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__raise_level__pack_to_buffer
-                     (const Sfmedir__V1__RaiseLevel *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__raise_level__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__RaiseLevel *
-       sfmedir__v1__raise_level__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__RaiseLevel *)
-     protobuf_c_message_unpack (&sfmedir__v1__raise_level__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__raise_level__free_unpacked
-                     (Sfmedir__V1__RaiseLevel *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__raise_level__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__set_quota__init
                      (Sfmedir__V1__SetQuota         *message)
@@ -913,89 +133,11 @@ void   sfmedir__v1__set_quota__init
   static const Sfmedir__V1__SetQuota init_value = SFMEDIR__V1__SET_QUOTA__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__set_quota__get_packed_size
-                     (const Sfmedir__V1__SetQuota *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__set_quota__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__set_quota__pack
-                     (const Sfmedir__V1__SetQuota *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__set_quota__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__set_quota__pack_to_buffer
-                     (const Sfmedir__V1__SetQuota *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__set_quota__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__SetQuota *
-       sfmedir__v1__set_quota__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__SetQuota *)
-     protobuf_c_message_unpack (&sfmedir__v1__set_quota__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__set_quota__free_unpacked
-                     (Sfmedir__V1__SetQuota *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__set_quota__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__keep_inventory__init
                      (Sfmedir__V1__KeepInventory         *message)
 {
   static const Sfmedir__V1__KeepInventory init_value = SFMEDIR__V1__KEEP_INVENTORY__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__keep_inventory__get_packed_size
-                     (const Sfmedir__V1__KeepInventory *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__keep_inventory__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__keep_inventory__pack
-                     (const Sfmedir__V1__KeepInventory *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__keep_inventory__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__keep_inventory__pack_to_buffer
-                     (const Sfmedir__V1__KeepInventory *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__keep_inventory__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__KeepInventory *
-       sfmedir__v1__keep_inventory__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__KeepInventory *)
-     protobuf_c_message_unpack (&sfmedir__v1__keep_inventory__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__keep_inventory__free_unpacked
-                     (Sfmedir__V1__KeepInventory *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__keep_inventory__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__accept_state__init
                      (Sfmedir__V1__AcceptState         *message)
@@ -1003,89 +145,11 @@ void   sfmedir__v1__accept_state__init
   static const Sfmedir__V1__AcceptState init_value = SFMEDIR__V1__ACCEPT_STATE__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__accept_state__get_packed_size
-                     (const Sfmedir__V1__AcceptState *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__accept_state__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__accept_state__pack
-                     (const Sfmedir__V1__AcceptState *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__accept_state__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__accept_state__pack_to_buffer
-                     (const Sfmedir__V1__AcceptState *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__accept_state__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__AcceptState *
-       sfmedir__v1__accept_state__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__AcceptState *)
-     protobuf_c_message_unpack (&sfmedir__v1__accept_state__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__accept_state__free_unpacked
-                     (Sfmedir__V1__AcceptState *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__accept_state__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__log_command__init
                      (Sfmedir__V1__LogCommand         *message)
 {
   static const Sfmedir__V1__LogCommand init_value = SFMEDIR__V1__LOG_COMMAND__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__log_command__get_packed_size
-                     (const Sfmedir__V1__LogCommand *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__log_command__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__log_command__pack
-                     (const Sfmedir__V1__LogCommand *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__log_command__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__log_command__pack_to_buffer
-                     (const Sfmedir__V1__LogCommand *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__log_command__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__LogCommand *
-       sfmedir__v1__log_command__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__LogCommand *)
-     protobuf_c_message_unpack (&sfmedir__v1__log_command__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__log_command__free_unpacked
-                     (Sfmedir__V1__LogCommand *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__log_command__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__log_outcome__init
                      (Sfmedir__V1__LogOutcome         *message)
@@ -1093,89 +157,11 @@ void   sfmedir__v1__log_outcome__init
   static const Sfmedir__V1__LogOutcome init_value = SFMEDIR__V1__LOG_OUTCOME__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__log_outcome__get_packed_size
-                     (const Sfmedir__V1__LogOutcome *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__log_outcome__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__log_outcome__pack
-                     (const Sfmedir__V1__LogOutcome *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__log_outcome__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__log_outcome__pack_to_buffer
-                     (const Sfmedir__V1__LogOutcome *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__log_outcome__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__LogOutcome *
-       sfmedir__v1__log_outcome__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__LogOutcome *)
-     protobuf_c_message_unpack (&sfmedir__v1__log_outcome__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__log_outcome__free_unpacked
-                     (Sfmedir__V1__LogOutcome *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__log_outcome__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__raft_request_vote__init
                      (Sfmedir__V1__RaftRequestVote         *message)
 {
   static const Sfmedir__V1__RaftRequestVote init_value = SFMEDIR__V1__RAFT_REQUEST_VOTE__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__raft_request_vote__get_packed_size
-                     (const Sfmedir__V1__RaftRequestVote *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__raft_request_vote__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__raft_request_vote__pack
-                     (const Sfmedir__V1__RaftRequestVote *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__raft_request_vote__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__raft_request_vote__pack_to_buffer
-                     (const Sfmedir__V1__RaftRequestVote *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__raft_request_vote__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__RaftRequestVote *
-       sfmedir__v1__raft_request_vote__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__RaftRequestVote *)
-     protobuf_c_message_unpack (&sfmedir__v1__raft_request_vote__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__raft_request_vote__free_unpacked
-                     (Sfmedir__V1__RaftRequestVote *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__raft_request_vote__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__raft_acknowledged__init
                      (Sfmedir__V1__RaftAcknowledged         *message)
@@ -1183,89 +169,11 @@ void   sfmedir__v1__raft_acknowledged__init
   static const Sfmedir__V1__RaftAcknowledged init_value = SFMEDIR__V1__RAFT_ACKNOWLEDGED__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__raft_acknowledged__get_packed_size
-                     (const Sfmedir__V1__RaftAcknowledged *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__raft_acknowledged__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__raft_acknowledged__pack
-                     (const Sfmedir__V1__RaftAcknowledged *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__raft_acknowledged__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__raft_acknowledged__pack_to_buffer
-                     (const Sfmedir__V1__RaftAcknowledged *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__raft_acknowledged__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__RaftAcknowledged *
-       sfmedir__v1__raft_acknowledged__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__RaftAcknowledged *)
-     protobuf_c_message_unpack (&sfmedir__v1__raft_acknowledged__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__raft_acknowledged__free_unpacked
-                     (Sfmedir__V1__RaftAcknowledged *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__raft_acknowledged__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__raft_vote__init
                      (Sfmedir__V1__RaftVote         *message)
 {
   static const Sfmedir__V1__RaftVote init_value = SFMEDIR__V1__RAFT_VOTE__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__raft_vote__get_packed_size
-                     (const Sfmedir__V1__RaftVote *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__raft_vote__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__raft_vote__pack
-                     (const Sfmedir__V1__RaftVote *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__raft_vote__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__raft_vote__pack_to_buffer
-                     (const Sfmedir__V1__RaftVote *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__raft_vote__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__RaftVote *
-       sfmedir__v1__raft_vote__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__RaftVote *)
-     protobuf_c_message_unpack (&sfmedir__v1__raft_vote__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__raft_vote__free_unpacked
-                     (Sfmedir__V1__RaftVote *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__raft_vote__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__raft_append__init
                      (Sfmedir__V1__RaftAppend         *message)
@@ -1273,89 +181,11 @@ void   sfmedir__v1__raft_append__init
   static const Sfmedir__V1__RaftAppend init_value = SFMEDIR__V1__RAFT_APPEND__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__raft_append__get_packed_size
-                     (const Sfmedir__V1__RaftAppend *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__raft_append__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__raft_append__pack
-                     (const Sfmedir__V1__RaftAppend *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__raft_append__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__raft_append__pack_to_buffer
-                     (const Sfmedir__V1__RaftAppend *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__raft_append__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__RaftAppend *
-       sfmedir__v1__raft_append__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__RaftAppend *)
-     protobuf_c_message_unpack (&sfmedir__v1__raft_append__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__raft_append__free_unpacked
-                     (Sfmedir__V1__RaftAppend *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__raft_append__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__raft_appended__init
                      (Sfmedir__V1__RaftAppended         *message)
 {
   static const Sfmedir__V1__RaftAppended init_value = SFMEDIR__V1__RAFT_APPENDED__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__raft_appended__get_packed_size
-                     (const Sfmedir__V1__RaftAppended *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__raft_appended__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__raft_appended__pack
-                     (const Sfmedir__V1__RaftAppended *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__raft_appended__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__raft_appended__pack_to_buffer
-                     (const Sfmedir__V1__RaftAppended *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__raft_appended__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__RaftAppended *
-       sfmedir__v1__raft_appended__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__RaftAppended *)
-     protobuf_c_message_unpack (&sfmedir__v1__raft_appended__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__raft_appended__free_unpacked
-                     (Sfmedir__V1__RaftAppended *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__raft_appended__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__raft_heartbeat__init
                      (Sfmedir__V1__RaftHeartbeat         *message)
@@ -1363,89 +193,11 @@ void   sfmedir__v1__raft_heartbeat__init
   static const Sfmedir__V1__RaftHeartbeat init_value = SFMEDIR__V1__RAFT_HEARTBEAT__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__raft_heartbeat__get_packed_size
-                     (const Sfmedir__V1__RaftHeartbeat *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__raft_heartbeat__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__raft_heartbeat__pack
-                     (const Sfmedir__V1__RaftHeartbeat *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__raft_heartbeat__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__raft_heartbeat__pack_to_buffer
-                     (const Sfmedir__V1__RaftHeartbeat *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__raft_heartbeat__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__RaftHeartbeat *
-       sfmedir__v1__raft_heartbeat__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__RaftHeartbeat *)
-     protobuf_c_message_unpack (&sfmedir__v1__raft_heartbeat__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__raft_heartbeat__free_unpacked
-                     (Sfmedir__V1__RaftHeartbeat *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__raft_heartbeat__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__raft_heartbeat_answer__init
                      (Sfmedir__V1__RaftHeartbeatAnswer         *message)
 {
   static const Sfmedir__V1__RaftHeartbeatAnswer init_value = SFMEDIR__V1__RAFT_HEARTBEAT_ANSWER__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__raft_heartbeat_answer__get_packed_size
-                     (const Sfmedir__V1__RaftHeartbeatAnswer *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__raft_heartbeat_answer__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__raft_heartbeat_answer__pack
-                     (const Sfmedir__V1__RaftHeartbeatAnswer *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__raft_heartbeat_answer__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__raft_heartbeat_answer__pack_to_buffer
-                     (const Sfmedir__V1__RaftHeartbeatAnswer *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__raft_heartbeat_answer__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__RaftHeartbeatAnswer *
-       sfmedir__v1__raft_heartbeat_answer__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__RaftHeartbeatAnswer *)
-     protobuf_c_message_unpack (&sfmedir__v1__raft_heartbeat_answer__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__raft_heartbeat_answer__free_unpacked
-                     (Sfmedir__V1__RaftHeartbeatAnswer *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__raft_heartbeat_answer__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__raft_base__init
                      (Sfmedir__V1__RaftBase         *message)
@@ -1453,89 +205,11 @@ void   sfmedir__v1__raft_base__init
   static const Sfmedir__V1__RaftBase init_value = SFMEDIR__V1__RAFT_BASE__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__raft_base__get_packed_size
-                     (const Sfmedir__V1__RaftBase *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__raft_base__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__raft_base__pack
-                     (const Sfmedir__V1__RaftBase *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__raft_base__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__raft_base__pack_to_buffer
-                     (const Sfmedir__V1__RaftBase *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__raft_base__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__RaftBase *
-       sfmedir__v1__raft_base__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__RaftBase *)
-     protobuf_c_message_unpack (&sfmedir__v1__raft_base__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__raft_base__free_unpacked
-                     (Sfmedir__V1__RaftBase *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__raft_base__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__raft_message__init
                      (Sfmedir__V1__RaftMessage         *message)
 {
   static const Sfmedir__V1__RaftMessage init_value = SFMEDIR__V1__RAFT_MESSAGE__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__raft_message__get_packed_size
-                     (const Sfmedir__V1__RaftMessage *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__raft_message__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__raft_message__pack
-                     (const Sfmedir__V1__RaftMessage *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__raft_message__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__raft_message__pack_to_buffer
-                     (const Sfmedir__V1__RaftMessage *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__raft_message__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__RaftMessage *
-       sfmedir__v1__raft_message__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__RaftMessage *)
-     protobuf_c_message_unpack (&sfmedir__v1__raft_message__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__raft_message__free_unpacked
-                     (Sfmedir__V1__RaftMessage *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__raft_message__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__raft_messages__init
                      (Sfmedir__V1__RaftMessages         *message)
@@ -1543,89 +217,11 @@ void   sfmedir__v1__raft_messages__init
   static const Sfmedir__V1__RaftMessages init_value = SFMEDIR__V1__RAFT_MESSAGES__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__raft_messages__get_packed_size
-                     (const Sfmedir__V1__RaftMessages *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__raft_messages__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__raft_messages__pack
-                     (const Sfmedir__V1__RaftMessages *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__raft_messages__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__raft_messages__pack_to_buffer
-                     (const Sfmedir__V1__RaftMessages *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__raft_messages__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__RaftMessages *
-       sfmedir__v1__raft_messages__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__RaftMessages *)
-     protobuf_c_message_unpack (&sfmedir__v1__raft_messages__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__raft_messages__free_unpacked
-                     (Sfmedir__V1__RaftMessages *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__raft_messages__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__raft_snapshot_header__init
                      (Sfmedir__V1__RaftSnapshotHeader         *message)
 {
   static const Sfmedir__V1__RaftSnapshotHeader init_value = SFMEDIR__V1__RAFT_SNAPSHOT_HEADER__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__raft_snapshot_header__get_packed_size
-                     (const Sfmedir__V1__RaftSnapshotHeader *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__raft_snapshot_header__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__raft_snapshot_header__pack
-                     (const Sfmedir__V1__RaftSnapshotHeader *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__raft_snapshot_header__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__raft_snapshot_header__pack_to_buffer
-                     (const Sfmedir__V1__RaftSnapshotHeader *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__raft_snapshot_header__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__RaftSnapshotHeader *
-       sfmedir__v1__raft_snapshot_header__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__RaftSnapshotHeader *)
-     protobuf_c_message_unpack (&sfmedir__v1__raft_snapshot_header__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__raft_snapshot_header__free_unpacked
-                     (Sfmedir__V1__RaftSnapshotHeader *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__raft_snapshot_header__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__raft_snapshot_reply__init
                      (Sfmedir__V1__RaftSnapshotReply         *message)
@@ -1633,89 +229,11 @@ void   sfmedir__v1__raft_snapshot_reply__init
   static const Sfmedir__V1__RaftSnapshotReply init_value = SFMEDIR__V1__RAFT_SNAPSHOT_REPLY__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__raft_snapshot_reply__get_packed_size
-                     (const Sfmedir__V1__RaftSnapshotReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__raft_snapshot_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__raft_snapshot_reply__pack
-                     (const Sfmedir__V1__RaftSnapshotReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__raft_snapshot_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__raft_snapshot_reply__pack_to_buffer
-                     (const Sfmedir__V1__RaftSnapshotReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__raft_snapshot_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__RaftSnapshotReply *
-       sfmedir__v1__raft_snapshot_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__RaftSnapshotReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__raft_snapshot_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__raft_snapshot_reply__free_unpacked
-                     (Sfmedir__V1__RaftSnapshotReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__raft_snapshot_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__state_mark__init
                      (Sfmedir__V1__StateMark         *message)
 {
   static const Sfmedir__V1__StateMark init_value = SFMEDIR__V1__STATE_MARK__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__state_mark__get_packed_size
-                     (const Sfmedir__V1__StateMark *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__state_mark__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__state_mark__pack
-                     (const Sfmedir__V1__StateMark *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__state_mark__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__state_mark__pack_to_buffer
-                     (const Sfmedir__V1__StateMark *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__state_mark__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__StateMark *
-       sfmedir__v1__state_mark__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__StateMark *)
-     protobuf_c_message_unpack (&sfmedir__v1__state_mark__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__state_mark__free_unpacked
-                     (Sfmedir__V1__StateMark *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__state_mark__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__state_marks__init
                      (Sfmedir__V1__StateMarks         *message)
@@ -1723,89 +241,11 @@ void   sfmedir__v1__state_marks__init
   static const Sfmedir__V1__StateMarks init_value = SFMEDIR__V1__STATE_MARKS__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__state_marks__get_packed_size
-                     (const Sfmedir__V1__StateMarks *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__state_marks__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__state_marks__pack
-                     (const Sfmedir__V1__StateMarks *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__state_marks__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__state_marks__pack_to_buffer
-                     (const Sfmedir__V1__StateMarks *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__state_marks__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__StateMarks *
-       sfmedir__v1__state_marks__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__StateMarks *)
-     protobuf_c_message_unpack (&sfmedir__v1__state_marks__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__state_marks__free_unpacked
-                     (Sfmedir__V1__StateMarks *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__state_marks__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__member_health__init
                      (Sfmedir__V1__MemberHealth         *message)
 {
   static const Sfmedir__V1__MemberHealth init_value = SFMEDIR__V1__MEMBER_HEALTH__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__member_health__get_packed_size
-                     (const Sfmedir__V1__MemberHealth *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__member_health__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__member_health__pack
-                     (const Sfmedir__V1__MemberHealth *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__member_health__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__member_health__pack_to_buffer
-                     (const Sfmedir__V1__MemberHealth *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__member_health__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__MemberHealth *
-       sfmedir__v1__member_health__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__MemberHealth *)
-     protobuf_c_message_unpack (&sfmedir__v1__member_health__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__member_health__free_unpacked
-                     (Sfmedir__V1__MemberHealth *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__member_health__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__consensus_status_reply__init
                      (Sfmedir__V1__ConsensusStatusReply         *message)
@@ -1813,89 +253,11 @@ void   sfmedir__v1__consensus_status_reply__init
   static const Sfmedir__V1__ConsensusStatusReply init_value = SFMEDIR__V1__CONSENSUS_STATUS_REPLY__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__consensus_status_reply__get_packed_size
-                     (const Sfmedir__V1__ConsensusStatusReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__consensus_status_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__consensus_status_reply__pack
-                     (const Sfmedir__V1__ConsensusStatusReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__consensus_status_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__consensus_status_reply__pack_to_buffer
-                     (const Sfmedir__V1__ConsensusStatusReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__consensus_status_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ConsensusStatusReply *
-       sfmedir__v1__consensus_status_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ConsensusStatusReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__consensus_status_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__consensus_status_reply__free_unpacked
-                     (Sfmedir__V1__ConsensusStatusReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__consensus_status_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__transfer_leadership_request__init
                      (Sfmedir__V1__TransferLeadershipRequest         *message)
 {
   static const Sfmedir__V1__TransferLeadershipRequest init_value = SFMEDIR__V1__TRANSFER_LEADERSHIP_REQUEST__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__transfer_leadership_request__get_packed_size
-                     (const Sfmedir__V1__TransferLeadershipRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__transfer_leadership_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__transfer_leadership_request__pack
-                     (const Sfmedir__V1__TransferLeadershipRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__transfer_leadership_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__transfer_leadership_request__pack_to_buffer
-                     (const Sfmedir__V1__TransferLeadershipRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__transfer_leadership_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__TransferLeadershipRequest *
-       sfmedir__v1__transfer_leadership_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__TransferLeadershipRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__transfer_leadership_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__transfer_leadership_request__free_unpacked
-                     (Sfmedir__V1__TransferLeadershipRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__transfer_leadership_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__change_voters_request__init
                      (Sfmedir__V1__ChangeVotersRequest         *message)
@@ -1903,89 +265,11 @@ void   sfmedir__v1__change_voters_request__init
   static const Sfmedir__V1__ChangeVotersRequest init_value = SFMEDIR__V1__CHANGE_VOTERS_REQUEST__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__change_voters_request__get_packed_size
-                     (const Sfmedir__V1__ChangeVotersRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__change_voters_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__change_voters_request__pack
-                     (const Sfmedir__V1__ChangeVotersRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__change_voters_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__change_voters_request__pack_to_buffer
-                     (const Sfmedir__V1__ChangeVotersRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__change_voters_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ChangeVotersRequest *
-       sfmedir__v1__change_voters_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ChangeVotersRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__change_voters_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__change_voters_request__free_unpacked
-                     (Sfmedir__V1__ChangeVotersRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__change_voters_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__check_join_reply__init
                      (Sfmedir__V1__CheckJoinReply         *message)
 {
   static const Sfmedir__V1__CheckJoinReply init_value = SFMEDIR__V1__CHECK_JOIN_REPLY__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__check_join_reply__get_packed_size
-                     (const Sfmedir__V1__CheckJoinReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__check_join_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__check_join_reply__pack
-                     (const Sfmedir__V1__CheckJoinReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__check_join_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__check_join_reply__pack_to_buffer
-                     (const Sfmedir__V1__CheckJoinReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__check_join_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__CheckJoinReply *
-       sfmedir__v1__check_join_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__CheckJoinReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__check_join_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__check_join_reply__free_unpacked
-                     (Sfmedir__V1__CheckJoinReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__check_join_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 static const ProtobufCFieldDescriptor sfmedir__v1__shadow_placement__field_descriptors[3] =
 {
@@ -3483,7 +1767,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptor
     offsetof(Sfmedir__V1__LogCommand, begin_upload),
     &sfmedir__v1__begin_upload__descriptor,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -3495,7 +1779,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptor
     offsetof(Sfmedir__V1__LogCommand, commit_upload),
     &sfmedir__v1__commit_upload__descriptor,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -3507,7 +1791,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptor
     offsetof(Sfmedir__V1__LogCommand, abort_upload),
     &sfmedir__v1__abort_upload__descriptor,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -3519,7 +1803,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptor
     offsetof(Sfmedir__V1__LogCommand, delete_image),
     &sfmedir__v1__delete_image__descriptor,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -3531,7 +1815,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptor
     offsetof(Sfmedir__V1__LogCommand, shadows_collected),
     &sfmedir__v1__shadows_collected__descriptor,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -3555,7 +1839,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptor
     offsetof(Sfmedir__V1__LogCommand, begin_move),
     &sfmedir__v1__begin_move__descriptor,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -3567,7 +1851,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptor
     offsetof(Sfmedir__V1__LogCommand, commit_move),
     &sfmedir__v1__commit_move__descriptor,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -3579,7 +1863,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptor
     offsetof(Sfmedir__V1__LogCommand, abort_move),
     &sfmedir__v1__abort_move__descriptor,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -3591,7 +1875,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptor
     offsetof(Sfmedir__V1__LogCommand, set_slave_condition),
     &sfmedir__v1__set_slave_condition__descriptor,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -3603,7 +1887,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptor
     offsetof(Sfmedir__V1__LogCommand, remove_slave),
     &sfmedir__v1__remove_slave__descriptor,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -3615,7 +1899,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptor
     offsetof(Sfmedir__V1__LogCommand, set_quota),
     &sfmedir__v1__set_quota__descriptor,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -3651,7 +1935,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptor
     offsetof(Sfmedir__V1__LogCommand, keep_inventory),
     &sfmedir__v1__keep_inventory__descriptor,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -3663,7 +1947,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptor
     offsetof(Sfmedir__V1__LogCommand, accept_state),
     &sfmedir__v1__accept_state__descriptor,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -3675,7 +1959,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptor
     offsetof(Sfmedir__V1__LogCommand, add_slave),
     &sfmedir__v1__add_slave__descriptor,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -3687,7 +1971,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptor
     offsetof(Sfmedir__V1__LogCommand, raise_level),
     &sfmedir__v1__raise_level__descriptor,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -3699,7 +1983,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptor
     offsetof(Sfmedir__V1__LogCommand, restore_image),
     &sfmedir__v1__restore_image__descriptor,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -3711,7 +1995,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptor
     offsetof(Sfmedir__V1__LogCommand, erase_images),
     &sfmedir__v1__erase_images__descriptor,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -3723,7 +2007,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptor
     offsetof(Sfmedir__V1__LogCommand, reseal_image),
     &sfmedir__v1__reseal_image__descriptor,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -3735,7 +2019,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptor
     offsetof(Sfmedir__V1__LogCommand, reseal_threshold),
     &sfmedir__v1__reseal_threshold__descriptor,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -3747,7 +2031,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptor
     offsetof(Sfmedir__V1__LogCommand, set_withheld),
     &sfmedir__v1__set_withheld__descriptor,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -3759,7 +2043,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptor
     offsetof(Sfmedir__V1__LogCommand, forget_superseded),
     &sfmedir__v1__forget_superseded__descriptor,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -3771,7 +2055,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptor
     offsetof(Sfmedir__V1__LogCommand, set_codes),
     &sfmedir__v1__set_codes__descriptor,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -3783,7 +2067,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__log_command__field_descriptor
     offsetof(Sfmedir__V1__LogCommand, tick),
     &sfmedir__v1__empty__descriptor,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
@@ -4577,7 +2861,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__raft_message__field_descripto
     offsetof(Sfmedir__V1__RaftMessage, request_vote),
     &sfmedir__v1__raft_request_vote__descriptor,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -4589,7 +2873,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__raft_message__field_descripto
     offsetof(Sfmedir__V1__RaftMessage, vote),
     &sfmedir__v1__raft_vote__descriptor,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -4601,7 +2885,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__raft_message__field_descripto
     offsetof(Sfmedir__V1__RaftMessage, append),
     &sfmedir__v1__raft_append__descriptor,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -4613,7 +2897,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__raft_message__field_descripto
     offsetof(Sfmedir__V1__RaftMessage, appended),
     &sfmedir__v1__raft_appended__descriptor,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -4625,7 +2909,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__raft_message__field_descripto
     offsetof(Sfmedir__V1__RaftMessage, heartbeat),
     &sfmedir__v1__raft_heartbeat__descriptor,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -4637,7 +2921,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__raft_message__field_descripto
     offsetof(Sfmedir__V1__RaftMessage, heartbeat_answer),
     &sfmedir__v1__raft_heartbeat_answer__descriptor,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -4649,7 +2933,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__raft_message__field_descripto
     offsetof(Sfmedir__V1__RaftMessage, install_base),
     &sfmedir__v1__raft_base__descriptor,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -4661,7 +2945,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__raft_message__field_descripto
     offsetof(Sfmedir__V1__RaftMessage, timeout_now),
     &sfmedir__v1__empty__descriptor,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
@@ -5523,66 +3807,3 @@ const ProtobufCServiceDescriptor sfmedir__v1__consensus__descriptor =
   sfmedir__v1__consensus__method_descriptors,
   sfmedir__v1__consensus__method_indices_by_name
 };
-void sfmedir__v1__consensus__exchange(ProtobufCService *service,
-                                      const Sfmedir__V1__RaftMessages *input,
-                                      Sfmedir__V1__Empty_Closure closure,
-                                      void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__consensus__descriptor);
-  service->invoke(service, 0, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__consensus__install_snapshot(ProtobufCService *service,
-                                              const Sfmedir__V1__RaftSnapshotHeader *input,
-                                              Sfmedir__V1__RaftSnapshotReply_Closure closure,
-                                              void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__consensus__descriptor);
-  service->invoke(service, 1, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__consensus__list_state_marks(ProtobufCService *service,
-                                              const Sfmedir__V1__Empty *input,
-                                              Sfmedir__V1__StateMarks_Closure closure,
-                                              void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__consensus__descriptor);
-  service->invoke(service, 2, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__consensus__consensus_status(ProtobufCService *service,
-                                              const Sfmedir__V1__Empty *input,
-                                              Sfmedir__V1__ConsensusStatusReply_Closure closure,
-                                              void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__consensus__descriptor);
-  service->invoke(service, 3, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__consensus__transfer_leadership(ProtobufCService *service,
-                                                 const Sfmedir__V1__TransferLeadershipRequest *input,
-                                                 Sfmedir__V1__ConsensusStatusReply_Closure closure,
-                                                 void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__consensus__descriptor);
-  service->invoke(service, 4, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__consensus__change_voters(ProtobufCService *service,
-                                           const Sfmedir__V1__ChangeVotersRequest *input,
-                                           Sfmedir__V1__Empty_Closure closure,
-                                           void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__consensus__descriptor);
-  service->invoke(service, 5, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__consensus__check_join(ProtobufCService *service,
-                                        const Sfmedir__V1__Empty *input,
-                                        Sfmedir__V1__CheckJoinReply_Closure closure,
-                                        void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__consensus__descriptor);
-  service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__consensus__init (Sfmedir__V1__Consensus_Service *service,
-                                   Sfmedir__V1__Consensus_ServiceDestroy destroy)
-{
-  protobuf_c_service_generated_init (&service->base,
-                                     &sfmedir__v1__consensus__descriptor,
-                                     (ProtobufCServiceDestroy) destroy);
-}

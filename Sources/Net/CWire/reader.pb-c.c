@@ -13,89 +13,11 @@ void   sfmedir__v1__reader_request__init
   static const Sfmedir__V1__ReaderRequest init_value = SFMEDIR__V1__READER_REQUEST__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__reader_request__get_packed_size
-                     (const Sfmedir__V1__ReaderRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__reader_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__reader_request__pack
-                     (const Sfmedir__V1__ReaderRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__reader_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__reader_request__pack_to_buffer
-                     (const Sfmedir__V1__ReaderRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__reader_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ReaderRequest *
-       sfmedir__v1__reader_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ReaderRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__reader_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__reader_request__free_unpacked
-                     (Sfmedir__V1__ReaderRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__reader_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__reader_frame__init
                      (Sfmedir__V1__ReaderFrame         *message)
 {
   static const Sfmedir__V1__ReaderFrame init_value = SFMEDIR__V1__READER_FRAME__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__reader_frame__get_packed_size
-                     (const Sfmedir__V1__ReaderFrame *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__reader_frame__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__reader_frame__pack
-                     (const Sfmedir__V1__ReaderFrame *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__reader_frame__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__reader_frame__pack_to_buffer
-                     (const Sfmedir__V1__ReaderFrame *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__reader_frame__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ReaderFrame *
-       sfmedir__v1__reader_frame__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ReaderFrame *)
-     protobuf_c_message_unpack (&sfmedir__v1__reader_frame__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__reader_frame__free_unpacked
-                     (Sfmedir__V1__ReaderFrame *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__reader_frame__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__reader_preview__init
                      (Sfmedir__V1__ReaderPreview         *message)
@@ -103,89 +25,11 @@ void   sfmedir__v1__reader_preview__init
   static const Sfmedir__V1__ReaderPreview init_value = SFMEDIR__V1__READER_PREVIEW__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__reader_preview__get_packed_size
-                     (const Sfmedir__V1__ReaderPreview *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__reader_preview__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__reader_preview__pack
-                     (const Sfmedir__V1__ReaderPreview *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__reader_preview__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__reader_preview__pack_to_buffer
-                     (const Sfmedir__V1__ReaderPreview *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__reader_preview__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ReaderPreview *
-       sfmedir__v1__reader_preview__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ReaderPreview *)
-     protobuf_c_message_unpack (&sfmedir__v1__reader_preview__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__reader_preview__free_unpacked
-                     (Sfmedir__V1__ReaderPreview *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__reader_preview__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__reader_reply__init
                      (Sfmedir__V1__ReaderReply         *message)
 {
   static const Sfmedir__V1__ReaderReply init_value = SFMEDIR__V1__READER_REPLY__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__reader_reply__get_packed_size
-                     (const Sfmedir__V1__ReaderReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__reader_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__reader_reply__pack
-                     (const Sfmedir__V1__ReaderReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__reader_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__reader_reply__pack_to_buffer
-                     (const Sfmedir__V1__ReaderReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__reader_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ReaderReply *
-       sfmedir__v1__reader_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ReaderReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__reader_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__reader_reply__free_unpacked
-                     (Sfmedir__V1__ReaderReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__reader_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 static const ProtobufCFieldDescriptor sfmedir__v1__reader_request__field_descriptors[8] =
 {
@@ -210,7 +54,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__reader_request__field_descrip
     offsetof(Sfmedir__V1__ReaderRequest, frames),
     NULL,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -435,7 +279,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__reader_frame__field_descripto
     offsetof(Sfmedir__V1__ReaderFrame, outputs),
     NULL,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };

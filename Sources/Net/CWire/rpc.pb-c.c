@@ -13,89 +13,11 @@ void   sfmedir__v1__hello__init
   static const Sfmedir__V1__Hello init_value = SFMEDIR__V1__HELLO__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__hello__get_packed_size
-                     (const Sfmedir__V1__Hello *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__hello__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__hello__pack
-                     (const Sfmedir__V1__Hello *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__hello__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__hello__pack_to_buffer
-                     (const Sfmedir__V1__Hello *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__hello__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__Hello *
-       sfmedir__v1__hello__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__Hello *)
-     protobuf_c_message_unpack (&sfmedir__v1__hello__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__hello__free_unpacked
-                     (Sfmedir__V1__Hello *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__hello__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__metadata_entry__init
                      (Sfmedir__V1__MetadataEntry         *message)
 {
   static const Sfmedir__V1__MetadataEntry init_value = SFMEDIR__V1__METADATA_ENTRY__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__metadata_entry__get_packed_size
-                     (const Sfmedir__V1__MetadataEntry *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__metadata_entry__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__metadata_entry__pack
-                     (const Sfmedir__V1__MetadataEntry *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__metadata_entry__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__metadata_entry__pack_to_buffer
-                     (const Sfmedir__V1__MetadataEntry *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__metadata_entry__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__MetadataEntry *
-       sfmedir__v1__metadata_entry__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__MetadataEntry *)
-     protobuf_c_message_unpack (&sfmedir__v1__metadata_entry__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__metadata_entry__free_unpacked
-                     (Sfmedir__V1__MetadataEntry *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__metadata_entry__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__request_header__init
                      (Sfmedir__V1__RequestHeader         *message)
@@ -103,89 +25,11 @@ void   sfmedir__v1__request_header__init
   static const Sfmedir__V1__RequestHeader init_value = SFMEDIR__V1__REQUEST_HEADER__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__request_header__get_packed_size
-                     (const Sfmedir__V1__RequestHeader *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__request_header__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__request_header__pack
-                     (const Sfmedir__V1__RequestHeader *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__request_header__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__request_header__pack_to_buffer
-                     (const Sfmedir__V1__RequestHeader *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__request_header__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__RequestHeader *
-       sfmedir__v1__request_header__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__RequestHeader *)
-     protobuf_c_message_unpack (&sfmedir__v1__request_header__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__request_header__free_unpacked
-                     (Sfmedir__V1__RequestHeader *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__request_header__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__trailer__init
                      (Sfmedir__V1__Trailer         *message)
 {
   static const Sfmedir__V1__Trailer init_value = SFMEDIR__V1__TRAILER__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__trailer__get_packed_size
-                     (const Sfmedir__V1__Trailer *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__trailer__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__trailer__pack
-                     (const Sfmedir__V1__Trailer *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__trailer__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__trailer__pack_to_buffer
-                     (const Sfmedir__V1__Trailer *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__trailer__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__Trailer *
-       sfmedir__v1__trailer__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__Trailer *)
-     protobuf_c_message_unpack (&sfmedir__v1__trailer__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__trailer__free_unpacked
-                     (Sfmedir__V1__Trailer *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__trailer__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__not_leader__init
                      (Sfmedir__V1__NotLeader         *message)
@@ -193,134 +37,17 @@ void   sfmedir__v1__not_leader__init
   static const Sfmedir__V1__NotLeader init_value = SFMEDIR__V1__NOT_LEADER__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__not_leader__get_packed_size
-                     (const Sfmedir__V1__NotLeader *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__not_leader__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__not_leader__pack
-                     (const Sfmedir__V1__NotLeader *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__not_leader__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__not_leader__pack_to_buffer
-                     (const Sfmedir__V1__NotLeader *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__not_leader__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__NotLeader *
-       sfmedir__v1__not_leader__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__NotLeader *)
-     protobuf_c_message_unpack (&sfmedir__v1__not_leader__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__not_leader__free_unpacked
-                     (Sfmedir__V1__NotLeader *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__not_leader__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__retry_after__init
                      (Sfmedir__V1__RetryAfter         *message)
 {
   static const Sfmedir__V1__RetryAfter init_value = SFMEDIR__V1__RETRY_AFTER__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__retry_after__get_packed_size
-                     (const Sfmedir__V1__RetryAfter *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__retry_after__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__retry_after__pack
-                     (const Sfmedir__V1__RetryAfter *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__retry_after__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__retry_after__pack_to_buffer
-                     (const Sfmedir__V1__RetryAfter *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__retry_after__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__RetryAfter *
-       sfmedir__v1__retry_after__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__RetryAfter *)
-     protobuf_c_message_unpack (&sfmedir__v1__retry_after__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__retry_after__free_unpacked
-                     (Sfmedir__V1__RetryAfter *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__retry_after__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__go_away__init
                      (Sfmedir__V1__GoAway         *message)
 {
   static const Sfmedir__V1__GoAway init_value = SFMEDIR__V1__GO_AWAY__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__go_away__get_packed_size
-                     (const Sfmedir__V1__GoAway *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__go_away__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__go_away__pack
-                     (const Sfmedir__V1__GoAway *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__go_away__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__go_away__pack_to_buffer
-                     (const Sfmedir__V1__GoAway *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__go_away__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__GoAway *
-       sfmedir__v1__go_away__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__GoAway *)
-     protobuf_c_message_unpack (&sfmedir__v1__go_away__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__go_away__free_unpacked
-                     (Sfmedir__V1__GoAway *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__go_away__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 static const ProtobufCFieldDescriptor sfmedir__v1__hello__field_descriptors[5] =
 {

@@ -13,89 +13,11 @@ void   sfmedir__v1__shadow_file__init
   static const Sfmedir__V1__ShadowFile init_value = SFMEDIR__V1__SHADOW_FILE__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__shadow_file__get_packed_size
-                     (const Sfmedir__V1__ShadowFile *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__shadow_file__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__shadow_file__pack
-                     (const Sfmedir__V1__ShadowFile *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__shadow_file__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__shadow_file__pack_to_buffer
-                     (const Sfmedir__V1__ShadowFile *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__shadow_file__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ShadowFile *
-       sfmedir__v1__shadow_file__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ShadowFile *)
-     protobuf_c_message_unpack (&sfmedir__v1__shadow_file__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__shadow_file__free_unpacked
-                     (Sfmedir__V1__ShadowFile *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__shadow_file__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__shadow_contents__init
                      (Sfmedir__V1__ShadowContents         *message)
 {
   static const Sfmedir__V1__ShadowContents init_value = SFMEDIR__V1__SHADOW_CONTENTS__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__shadow_contents__get_packed_size
-                     (const Sfmedir__V1__ShadowContents *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__shadow_contents__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__shadow_contents__pack
-                     (const Sfmedir__V1__ShadowContents *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__shadow_contents__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__shadow_contents__pack_to_buffer
-                     (const Sfmedir__V1__ShadowContents *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__shadow_contents__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ShadowContents *
-       sfmedir__v1__shadow_contents__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ShadowContents *)
-     protobuf_c_message_unpack (&sfmedir__v1__shadow_contents__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__shadow_contents__free_unpacked
-                     (Sfmedir__V1__ShadowContents *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__shadow_contents__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__put_shadow_header__init
                      (Sfmedir__V1__PutShadowHeader         *message)
@@ -103,89 +25,11 @@ void   sfmedir__v1__put_shadow_header__init
   static const Sfmedir__V1__PutShadowHeader init_value = SFMEDIR__V1__PUT_SHADOW_HEADER__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__put_shadow_header__get_packed_size
-                     (const Sfmedir__V1__PutShadowHeader *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__put_shadow_header__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__put_shadow_header__pack
-                     (const Sfmedir__V1__PutShadowHeader *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__put_shadow_header__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__put_shadow_header__pack_to_buffer
-                     (const Sfmedir__V1__PutShadowHeader *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__put_shadow_header__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__PutShadowHeader *
-       sfmedir__v1__put_shadow_header__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__PutShadowHeader *)
-     protobuf_c_message_unpack (&sfmedir__v1__put_shadow_header__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__put_shadow_header__free_unpacked
-                     (Sfmedir__V1__PutShadowHeader *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__put_shadow_header__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__put_shadow_reply__init
                      (Sfmedir__V1__PutShadowReply         *message)
 {
   static const Sfmedir__V1__PutShadowReply init_value = SFMEDIR__V1__PUT_SHADOW_REPLY__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__put_shadow_reply__get_packed_size
-                     (const Sfmedir__V1__PutShadowReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__put_shadow_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__put_shadow_reply__pack
-                     (const Sfmedir__V1__PutShadowReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__put_shadow_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__put_shadow_reply__pack_to_buffer
-                     (const Sfmedir__V1__PutShadowReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__put_shadow_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__PutShadowReply *
-       sfmedir__v1__put_shadow_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__PutShadowReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__put_shadow_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__put_shadow_reply__free_unpacked
-                     (Sfmedir__V1__PutShadowReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__put_shadow_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__get_shadow_request__init
                      (Sfmedir__V1__GetShadowRequest         *message)
@@ -193,89 +37,11 @@ void   sfmedir__v1__get_shadow_request__init
   static const Sfmedir__V1__GetShadowRequest init_value = SFMEDIR__V1__GET_SHADOW_REQUEST__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__get_shadow_request__get_packed_size
-                     (const Sfmedir__V1__GetShadowRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__get_shadow_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__get_shadow_request__pack
-                     (const Sfmedir__V1__GetShadowRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__get_shadow_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__get_shadow_request__pack_to_buffer
-                     (const Sfmedir__V1__GetShadowRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__get_shadow_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__GetShadowRequest *
-       sfmedir__v1__get_shadow_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__GetShadowRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__get_shadow_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__get_shadow_request__free_unpacked
-                     (Sfmedir__V1__GetShadowRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__get_shadow_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__get_shadow_header__init
                      (Sfmedir__V1__GetShadowHeader         *message)
 {
   static const Sfmedir__V1__GetShadowHeader init_value = SFMEDIR__V1__GET_SHADOW_HEADER__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__get_shadow_header__get_packed_size
-                     (const Sfmedir__V1__GetShadowHeader *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__get_shadow_header__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__get_shadow_header__pack
-                     (const Sfmedir__V1__GetShadowHeader *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__get_shadow_header__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__get_shadow_header__pack_to_buffer
-                     (const Sfmedir__V1__GetShadowHeader *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__get_shadow_header__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__GetShadowHeader *
-       sfmedir__v1__get_shadow_header__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__GetShadowHeader *)
-     protobuf_c_message_unpack (&sfmedir__v1__get_shadow_header__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__get_shadow_header__free_unpacked
-                     (Sfmedir__V1__GetShadowHeader *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__get_shadow_header__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__shadow_names__init
                      (Sfmedir__V1__ShadowNames         *message)
@@ -283,89 +49,11 @@ void   sfmedir__v1__shadow_names__init
   static const Sfmedir__V1__ShadowNames init_value = SFMEDIR__V1__SHADOW_NAMES__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__shadow_names__get_packed_size
-                     (const Sfmedir__V1__ShadowNames *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__shadow_names__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__shadow_names__pack
-                     (const Sfmedir__V1__ShadowNames *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__shadow_names__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__shadow_names__pack_to_buffer
-                     (const Sfmedir__V1__ShadowNames *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__shadow_names__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ShadowNames *
-       sfmedir__v1__shadow_names__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ShadowNames *)
-     protobuf_c_message_unpack (&sfmedir__v1__shadow_names__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__shadow_names__free_unpacked
-                     (Sfmedir__V1__ShadowNames *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__shadow_names__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__delete_shadows_request__init
                      (Sfmedir__V1__DeleteShadowsRequest         *message)
 {
   static const Sfmedir__V1__DeleteShadowsRequest init_value = SFMEDIR__V1__DELETE_SHADOWS_REQUEST__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__delete_shadows_request__get_packed_size
-                     (const Sfmedir__V1__DeleteShadowsRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__delete_shadows_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__delete_shadows_request__pack
-                     (const Sfmedir__V1__DeleteShadowsRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__delete_shadows_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__delete_shadows_request__pack_to_buffer
-                     (const Sfmedir__V1__DeleteShadowsRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__delete_shadows_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__DeleteShadowsRequest *
-       sfmedir__v1__delete_shadows_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__DeleteShadowsRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__delete_shadows_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__delete_shadows_request__free_unpacked
-                     (Sfmedir__V1__DeleteShadowsRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__delete_shadows_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__delete_shadows_reply__init
                      (Sfmedir__V1__DeleteShadowsReply         *message)
@@ -373,89 +61,11 @@ void   sfmedir__v1__delete_shadows_reply__init
   static const Sfmedir__V1__DeleteShadowsReply init_value = SFMEDIR__V1__DELETE_SHADOWS_REPLY__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__delete_shadows_reply__get_packed_size
-                     (const Sfmedir__V1__DeleteShadowsReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__delete_shadows_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__delete_shadows_reply__pack
-                     (const Sfmedir__V1__DeleteShadowsReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__delete_shadows_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__delete_shadows_reply__pack_to_buffer
-                     (const Sfmedir__V1__DeleteShadowsReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__delete_shadows_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__DeleteShadowsReply *
-       sfmedir__v1__delete_shadows_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__DeleteShadowsReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__delete_shadows_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__delete_shadows_reply__free_unpacked
-                     (Sfmedir__V1__DeleteShadowsReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__delete_shadows_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__list_shadows_request__init
                      (Sfmedir__V1__ListShadowsRequest         *message)
 {
   static const Sfmedir__V1__ListShadowsRequest init_value = SFMEDIR__V1__LIST_SHADOWS_REQUEST__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__list_shadows_request__get_packed_size
-                     (const Sfmedir__V1__ListShadowsRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_shadows_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__list_shadows_request__pack
-                     (const Sfmedir__V1__ListShadowsRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_shadows_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__list_shadows_request__pack_to_buffer
-                     (const Sfmedir__V1__ListShadowsRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_shadows_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ListShadowsRequest *
-       sfmedir__v1__list_shadows_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ListShadowsRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__list_shadows_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__list_shadows_request__free_unpacked
-                     (Sfmedir__V1__ListShadowsRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__list_shadows_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__list_shadows_reply__init
                      (Sfmedir__V1__ListShadowsReply         *message)
@@ -463,89 +73,11 @@ void   sfmedir__v1__list_shadows_reply__init
   static const Sfmedir__V1__ListShadowsReply init_value = SFMEDIR__V1__LIST_SHADOWS_REPLY__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__list_shadows_reply__get_packed_size
-                     (const Sfmedir__V1__ListShadowsReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_shadows_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__list_shadows_reply__pack
-                     (const Sfmedir__V1__ListShadowsReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_shadows_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__list_shadows_reply__pack_to_buffer
-                     (const Sfmedir__V1__ListShadowsReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_shadows_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ListShadowsReply *
-       sfmedir__v1__list_shadows_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ListShadowsReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__list_shadows_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__list_shadows_reply__free_unpacked
-                     (Sfmedir__V1__ListShadowsReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__list_shadows_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__master_mark__init
                      (Sfmedir__V1__MasterMark         *message)
 {
   static const Sfmedir__V1__MasterMark init_value = SFMEDIR__V1__MASTER_MARK__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__master_mark__get_packed_size
-                     (const Sfmedir__V1__MasterMark *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__master_mark__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__master_mark__pack
-                     (const Sfmedir__V1__MasterMark *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__master_mark__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__master_mark__pack_to_buffer
-                     (const Sfmedir__V1__MasterMark *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__master_mark__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__MasterMark *
-       sfmedir__v1__master_mark__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__MasterMark *)
-     protobuf_c_message_unpack (&sfmedir__v1__master_mark__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__master_mark__free_unpacked
-                     (Sfmedir__V1__MasterMark *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__master_mark__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__stored_mark__init
                      (Sfmedir__V1__StoredMark         *message)
@@ -553,89 +85,11 @@ void   sfmedir__v1__stored_mark__init
   static const Sfmedir__V1__StoredMark init_value = SFMEDIR__V1__STORED_MARK__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__stored_mark__get_packed_size
-                     (const Sfmedir__V1__StoredMark *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_mark__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__stored_mark__pack
-                     (const Sfmedir__V1__StoredMark *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_mark__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__stored_mark__pack_to_buffer
-                     (const Sfmedir__V1__StoredMark *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__stored_mark__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__StoredMark *
-       sfmedir__v1__stored_mark__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__StoredMark *)
-     protobuf_c_message_unpack (&sfmedir__v1__stored_mark__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__stored_mark__free_unpacked
-                     (Sfmedir__V1__StoredMark *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__stored_mark__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__slave_status_reply__init
                      (Sfmedir__V1__SlaveStatusReply         *message)
 {
   static const Sfmedir__V1__SlaveStatusReply init_value = SFMEDIR__V1__SLAVE_STATUS_REPLY__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__slave_status_reply__get_packed_size
-                     (const Sfmedir__V1__SlaveStatusReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__slave_status_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__slave_status_reply__pack
-                     (const Sfmedir__V1__SlaveStatusReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__slave_status_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__slave_status_reply__pack_to_buffer
-                     (const Sfmedir__V1__SlaveStatusReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__slave_status_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__SlaveStatusReply *
-       sfmedir__v1__slave_status_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__SlaveStatusReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__slave_status_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__slave_status_reply__free_unpacked
-                     (Sfmedir__V1__SlaveStatusReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__slave_status_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 static const ProtobufCFieldDescriptor sfmedir__v1__shadow_file__field_descriptors[2] =
 {
@@ -1660,90 +1114,3 @@ const ProtobufCServiceDescriptor sfmedir__v1__slave_cloud__descriptor =
   sfmedir__v1__slave_cloud__method_descriptors,
   sfmedir__v1__slave_cloud__method_indices_by_name
 };
-void sfmedir__v1__slave_cloud__put_shadow(ProtobufCService *service,
-                                          const Sfmedir__V1__PutShadowHeader *input,
-                                          Sfmedir__V1__PutShadowReply_Closure closure,
-                                          void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__slave_cloud__descriptor);
-  service->invoke(service, 0, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__slave_cloud__get_shadow(ProtobufCService *service,
-                                          const Sfmedir__V1__GetShadowRequest *input,
-                                          Sfmedir__V1__GetShadowHeader_Closure closure,
-                                          void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__slave_cloud__descriptor);
-  service->invoke(service, 1, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__slave_cloud__delete_shadows(ProtobufCService *service,
-                                              const Sfmedir__V1__DeleteShadowsRequest *input,
-                                              Sfmedir__V1__DeleteShadowsReply_Closure closure,
-                                              void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__slave_cloud__descriptor);
-  service->invoke(service, 2, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__slave_cloud__restore_shadows(ProtobufCService *service,
-                                               const Sfmedir__V1__ShadowNames *input,
-                                               Sfmedir__V1__ShadowNames_Closure closure,
-                                               void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__slave_cloud__descriptor);
-  service->invoke(service, 3, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__slave_cloud__find_shadows(ProtobufCService *service,
-                                            const Sfmedir__V1__ShadowNames *input,
-                                            Sfmedir__V1__ShadowNames_Closure closure,
-                                            void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__slave_cloud__descriptor);
-  service->invoke(service, 4, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__slave_cloud__list_shadows(ProtobufCService *service,
-                                            const Sfmedir__V1__ListShadowsRequest *input,
-                                            Sfmedir__V1__ListShadowsReply_Closure closure,
-                                            void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__slave_cloud__descriptor);
-  service->invoke(service, 5, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__slave_cloud__list_bad_shadows(ProtobufCService *service,
-                                                const Sfmedir__V1__ListShadowsRequest *input,
-                                                Sfmedir__V1__ListShadowsReply_Closure closure,
-                                                void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__slave_cloud__descriptor);
-  service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__slave_cloud__start_scrub(ProtobufCService *service,
-                                           const Sfmedir__V1__Empty *input,
-                                           Sfmedir__V1__Empty_Closure closure,
-                                           void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__slave_cloud__descriptor);
-  service->invoke(service, 7, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__slave_cloud__slave_status(ProtobufCService *service,
-                                            const Sfmedir__V1__Empty *input,
-                                            Sfmedir__V1__SlaveStatusReply_Closure closure,
-                                            void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__slave_cloud__descriptor);
-  service->invoke(service, 8, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__slave_cloud__keep_mark(ProtobufCService *service,
-                                         const Sfmedir__V1__MasterMark *input,
-                                         Sfmedir__V1__Empty_Closure closure,
-                                         void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__slave_cloud__descriptor);
-  service->invoke(service, 9, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__slave_cloud__init (Sfmedir__V1__SlaveCloud_Service *service,
-                                     Sfmedir__V1__SlaveCloud_ServiceDestroy destroy)
-{
-  protobuf_c_service_generated_init (&service->base,
-                                     &sfmedir__v1__slave_cloud__descriptor,
-                                     (ProtobufCServiceDestroy) destroy);
-}

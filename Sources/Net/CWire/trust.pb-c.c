@@ -13,89 +13,11 @@ void   sfmedir__v1__member_record__init
   static const Sfmedir__V1__MemberRecord init_value = SFMEDIR__V1__MEMBER_RECORD__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__member_record__get_packed_size
-                     (const Sfmedir__V1__MemberRecord *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__member_record__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__member_record__pack
-                     (const Sfmedir__V1__MemberRecord *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__member_record__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__member_record__pack_to_buffer
-                     (const Sfmedir__V1__MemberRecord *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__member_record__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__MemberRecord *
-       sfmedir__v1__member_record__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__MemberRecord *)
-     protobuf_c_message_unpack (&sfmedir__v1__member_record__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__member_record__free_unpacked
-                     (Sfmedir__V1__MemberRecord *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__member_record__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__member_request__init
                      (Sfmedir__V1__MemberRequest         *message)
 {
   static const Sfmedir__V1__MemberRequest init_value = SFMEDIR__V1__MEMBER_REQUEST__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__member_request__get_packed_size
-                     (const Sfmedir__V1__MemberRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__member_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__member_request__pack
-                     (const Sfmedir__V1__MemberRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__member_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__member_request__pack_to_buffer
-                     (const Sfmedir__V1__MemberRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__member_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__MemberRequest *
-       sfmedir__v1__member_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__MemberRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__member_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__member_request__free_unpacked
-                     (Sfmedir__V1__MemberRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__member_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__rename_member_request__init
                      (Sfmedir__V1__RenameMemberRequest         *message)
@@ -103,89 +25,11 @@ void   sfmedir__v1__rename_member_request__init
   static const Sfmedir__V1__RenameMemberRequest init_value = SFMEDIR__V1__RENAME_MEMBER_REQUEST__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__rename_member_request__get_packed_size
-                     (const Sfmedir__V1__RenameMemberRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__rename_member_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__rename_member_request__pack
-                     (const Sfmedir__V1__RenameMemberRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__rename_member_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__rename_member_request__pack_to_buffer
-                     (const Sfmedir__V1__RenameMemberRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__rename_member_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__RenameMemberRequest *
-       sfmedir__v1__rename_member_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__RenameMemberRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__rename_member_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__rename_member_request__free_unpacked
-                     (Sfmedir__V1__RenameMemberRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__rename_member_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__create_token_request__init
                      (Sfmedir__V1__CreateTokenRequest         *message)
 {
   static const Sfmedir__V1__CreateTokenRequest init_value = SFMEDIR__V1__CREATE_TOKEN_REQUEST__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__create_token_request__get_packed_size
-                     (const Sfmedir__V1__CreateTokenRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__create_token_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__create_token_request__pack
-                     (const Sfmedir__V1__CreateTokenRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__create_token_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__create_token_request__pack_to_buffer
-                     (const Sfmedir__V1__CreateTokenRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__create_token_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__CreateTokenRequest *
-       sfmedir__v1__create_token_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__CreateTokenRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__create_token_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__create_token_request__free_unpacked
-                     (Sfmedir__V1__CreateTokenRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__create_token_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__create_token_reply__init
                      (Sfmedir__V1__CreateTokenReply         *message)
@@ -193,89 +37,11 @@ void   sfmedir__v1__create_token_reply__init
   static const Sfmedir__V1__CreateTokenReply init_value = SFMEDIR__V1__CREATE_TOKEN_REPLY__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__create_token_reply__get_packed_size
-                     (const Sfmedir__V1__CreateTokenReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__create_token_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__create_token_reply__pack
-                     (const Sfmedir__V1__CreateTokenReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__create_token_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__create_token_reply__pack_to_buffer
-                     (const Sfmedir__V1__CreateTokenReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__create_token_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__CreateTokenReply *
-       sfmedir__v1__create_token_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__CreateTokenReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__create_token_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__create_token_reply__free_unpacked
-                     (Sfmedir__V1__CreateTokenReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__create_token_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__officer_signature__init
                      (Sfmedir__V1__OfficerSignature         *message)
 {
   static const Sfmedir__V1__OfficerSignature init_value = SFMEDIR__V1__OFFICER_SIGNATURE__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__officer_signature__get_packed_size
-                     (const Sfmedir__V1__OfficerSignature *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__officer_signature__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__officer_signature__pack
-                     (const Sfmedir__V1__OfficerSignature *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__officer_signature__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__officer_signature__pack_to_buffer
-                     (const Sfmedir__V1__OfficerSignature *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__officer_signature__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__OfficerSignature *
-       sfmedir__v1__officer_signature__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__OfficerSignature *)
-     protobuf_c_message_unpack (&sfmedir__v1__officer_signature__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__officer_signature__free_unpacked
-                     (Sfmedir__V1__OfficerSignature *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__officer_signature__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__decision__init
                      (Sfmedir__V1__Decision         *message)
@@ -283,89 +49,11 @@ void   sfmedir__v1__decision__init
   static const Sfmedir__V1__Decision init_value = SFMEDIR__V1__DECISION__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__decision__get_packed_size
-                     (const Sfmedir__V1__Decision *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__decision__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__decision__pack
-                     (const Sfmedir__V1__Decision *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__decision__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__decision__pack_to_buffer
-                     (const Sfmedir__V1__Decision *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__decision__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__Decision *
-       sfmedir__v1__decision__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__Decision *)
-     protobuf_c_message_unpack (&sfmedir__v1__decision__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__decision__free_unpacked
-                     (Sfmedir__V1__Decision *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__decision__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__sign_decision_request__init
                      (Sfmedir__V1__SignDecisionRequest         *message)
 {
   static const Sfmedir__V1__SignDecisionRequest init_value = SFMEDIR__V1__SIGN_DECISION_REQUEST__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__sign_decision_request__get_packed_size
-                     (const Sfmedir__V1__SignDecisionRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__sign_decision_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__sign_decision_request__pack
-                     (const Sfmedir__V1__SignDecisionRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__sign_decision_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__sign_decision_request__pack_to_buffer
-                     (const Sfmedir__V1__SignDecisionRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__sign_decision_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__SignDecisionRequest *
-       sfmedir__v1__sign_decision_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__SignDecisionRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__sign_decision_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__sign_decision_request__free_unpacked
-                     (Sfmedir__V1__SignDecisionRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__sign_decision_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__emergency_request__init
                      (Sfmedir__V1__EmergencyRequest         *message)
@@ -373,89 +61,11 @@ void   sfmedir__v1__emergency_request__init
   static const Sfmedir__V1__EmergencyRequest init_value = SFMEDIR__V1__EMERGENCY_REQUEST__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__emergency_request__get_packed_size
-                     (const Sfmedir__V1__EmergencyRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__emergency_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__emergency_request__pack
-                     (const Sfmedir__V1__EmergencyRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__emergency_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__emergency_request__pack_to_buffer
-                     (const Sfmedir__V1__EmergencyRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__emergency_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__EmergencyRequest *
-       sfmedir__v1__emergency_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__EmergencyRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__emergency_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__emergency_request__free_unpacked
-                     (Sfmedir__V1__EmergencyRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__emergency_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__emergency_reply__init
                      (Sfmedir__V1__EmergencyReply         *message)
 {
   static const Sfmedir__V1__EmergencyReply init_value = SFMEDIR__V1__EMERGENCY_REPLY__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__emergency_reply__get_packed_size
-                     (const Sfmedir__V1__EmergencyReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__emergency_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__emergency_reply__pack
-                     (const Sfmedir__V1__EmergencyReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__emergency_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__emergency_reply__pack_to_buffer
-                     (const Sfmedir__V1__EmergencyReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__emergency_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__EmergencyReply *
-       sfmedir__v1__emergency_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__EmergencyReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__emergency_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__emergency_reply__free_unpacked
-                     (Sfmedir__V1__EmergencyReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__emergency_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__revocation__init
                      (Sfmedir__V1__Revocation         *message)
@@ -463,89 +73,11 @@ void   sfmedir__v1__revocation__init
   static const Sfmedir__V1__Revocation init_value = SFMEDIR__V1__REVOCATION__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__revocation__get_packed_size
-                     (const Sfmedir__V1__Revocation *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__revocation__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__revocation__pack
-                     (const Sfmedir__V1__Revocation *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__revocation__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__revocation__pack_to_buffer
-                     (const Sfmedir__V1__Revocation *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__revocation__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__Revocation *
-       sfmedir__v1__revocation__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__Revocation *)
-     protobuf_c_message_unpack (&sfmedir__v1__revocation__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__revocation__free_unpacked
-                     (Sfmedir__V1__Revocation *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__revocation__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__alarm__init
                      (Sfmedir__V1__Alarm         *message)
 {
   static const Sfmedir__V1__Alarm init_value = SFMEDIR__V1__ALARM__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__alarm__get_packed_size
-                     (const Sfmedir__V1__Alarm *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__alarm__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__alarm__pack
-                     (const Sfmedir__V1__Alarm *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__alarm__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__alarm__pack_to_buffer
-                     (const Sfmedir__V1__Alarm *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__alarm__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__Alarm *
-       sfmedir__v1__alarm__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__Alarm *)
-     protobuf_c_message_unpack (&sfmedir__v1__alarm__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__alarm__free_unpacked
-                     (Sfmedir__V1__Alarm *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__alarm__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__purge_round__init
                      (Sfmedir__V1__PurgeRound         *message)
@@ -553,89 +85,11 @@ void   sfmedir__v1__purge_round__init
   static const Sfmedir__V1__PurgeRound init_value = SFMEDIR__V1__PURGE_ROUND__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__purge_round__get_packed_size
-                     (const Sfmedir__V1__PurgeRound *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__purge_round__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__purge_round__pack
-                     (const Sfmedir__V1__PurgeRound *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__purge_round__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__purge_round__pack_to_buffer
-                     (const Sfmedir__V1__PurgeRound *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__purge_round__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__PurgeRound *
-       sfmedir__v1__purge_round__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__PurgeRound *)
-     protobuf_c_message_unpack (&sfmedir__v1__purge_round__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__purge_round__free_unpacked
-                     (Sfmedir__V1__PurgeRound *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__purge_round__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__release__init
                      (Sfmedir__V1__Release         *message)
 {
   static const Sfmedir__V1__Release init_value = SFMEDIR__V1__RELEASE__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__release__get_packed_size
-                     (const Sfmedir__V1__Release *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__release__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__release__pack
-                     (const Sfmedir__V1__Release *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__release__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__release__pack_to_buffer
-                     (const Sfmedir__V1__Release *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__release__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__Release *
-       sfmedir__v1__release__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__Release *)
-     protobuf_c_message_unpack (&sfmedir__v1__release__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__release__free_unpacked
-                     (Sfmedir__V1__Release *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__release__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__purge_result__init
                      (Sfmedir__V1__PurgeResult         *message)
@@ -643,89 +97,11 @@ void   sfmedir__v1__purge_result__init
   static const Sfmedir__V1__PurgeResult init_value = SFMEDIR__V1__PURGE_RESULT__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__purge_result__get_packed_size
-                     (const Sfmedir__V1__PurgeResult *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__purge_result__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__purge_result__pack
-                     (const Sfmedir__V1__PurgeResult *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__purge_result__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__purge_result__pack_to_buffer
-                     (const Sfmedir__V1__PurgeResult *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__purge_result__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__PurgeResult *
-       sfmedir__v1__purge_result__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__PurgeResult *)
-     protobuf_c_message_unpack (&sfmedir__v1__purge_result__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__purge_result__free_unpacked
-                     (Sfmedir__V1__PurgeResult *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__purge_result__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__bulletin__init
                      (Sfmedir__V1__Bulletin         *message)
 {
   static const Sfmedir__V1__Bulletin init_value = SFMEDIR__V1__BULLETIN__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__bulletin__get_packed_size
-                     (const Sfmedir__V1__Bulletin *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__bulletin__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__bulletin__pack
-                     (const Sfmedir__V1__Bulletin *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__bulletin__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__bulletin__pack_to_buffer
-                     (const Sfmedir__V1__Bulletin *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__bulletin__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__Bulletin *
-       sfmedir__v1__bulletin__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__Bulletin *)
-     protobuf_c_message_unpack (&sfmedir__v1__bulletin__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__bulletin__free_unpacked
-                     (Sfmedir__V1__Bulletin *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__bulletin__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__owner_key__init
                      (Sfmedir__V1__OwnerKey         *message)
@@ -733,89 +109,11 @@ void   sfmedir__v1__owner_key__init
   static const Sfmedir__V1__OwnerKey init_value = SFMEDIR__V1__OWNER_KEY__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__owner_key__get_packed_size
-                     (const Sfmedir__V1__OwnerKey *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__owner_key__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__owner_key__pack
-                     (const Sfmedir__V1__OwnerKey *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__owner_key__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__owner_key__pack_to_buffer
-                     (const Sfmedir__V1__OwnerKey *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__owner_key__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__OwnerKey *
-       sfmedir__v1__owner_key__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__OwnerKey *)
-     protobuf_c_message_unpack (&sfmedir__v1__owner_key__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__owner_key__free_unpacked
-                     (Sfmedir__V1__OwnerKey *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__owner_key__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__erasure_order__init
                      (Sfmedir__V1__ErasureOrder         *message)
 {
   static const Sfmedir__V1__ErasureOrder init_value = SFMEDIR__V1__ERASURE_ORDER__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__erasure_order__get_packed_size
-                     (const Sfmedir__V1__ErasureOrder *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__erasure_order__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__erasure_order__pack
-                     (const Sfmedir__V1__ErasureOrder *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__erasure_order__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__erasure_order__pack_to_buffer
-                     (const Sfmedir__V1__ErasureOrder *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__erasure_order__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ErasureOrder *
-       sfmedir__v1__erasure_order__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ErasureOrder *)
-     protobuf_c_message_unpack (&sfmedir__v1__erasure_order__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__erasure_order__free_unpacked
-                     (Sfmedir__V1__ErasureOrder *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__erasure_order__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__erasure_outcome__init
                      (Sfmedir__V1__ErasureOutcome         *message)
@@ -823,89 +121,11 @@ void   sfmedir__v1__erasure_outcome__init
   static const Sfmedir__V1__ErasureOutcome init_value = SFMEDIR__V1__ERASURE_OUTCOME__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__erasure_outcome__get_packed_size
-                     (const Sfmedir__V1__ErasureOutcome *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__erasure_outcome__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__erasure_outcome__pack
-                     (const Sfmedir__V1__ErasureOutcome *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__erasure_outcome__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__erasure_outcome__pack_to_buffer
-                     (const Sfmedir__V1__ErasureOutcome *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__erasure_outcome__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ErasureOutcome *
-       sfmedir__v1__erasure_outcome__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ErasureOutcome *)
-     protobuf_c_message_unpack (&sfmedir__v1__erasure_outcome__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__erasure_outcome__free_unpacked
-                     (Sfmedir__V1__ErasureOutcome *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__erasure_outcome__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__receipt__init
                      (Sfmedir__V1__Receipt         *message)
 {
   static const Sfmedir__V1__Receipt init_value = SFMEDIR__V1__RECEIPT__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__receipt__get_packed_size
-                     (const Sfmedir__V1__Receipt *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__receipt__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__receipt__pack
-                     (const Sfmedir__V1__Receipt *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__receipt__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__receipt__pack_to_buffer
-                     (const Sfmedir__V1__Receipt *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__receipt__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__Receipt *
-       sfmedir__v1__receipt__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__Receipt *)
-     protobuf_c_message_unpack (&sfmedir__v1__receipt__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__receipt__free_unpacked
-                     (Sfmedir__V1__Receipt *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__receipt__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__erasure__init
                      (Sfmedir__V1__Erasure         *message)
@@ -913,89 +133,11 @@ void   sfmedir__v1__erasure__init
   static const Sfmedir__V1__Erasure init_value = SFMEDIR__V1__ERASURE__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__erasure__get_packed_size
-                     (const Sfmedir__V1__Erasure *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__erasure__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__erasure__pack
-                     (const Sfmedir__V1__Erasure *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__erasure__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__erasure__pack_to_buffer
-                     (const Sfmedir__V1__Erasure *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__erasure__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__Erasure *
-       sfmedir__v1__erasure__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__Erasure *)
-     protobuf_c_message_unpack (&sfmedir__v1__erasure__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__erasure__free_unpacked
-                     (Sfmedir__V1__Erasure *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__erasure__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__list_erasures_request__init
                      (Sfmedir__V1__ListErasuresRequest         *message)
 {
   static const Sfmedir__V1__ListErasuresRequest init_value = SFMEDIR__V1__LIST_ERASURES_REQUEST__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__list_erasures_request__get_packed_size
-                     (const Sfmedir__V1__ListErasuresRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_erasures_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__list_erasures_request__pack
-                     (const Sfmedir__V1__ListErasuresRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_erasures_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__list_erasures_request__pack_to_buffer
-                     (const Sfmedir__V1__ListErasuresRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__list_erasures_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ListErasuresRequest *
-       sfmedir__v1__list_erasures_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ListErasuresRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__list_erasures_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__list_erasures_request__free_unpacked
-                     (Sfmedir__V1__ListErasuresRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__list_erasures_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__leader_report__init
                      (Sfmedir__V1__LeaderReport         *message)
@@ -1003,89 +145,11 @@ void   sfmedir__v1__leader_report__init
   static const Sfmedir__V1__LeaderReport init_value = SFMEDIR__V1__LEADER_REPORT__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__leader_report__get_packed_size
-                     (const Sfmedir__V1__LeaderReport *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__leader_report__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__leader_report__pack
-                     (const Sfmedir__V1__LeaderReport *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__leader_report__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__leader_report__pack_to_buffer
-                     (const Sfmedir__V1__LeaderReport *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__leader_report__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__LeaderReport *
-       sfmedir__v1__leader_report__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__LeaderReport *)
-     protobuf_c_message_unpack (&sfmedir__v1__leader_report__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__leader_report__free_unpacked
-                     (Sfmedir__V1__LeaderReport *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__leader_report__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__node_report__init
                      (Sfmedir__V1__NodeReport         *message)
 {
   static const Sfmedir__V1__NodeReport init_value = SFMEDIR__V1__NODE_REPORT__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__node_report__get_packed_size
-                     (const Sfmedir__V1__NodeReport *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__node_report__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__node_report__pack
-                     (const Sfmedir__V1__NodeReport *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__node_report__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__node_report__pack_to_buffer
-                     (const Sfmedir__V1__NodeReport *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__node_report__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__NodeReport *
-       sfmedir__v1__node_report__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__NodeReport *)
-     protobuf_c_message_unpack (&sfmedir__v1__node_report__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__node_report__free_unpacked
-                     (Sfmedir__V1__NodeReport *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__node_report__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__report_reply__init
                      (Sfmedir__V1__ReportReply         *message)
@@ -1093,134 +157,17 @@ void   sfmedir__v1__report_reply__init
   static const Sfmedir__V1__ReportReply init_value = SFMEDIR__V1__REPORT_REPLY__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__report_reply__get_packed_size
-                     (const Sfmedir__V1__ReportReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__report_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__report_reply__pack
-                     (const Sfmedir__V1__ReportReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__report_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__report_reply__pack_to_buffer
-                     (const Sfmedir__V1__ReportReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__report_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ReportReply *
-       sfmedir__v1__report_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ReportReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__report_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__report_reply__free_unpacked
-                     (Sfmedir__V1__ReportReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__report_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__node_progress__init
                      (Sfmedir__V1__NodeProgress         *message)
 {
   static const Sfmedir__V1__NodeProgress init_value = SFMEDIR__V1__NODE_PROGRESS__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__node_progress__get_packed_size
-                     (const Sfmedir__V1__NodeProgress *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__node_progress__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__node_progress__pack
-                     (const Sfmedir__V1__NodeProgress *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__node_progress__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__node_progress__pack_to_buffer
-                     (const Sfmedir__V1__NodeProgress *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__node_progress__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__NodeProgress *
-       sfmedir__v1__node_progress__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__NodeProgress *)
-     protobuf_c_message_unpack (&sfmedir__v1__node_progress__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__node_progress__free_unpacked
-                     (Sfmedir__V1__NodeProgress *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__node_progress__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__progress_reply__init
                      (Sfmedir__V1__ProgressReply         *message)
 {
   static const Sfmedir__V1__ProgressReply init_value = SFMEDIR__V1__PROGRESS_REPLY__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__progress_reply__get_packed_size
-                     (const Sfmedir__V1__ProgressReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__progress_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__progress_reply__pack
-                     (const Sfmedir__V1__ProgressReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__progress_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__progress_reply__pack_to_buffer
-                     (const Sfmedir__V1__ProgressReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__progress_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__ProgressReply *
-       sfmedir__v1__progress_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__ProgressReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__progress_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__progress_reply__free_unpacked
-                     (Sfmedir__V1__ProgressReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__progress_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 static const ProtobufCFieldDescriptor sfmedir__v1__member_record__field_descriptors[11] =
 {
@@ -2936,7 +1883,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__leader_report__field_descript
     offsetof(Sfmedir__V1__LeaderReport, completed_orders),
     NULL,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
@@ -3343,106 +2290,3 @@ const ProtobufCServiceDescriptor sfmedir__v1__trust__descriptor =
   sfmedir__v1__trust__method_descriptors,
   sfmedir__v1__trust__method_indices_by_name
 };
-void sfmedir__v1__trust__report(ProtobufCService *service,
-                                const Sfmedir__V1__NodeReport *input,
-                                Sfmedir__V1__ReportReply_Closure closure,
-                                void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__trust__descriptor);
-  service->invoke(service, 0, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__trust__progress(ProtobufCService *service,
-                                  const Sfmedir__V1__Empty *input,
-                                  Sfmedir__V1__ProgressReply_Closure closure,
-                                  void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__trust__descriptor);
-  service->invoke(service, 1, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__trust__create_token(ProtobufCService *service,
-                                      const Sfmedir__V1__CreateTokenRequest *input,
-                                      Sfmedir__V1__CreateTokenReply_Closure closure,
-                                      void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__trust__descriptor);
-  service->invoke(service, 2, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__trust__list_members(ProtobufCService *service,
-                                      const Sfmedir__V1__MemberRequest *input,
-                                      Sfmedir__V1__MemberRecord_Closure closure,
-                                      void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__trust__descriptor);
-  service->invoke(service, 3, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__trust__revoke_member(ProtobufCService *service,
-                                       const Sfmedir__V1__MemberRequest *input,
-                                       Sfmedir__V1__MemberRecord_Closure closure,
-                                       void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__trust__descriptor);
-  service->invoke(service, 4, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__trust__rename_member(ProtobufCService *service,
-                                       const Sfmedir__V1__RenameMemberRequest *input,
-                                       Sfmedir__V1__MemberRecord_Closure closure,
-                                       void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__trust__descriptor);
-  service->invoke(service, 5, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__trust__release_node(ProtobufCService *service,
-                                      const Sfmedir__V1__MemberRequest *input,
-                                      Sfmedir__V1__Empty_Closure closure,
-                                      void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__trust__descriptor);
-  service->invoke(service, 6, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__trust__list_decisions(ProtobufCService *service,
-                                        const Sfmedir__V1__Empty *input,
-                                        Sfmedir__V1__Decision_Closure closure,
-                                        void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__trust__descriptor);
-  service->invoke(service, 7, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__trust__sign_decision(ProtobufCService *service,
-                                       const Sfmedir__V1__SignDecisionRequest *input,
-                                       Sfmedir__V1__Decision_Closure closure,
-                                       void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__trust__descriptor);
-  service->invoke(service, 8, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__trust__take_emergency_access(ProtobufCService *service,
-                                               const Sfmedir__V1__EmergencyRequest *input,
-                                               Sfmedir__V1__EmergencyReply_Closure closure,
-                                               void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__trust__descriptor);
-  service->invoke(service, 9, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__trust__order_erasure(ProtobufCService *service,
-                                       const Sfmedir__V1__ErasureOrder *input,
-                                       Sfmedir__V1__ErasureOrder_Closure closure,
-                                       void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__trust__descriptor);
-  service->invoke(service, 10, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__trust__list_erasures(ProtobufCService *service,
-                                       const Sfmedir__V1__ListErasuresRequest *input,
-                                       Sfmedir__V1__Erasure_Closure closure,
-                                       void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__trust__descriptor);
-  service->invoke(service, 11, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__trust__init (Sfmedir__V1__Trust_Service *service,
-                               Sfmedir__V1__Trust_ServiceDestroy destroy)
-{
-  protobuf_c_service_generated_init (&service->base,
-                                     &sfmedir__v1__trust__descriptor,
-                                     (ProtobufCServiceDestroy) destroy);
-}

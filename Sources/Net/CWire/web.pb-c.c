@@ -13,89 +13,11 @@ void   sfmedir__v1__make_link_request__init
   static const Sfmedir__V1__MakeLinkRequest init_value = SFMEDIR__V1__MAKE_LINK_REQUEST__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__make_link_request__get_packed_size
-                     (const Sfmedir__V1__MakeLinkRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__make_link_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__make_link_request__pack
-                     (const Sfmedir__V1__MakeLinkRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__make_link_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__make_link_request__pack_to_buffer
-                     (const Sfmedir__V1__MakeLinkRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__make_link_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__MakeLinkRequest *
-       sfmedir__v1__make_link_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__MakeLinkRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__make_link_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__make_link_request__free_unpacked
-                     (Sfmedir__V1__MakeLinkRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__make_link_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__login_link__init
                      (Sfmedir__V1__LoginLink         *message)
 {
   static const Sfmedir__V1__LoginLink init_value = SFMEDIR__V1__LOGIN_LINK__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__login_link__get_packed_size
-                     (const Sfmedir__V1__LoginLink *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__login_link__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__login_link__pack
-                     (const Sfmedir__V1__LoginLink *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__login_link__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__login_link__pack_to_buffer
-                     (const Sfmedir__V1__LoginLink *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__login_link__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__LoginLink *
-       sfmedir__v1__login_link__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__LoginLink *)
-     protobuf_c_message_unpack (&sfmedir__v1__login_link__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__login_link__free_unpacked
-                     (Sfmedir__V1__LoginLink *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__login_link__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__identity_provider__init
                      (Sfmedir__V1__IdentityProvider         *message)
@@ -103,89 +25,11 @@ void   sfmedir__v1__identity_provider__init
   static const Sfmedir__V1__IdentityProvider init_value = SFMEDIR__V1__IDENTITY_PROVIDER__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__identity_provider__get_packed_size
-                     (const Sfmedir__V1__IdentityProvider *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__identity_provider__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__identity_provider__pack
-                     (const Sfmedir__V1__IdentityProvider *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__identity_provider__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__identity_provider__pack_to_buffer
-                     (const Sfmedir__V1__IdentityProvider *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__identity_provider__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__IdentityProvider *
-       sfmedir__v1__identity_provider__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__IdentityProvider *)
-     protobuf_c_message_unpack (&sfmedir__v1__identity_provider__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__identity_provider__free_unpacked
-                     (Sfmedir__V1__IdentityProvider *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__identity_provider__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__web_login__init
                      (Sfmedir__V1__WebLogin         *message)
 {
   static const Sfmedir__V1__WebLogin init_value = SFMEDIR__V1__WEB_LOGIN__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__web_login__get_packed_size
-                     (const Sfmedir__V1__WebLogin *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__web_login__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__web_login__pack
-                     (const Sfmedir__V1__WebLogin *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__web_login__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__web_login__pack_to_buffer
-                     (const Sfmedir__V1__WebLogin *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__web_login__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__WebLogin *
-       sfmedir__v1__web_login__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__WebLogin *)
-     protobuf_c_message_unpack (&sfmedir__v1__web_login__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__web_login__free_unpacked
-                     (Sfmedir__V1__WebLogin *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__web_login__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__web_state__init
                      (Sfmedir__V1__WebState         *message)
@@ -193,89 +37,11 @@ void   sfmedir__v1__web_state__init
   static const Sfmedir__V1__WebState init_value = SFMEDIR__V1__WEB_STATE__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__web_state__get_packed_size
-                     (const Sfmedir__V1__WebState *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__web_state__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__web_state__pack
-                     (const Sfmedir__V1__WebState *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__web_state__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__web_state__pack_to_buffer
-                     (const Sfmedir__V1__WebState *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__web_state__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__WebState *
-       sfmedir__v1__web_state__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__WebState *)
-     protobuf_c_message_unpack (&sfmedir__v1__web_state__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__web_state__free_unpacked
-                     (Sfmedir__V1__WebState *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__web_state__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__person_logins__init
                      (Sfmedir__V1__PersonLogins         *message)
 {
   static const Sfmedir__V1__PersonLogins init_value = SFMEDIR__V1__PERSON_LOGINS__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__person_logins__get_packed_size
-                     (const Sfmedir__V1__PersonLogins *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__person_logins__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__person_logins__pack
-                     (const Sfmedir__V1__PersonLogins *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__person_logins__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__person_logins__pack_to_buffer
-                     (const Sfmedir__V1__PersonLogins *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__person_logins__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__PersonLogins *
-       sfmedir__v1__person_logins__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__PersonLogins *)
-     protobuf_c_message_unpack (&sfmedir__v1__person_logins__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__person_logins__free_unpacked
-                     (Sfmedir__V1__PersonLogins *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__person_logins__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   sfmedir__v1__web_status_reply__init
                      (Sfmedir__V1__WebStatusReply         *message)
@@ -283,134 +49,17 @@ void   sfmedir__v1__web_status_reply__init
   static const Sfmedir__V1__WebStatusReply init_value = SFMEDIR__V1__WEB_STATUS_REPLY__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__web_status_reply__get_packed_size
-                     (const Sfmedir__V1__WebStatusReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__web_status_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__web_status_reply__pack
-                     (const Sfmedir__V1__WebStatusReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__web_status_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__web_status_reply__pack_to_buffer
-                     (const Sfmedir__V1__WebStatusReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__web_status_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__WebStatusReply *
-       sfmedir__v1__web_status_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__WebStatusReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__web_status_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__web_status_reply__free_unpacked
-                     (Sfmedir__V1__WebStatusReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__web_status_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__end_logins_request__init
                      (Sfmedir__V1__EndLoginsRequest         *message)
 {
   static const Sfmedir__V1__EndLoginsRequest init_value = SFMEDIR__V1__END_LOGINS_REQUEST__INIT;
   *message = init_value;
 }
-size_t sfmedir__v1__end_logins_request__get_packed_size
-                     (const Sfmedir__V1__EndLoginsRequest *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__end_logins_request__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__end_logins_request__pack
-                     (const Sfmedir__V1__EndLoginsRequest *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__end_logins_request__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__end_logins_request__pack_to_buffer
-                     (const Sfmedir__V1__EndLoginsRequest *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__end_logins_request__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__EndLoginsRequest *
-       sfmedir__v1__end_logins_request__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__EndLoginsRequest *)
-     protobuf_c_message_unpack (&sfmedir__v1__end_logins_request__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__end_logins_request__free_unpacked
-                     (Sfmedir__V1__EndLoginsRequest *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__end_logins_request__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
-}
 void   sfmedir__v1__end_logins_reply__init
                      (Sfmedir__V1__EndLoginsReply         *message)
 {
   static const Sfmedir__V1__EndLoginsReply init_value = SFMEDIR__V1__END_LOGINS_REPLY__INIT;
   *message = init_value;
-}
-size_t sfmedir__v1__end_logins_reply__get_packed_size
-                     (const Sfmedir__V1__EndLoginsReply *message)
-{
-  assert(message->base.descriptor == &sfmedir__v1__end_logins_reply__descriptor);
-  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
-}
-size_t sfmedir__v1__end_logins_reply__pack
-                     (const Sfmedir__V1__EndLoginsReply *message,
-                      uint8_t       *out)
-{
-  assert(message->base.descriptor == &sfmedir__v1__end_logins_reply__descriptor);
-  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
-}
-size_t sfmedir__v1__end_logins_reply__pack_to_buffer
-                     (const Sfmedir__V1__EndLoginsReply *message,
-                      ProtobufCBuffer *buffer)
-{
-  assert(message->base.descriptor == &sfmedir__v1__end_logins_reply__descriptor);
-  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
-}
-Sfmedir__V1__EndLoginsReply *
-       sfmedir__v1__end_logins_reply__unpack
-                     (ProtobufCAllocator  *allocator,
-                      size_t               len,
-                      const uint8_t       *data)
-{
-  return (Sfmedir__V1__EndLoginsReply *)
-     protobuf_c_message_unpack (&sfmedir__v1__end_logins_reply__descriptor,
-                                allocator, len, data);
-}
-void   sfmedir__v1__end_logins_reply__free_unpacked
-                     (Sfmedir__V1__EndLoginsReply *message,
-                      ProtobufCAllocator *allocator)
-{
-  if(!message)
-    return;
-  assert(message->base.descriptor == &sfmedir__v1__end_logins_reply__descriptor);
-  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 static const ProtobufCFieldDescriptor sfmedir__v1__make_link_request__field_descriptors[1] =
 {
@@ -988,7 +637,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__end_logins_request__field_des
     offsetof(Sfmedir__V1__EndLoginsRequest, person),
     NULL,
     &protobuf_c_empty_string,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
@@ -1000,7 +649,7 @@ static const ProtobufCFieldDescriptor sfmedir__v1__end_logins_request__field_des
     offsetof(Sfmedir__V1__EndLoginsRequest, provider),
     &sfmedir__v1__empty__descriptor,
     NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
+    PROTOBUF_C_FIELD_FLAG_ONEOF,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
 };
@@ -1122,42 +771,3 @@ const ProtobufCServiceDescriptor sfmedir__v1__web_server__descriptor =
   sfmedir__v1__web_server__method_descriptors,
   sfmedir__v1__web_server__method_indices_by_name
 };
-void sfmedir__v1__web_server__make_link(ProtobufCService *service,
-                                        const Sfmedir__V1__MakeLinkRequest *input,
-                                        Sfmedir__V1__LoginLink_Closure closure,
-                                        void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__web_server__descriptor);
-  service->invoke(service, 0, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__web_server__admit_provider(ProtobufCService *service,
-                                             const Sfmedir__V1__IdentityProvider *input,
-                                             Sfmedir__V1__WebStatusReply_Closure closure,
-                                             void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__web_server__descriptor);
-  service->invoke(service, 1, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__web_server__end_logins(ProtobufCService *service,
-                                         const Sfmedir__V1__EndLoginsRequest *input,
-                                         Sfmedir__V1__EndLoginsReply_Closure closure,
-                                         void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__web_server__descriptor);
-  service->invoke(service, 2, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__web_server__web_status(ProtobufCService *service,
-                                         const Sfmedir__V1__Empty *input,
-                                         Sfmedir__V1__WebStatusReply_Closure closure,
-                                         void *closure_data)
-{
-  assert(service->descriptor == &sfmedir__v1__web_server__descriptor);
-  service->invoke(service, 3, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
-}
-void sfmedir__v1__web_server__init (Sfmedir__V1__WebServer_Service *service,
-                                    Sfmedir__V1__WebServer_ServiceDestroy destroy)
-{
-  protobuf_c_service_generated_init (&service->base,
-                                     &sfmedir__v1__web_server__descriptor,
-                                     (ProtobufCServiceDestroy) destroy);
-}
