@@ -26,7 +26,8 @@ deb: build ## make Debian packages and their repository, in .build-deb; SIGNING_
 	@cluster/packaging/build.sh
 
 lint: ## check the format of Swift files, and shell scripts
-	swift format lint --strict -r Package.swift Sources Tests cluster/lab/bench/rpc/grpc-swift/Sources
+	swift format lint --strict --parallel -r Package.swift Sources Tests \
+	  cluster/lab/bench/rpc/grpc-swift/Sources
 	@if command -v shellcheck >/dev/null; then \
 	  shellcheck -x cluster/*.sh cluster/*/*.sh cluster/lab/*/*.sh cluster/lab/*/*/*.sh \
 	    .ci/run Protos/generate.sh; \

@@ -4,9 +4,11 @@
 # skips the Debian packages, for machines with other sources of libraries.
 set -euo pipefail
 
+# Use only names that Debian 12, Debian 13 and Ubuntu 24.04 have.
 packages=(
+  g++ binutils-gold git libncurses6 libxml2 tzdata # for Swift itself
   libprotobuf-c-dev protobuf-c-compiler libssl-dev libopenblas-dev libisal-dev libzstd-dev
-  libsqlite3-dev libpq-dev libpng-dev libjpeg62-turbo-dev libdcmtk-dev zlib1g-dev
+  libsqlite3-dev libpq-dev libpng-dev libjpeg-dev libdcmtk-dev zlib1g-dev
   libcharls-dev libopenjp2-7-dev libtiff-dev libnifti2-dev libpoppler-cpp-dev
   libmicrohttpd-dev libcurl4-openssl-dev libcjose-dev libarchive-dev libexpat1-dev
   curl ca-certificates # to fetch the encoder
@@ -24,44 +26,51 @@ fail() {
   exit 69
 }
 
+# A package can provide other names: before Debian 13, binutils provides binutils-gold.
 missing_packages() {
-  local package state
+  local package installed
+  installed=$(dpkg-query -W -f='${db:Status-Status} ${Package} ${Provides}\n' |
+    sed -n 's/^installed //p' | tr ', ' '\n')
   for package in "${packages[@]}"; do
-    state=$(dpkg-query -W -f='${db:Status-Status}' "$package" 2>/dev/null || true)
-    [ "$state" = installed ] || printf '%s\n' "$package"
+    grep -qxF -- "$package" <<<"$installed" || printf '%s\n' "$package"
   done
+}
+
+# sudo reads the password from the terminal, even if all streams are redirected. Without a terminal
+# it fails at once.
+can_become_root() {
+  [ "$(id -u)" -eq 0 ] || { command -v sudo >/dev/null && sudo true; }
 }
 
 as_root() {
   if [ "$(id -u)" -eq 0 ]; then
     DEBIAN_FRONTEND=noninteractive "$@"
   else
-    sudo -n env DEBIAN_FRONTEND=noninteractive "$@"
+    sudo env DEBIAN_FRONTEND=noninteractive "$@"
   fi
 }
 
 install_packages() {
-  local quiet=(-qq -o Dpkg::Use-Pty=0 --no-install-recommends -y)
+  # A machine that has just booted often installs updates, and holds the lock meanwhile.
+  local options=(-qq -o Dpkg::Use-Pty=0 -o DPkg::Lock::Timeout=300 --no-install-recommends -y)
   # If the package lists are outdated, update them and try again.
-  if as_root apt-get install "${quiet[@]}" "$@" >/dev/null 2>&1; then return 0; fi
+  if as_root apt-get install "${options[@]}" "$@" >/dev/null 2>&1; then return 0; fi
   as_root apt-get update -qq >&2 || true
-  as_root apt-get install "${quiet[@]}" "$@" >&2
+  as_root apt-get install "${options[@]}" "$@" >&2
 }
 
 check_packages() {
   [ "${SFMEDIR_DEPENDENCIES:-}" = skip ] && return 0
   if ! command -v dpkg-query >/dev/null || ! command -v apt-get >/dev/null; then
-    fail "this is not Debian; install the equivalents of ${packages[*]}, then set" \
-      "SFMEDIR_DEPENDENCIES=skip"
+    fail "this is neither Debian nor Ubuntu; install the equivalents of ${packages[*]}," \
+      "then set SFMEDIR_DEPENDENCIES=skip"
   fi
   local missing
   mapfile -t missing < <(missing_packages)
   [ "${#missing[@]}" -eq 0 ] && return 0
-  if [ "$(id -u)" -ne 0 ] && ! sudo -n true 2>/dev/null; then
-    fail "packages are missing; run as root:" \
-      "apt-get install --no-install-recommends ${missing[*]}"
-  fi
   say "installing ${missing[*]}"
+  can_become_root || fail "cannot use sudo; run this as root, then try again:" \
+    "apt-get update && apt-get install --no-install-recommends ${missing[*]}"
   install_packages "${missing[@]}" || true
   mapfile -t missing < <(missing_packages)
   [ "${#missing[@]}" -eq 0 ] || fail "apt-get could not install: ${missing[*]}"

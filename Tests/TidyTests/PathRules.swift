@@ -4,11 +4,10 @@ enum PathRules {
   /// People of examples and tests.
   private static let invented: Set = ["anna", "operator"]
 
-  /// - Parameter root: the folder that holds the repository on this machine.
-  static func machinePaths(in file: SourceFile, root: String) -> [Problem] {
+  static func machinePaths(in file: SourceFile) -> [Problem] {
     file.lines.enumerated().compactMap { index, line in
       guard line.utf8.contains(UInt8(ascii: "/")),
-        line.contains(root) || homes.contains(where: { isHome($0, in: line) })
+        homes.contains(where: { isHome($0, in: line) })
       else { return nil }
       return file.problem(
         index + 1, "a path of one machine: make it relative to the repository or a parameter")

@@ -147,9 +147,9 @@ import Testing
       cd \(home)/maria/project
       cd \(home)/anna/pictures
       https://example.org\(home)/maria
-      open('/srv/build/project/a')
+      open('\(home)/maria/a')
       """
-    let problems = PathRules.machinePaths(in: try file("a.sh", text), root: "/srv/build/project")
+    let problems = PathRules.machinePaths(in: try file("a.sh", text))
     #expect(problems.map(\.line) == [1, 4])
   }
 

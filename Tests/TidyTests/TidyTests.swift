@@ -58,10 +58,7 @@ import Testing
   }
 
   @Test func noLineNamesAFolderOfOneMachine() {
-    expectNone(
-      Repository.sources.flatMap {
-        PathRules.machinePaths(in: $0, root: Repository.root.path)
-      })
+    expectNone(Repository.sources.flatMap(PathRules.machinePaths))
   }
 
   @Test func backgroundWorkIsAWorker() {
@@ -74,15 +71,5 @@ import Testing
 
   @Test func everyNameIsUsed() {
     expectNone(NameRules.unusedNames(in: Repository.sources))
-  }
-
-  @Test func swiftFilesAreFormatted() throws {
-    let files = Repository.sources.filter { $0.language == .swift }.map(\.path)
-    switch try FormatRule.problems(in: files) {
-    case .none:
-      Issue.record("'swift format' is missing: formats are not checked", severity: .warning)
-    case .some(let text):
-      #expect(text.isEmpty, "run 'swift format --in-place' on these files:\n\(text)")
-    }
   }
 }
