@@ -40,21 +40,21 @@ protos: ## generate C and Swift from Protos/*.proto
 chaos: ## break network, processes and disks of a cluster; SCENARIO=name ARGUMENTS=--random
 	@cluster/install-dependencies.sh iproute2 nftables || echo 'chaos: packages are missing; trying without them'
 	@$(FAULTY_PROGRAMS)
-	@cluster/chaos/run.py $(SCENARIO) $(ARGUMENTS)
+	@python3 -m cluster.chaos.run $(SCENARIO) $(ARGUMENTS)
 
 PAPER_OPTIONS = --data '$(DATA)' --out '$(OUT)' --only '$(ONLY)' --train '$(TRAIN)'
-paper: export PYTHONPATH = $(CURDIR)/cluster/lab/eval:$(CURDIR)/cluster/lab
+paper: export PYTHONPATH = $(CURDIR)/Tests/Interop
 paper: ## write the paper's tables beside ours; installs PyTorch (6 GB); DATA=folder with tmri
 ifdef FROM
 	@cluster/python-environment.sh $(PEERS)/.build-python $(PEERS)/requirements.txt
-	@$(PEERS)/.build-python/bin/python -m paper.prepare '$(FROM)' '$(DATA)'
+	@$(PEERS)/.build-python/bin/python -m cluster.lab.eval.paper.prepare '$(FROM)' '$(DATA)'
 else
 	@cluster/install-dependencies.sh gcc python3-dev
-	@python3 -m paper --check $(PAPER_OPTIONS)
-	@$(MAKE) check WHAT=paper
+	@python3 -m cluster.lab.eval.paper --check $(PAPER_OPTIONS)
+	@$(MAKE) check WHAT=paper DATA= OUT=
 	@cluster/python-environment.sh $(PEERS)/.build-tahoe $(PEERS)/requirements-tahoe.txt
 	@$(FAULTY_PROGRAMS)
-	@exec $(PEERS)/.build-python/bin/python -m paper $(PAPER_OPTIONS)
+	@exec $(PEERS)/.build-python/bin/python -m cluster.lab.eval.paper $(PAPER_OPTIONS)
 endif
 
 bench: ## measure a part, beside its peers; WHAT=name, or nothing for the list
@@ -65,6 +65,6 @@ check: ## run a check that 'make test' leaves out; WHAT=name, or nothing for the
 
 clean: ## delete all builds
 	rm -rf .build .build-asan .build-containers .build-coverage .build-deb .build-deb-debug \
-	  .build-fuzz .build-machines .build-tsan .build-versions .build-docs .build-page .build-dicom \
-	  .build-deb-key .build-federation .build-servers cluster/lab/bench/masters/.build-etcd-load $(PEERS)/.build-* \
-	  cluster/lab/bench/rpc/.build-grpc-cpp cluster/lab/bench/rpc/grpc-swift/.build cluster/ec2/.build-tools
+	  .build-fuzz .build-machines .build-tsan .build-versions .build-docs .build-lab \
+	  .build-deb-key .build-federation .build-servers cluster/lab/bench/masters/.build-etcd-load $(PEERS)/.build-* cluster/lab/.build-cache \
+	  cluster/lab/bench/rpc/.build-grpc-cpp cluster/lab/bench/rpc/grpc-swift/.build

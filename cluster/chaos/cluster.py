@@ -1,24 +1,21 @@
 """A cluster made by `sfmedir dev up`, with each node in its own network namespace."""
 
+import contextlib
 import json
 import os
 import pathlib
 import shutil
-import subprocess
 import time
 
-from daemons import Daemon
-from delays import VARIABLE, Delays
-from disks import Disk
-from network import Network
+from cluster.chaos.daemons import Daemon
+from cluster.chaos.delays import VARIABLE, Delays
+from cluster.chaos.disks import Disk
+from cluster.chaos.network import Network
+from cluster.lab.harness import COMMAND_SECONDS, Failure, is_empty, run, wait_for
 
 CLIENTS = "clients"
 SMALL_DISK_MEBIBYTES = 48
 VOTERS = ("mcs", "witness")
-
-
-class ClusterFailed(Exception):
-    """The scenario cannot start or continue."""
 
 
 class Programs:
@@ -32,7 +29,7 @@ class Programs:
         }
         for program in (self.checker, self["sfmedir"], self["sfmedir-mcs"]):
             if program and not os.access(program, os.X_OK):
-                raise ClusterFailed(
+                raise Failure(
                     f"cannot run {program}; set SFMEDIR_BIN to the folder with the programs"
                 )
 
@@ -40,18 +37,7 @@ class Programs:
         return self.folder / name
 
     def run(self, name, *arguments):
-        done = subprocess.run(
-            [self[name], *map(str, arguments)],
-            env=self.environment,
-            check=False,
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-        )
-        if done.returncode != 0:
-            raise ClusterFailed(
-                f"'{name} {arguments[0]}' ended with {done.returncode}: {done.stderr}"
-            )
+        done = run(self[name], *arguments, environment=self.environment, seconds=COMMAND_SECONDS)
         return done.stdout
 
 
@@ -180,18 +166,15 @@ class Cluster:
             str(self.folder / "cluster" / "cli.toml"),
         ]
 
+    def _attempt(self, *words):
+        command = self.client(*words)
+        return run(*command, environment=self.programs.environment, check=False, seconds=15)
+
     def status(self):
-        """Returns the lines that `status --json` printed before its end or timeout."""
+        """Returns the lines of `status --json`, or none after a timeout."""
         try:
-            done = subprocess.run(
-                self.client("status", "--json", "--timeout", 1),
-                env=self.programs.environment,
-                capture_output=True,
-                text=True,
-                check=False,
-                timeout=15,
-            )
-        except subprocess.TimeoutExpired:
+            done = self._attempt("status", "--json", "--timeout", 1)
+        except Failure:
             return []
         lines = []
         for line in done.stdout.splitlines():
@@ -203,61 +186,33 @@ class Cluster:
 
     def leader(self, seconds=5):
         """Returns the leader of the highest known term, or the last leader if there is none."""
-        deadline = time.monotonic() + seconds
-        while time.monotonic() < deadline:
-            leaders = [line for line in self.status() if line.get("leads")]
-            if leaders:
-                self._leader = max(leaders, key=lambda line: line["term"])["node"]
-                break
-            time.sleep(0.1)
+        def leaders():
+            return [line for line in self.status() if line.get("leads")]
+
+        with contextlib.suppress(Failure):
+            found = wait_for("a leader", leaders, seconds=seconds)
+            self._leader = max(found, key=lambda line: line["term"])["node"]
         return self._leader
 
     def let_lead(self, node, seconds=10):
         """Transfers the leadership to this node."""
-        deadline = time.monotonic() + seconds
-        while (leader := self.leader()) != node:
-            if time.monotonic() > deadline:
-                raise ClusterFailed(f"{node} did not take over the leadership within {seconds} s")
-            address = f"{self.network.addresses[leader]}:{self.ports[leader]}"
-            subprocess.run(
-                self.client(
-                    "rpc",
-                    "call",
-                    "Consensus/TransferLeadership",
-                    "--address",
-                    address,
-                    "--role",
-                    "mcs",
-                    "--json-in",
-                    json.dumps({"to": node}),
-                    "--timeout",
-                    2,
-                ),
-                env=self.programs.environment,
-                capture_output=True,
-                check=False,
-                timeout=15,
-            )
+        def transfer():
+            leader = self.leader()
+            if leader != node:
+                address = f"{self.network.addresses[leader]}:{self.ports[leader]}"
+                self._attempt(
+                    "rpc", "call", "Consensus/TransferLeadership", "--address", address,
+                    "--role", "mcs", "--json-in", json.dumps({"to": node}), "--timeout", 2)
+                leader = self.leader()
+            return leader
+
+        wait_for(f"{node} to lead", transfer, until=lambda leader: leader == node, seconds=seconds)
 
     def accept_state(self, seconds):
         """Accepts the masters' state although slaves know of newer entries."""
-        deadline = time.monotonic() + seconds
-        while True:
-            done = subprocess.run(
-                self.client("node", "accept-state", "--yes", "--timeout", 2),
-                env=self.programs.environment,
-                capture_output=True,
-                text=True,
-                check=False,
-                timeout=15,
-            )
-            if done.returncode == 0:
-                return
-            if time.monotonic() > deadline:
-                raise ClusterFailed(
-                    f"the state was not accepted within {seconds} s: {done.stderr.strip()}"
-                )
-            time.sleep(0.2)
+        wait_for("the masters to accept their state",
+                 lambda: self._attempt("node", "accept-state", "--yes", "--timeout", 2),
+                 until=lambda done: done.returncode == 0, seconds=seconds, pause=0.2)
 
     def other_master(self):
         leader = self.leader()
@@ -267,14 +222,8 @@ class Cluster:
         return max((line.get("term", 0) for line in self.status()), default=0)
 
     def wait_until_well(self, seconds):
-        deadline = time.monotonic() + seconds
-        while True:
-            problem = self._problem(self.status())
-            if problem is None:
-                return
-            if time.monotonic() > deadline:
-                raise ClusterFailed(f"the cluster is not healthy after {seconds} s: {problem}")
-            time.sleep(0.2)
+        wait_for("a healthy cluster", lambda: self._problem(self.status()), until=is_empty,
+                 seconds=seconds, pause=0.2)
 
     def _problem(self, lines):
         """Returns why the cluster is not healthy yet, or None."""

@@ -7,7 +7,8 @@ import subprocess
 import threading
 import time
 
-from network import Network
+from cluster.chaos.network import Network
+from cluster.lab.harness import kill
 
 RESTART_SECONDS = 0.5
 GRACE_SECONDS = 8
@@ -105,8 +106,7 @@ class Daemon:
         try:
             process.wait(seconds)
         except subprocess.TimeoutExpired:
-            process.kill()
-            process.wait()
+            kill(process)
             return False
         return True
 

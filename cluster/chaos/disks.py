@@ -3,9 +3,9 @@
 import errno
 import pathlib
 import shutil
-import subprocess
 
-from isolation import Impossible, shell
+from cluster.chaos.isolation import Impossible, shell
+from cluster.lab.harness import run
 
 SOURCE = pathlib.Path(__file__).resolve().parent / "slow_fsync.c"
 CHUNK = bytes(1 << 16)
@@ -21,7 +21,7 @@ def compile_library(source, folder):
     if compiler is None:
         raise FileNotFoundError("neither clang nor cc is installed")
     library = pathlib.Path(folder) / f"{source.stem}.so"
-    subprocess.run([compiler, "-O1", "-shared", "-fPIC", "-o", library, source, "-ldl"], check=True)
+    run(compiler, "-O1", "-shared", "-fPIC", "-o", library, source, "-ldl")
     return library
 
 

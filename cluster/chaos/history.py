@@ -4,8 +4,9 @@ import dataclasses
 import json
 import math
 import pathlib
-import subprocess
 import threading
+
+from cluster.lab import harness
 
 # Expected exit codes for operations of unknown outcome.
 CLEAR = {69: "not available", 75: "try again"}
@@ -135,12 +136,8 @@ def check(checker, path):
         raise CheckFailed("the history is empty")
 
     def run(*options):
-        done = subprocess.run(
-            [checker, "simulate", "check", path, "--json", *options],
-            capture_output=True,
-            text=True,
-            check=False,
-        )
+        done = harness.run(checker, "simulate", "check", path, "--json", *options, check=False,
+                           seconds=harness.COMMAND_SECONDS)
         if done.returncode not in (0, 1):
             raise CheckFailed(f"the checker exited with {done.returncode}: {done.stderr.strip()}")
         try:

@@ -4,11 +4,14 @@ When the first process in them ends, the kernel removes all interfaces, namespac
 and daemons, so that no cleanup is needed, even after a crash.
 """
 
+import contextlib
 import ctypes
 import os
+import shutil
 import signal
-import subprocess
 import sys
+
+from cluster.lab.harness import run
 
 CLONE_NEWNS, CLONE_NEWPID, CLONE_NEWNET = 0x20000, 0x20000000, 0x40000000
 PR_SET_PDEATHSIG = 1
@@ -29,10 +32,9 @@ def _call(name, *arguments):
 
 def shell(*command, text=None):
     """Runs a command of the system. Raises Impossible if it fails."""
-    try:
-        done = subprocess.run(command, input=text, capture_output=True, text=True, check=False)
-    except FileNotFoundError:
-        raise Impossible(f"{command[0]} is not installed") from None
+    if not shutil.which(command[0]):
+        raise Impossible(f"{command[0]} is not installed")
+    done = run(*command, input=text, check=False)
     if done.returncode != 0:
         raise Impossible(f"'{' '.join(command)}' failed: {done.stderr.strip() or done.returncode}")
     return done.stdout
@@ -52,6 +54,21 @@ def _prepare():
     os.makedirs("/run/netns", exist_ok=True)
     shell("mount", "-t", "tmpfs", "tmpfs", "/run/netns")
     shell("ip", "link", "set", "lo", "up")
+
+
+@contextlib.contextmanager
+def own_network():
+    """Gives this thread, and all that it starts, an empty network and an empty /run."""
+    with open("/proc/thread-self/ns/net", "rb") as former:
+        _call("unshare", CLONE_NEWNS | CLONE_NEWNET)
+        shell("mount", "--make-rprivate", "/")
+        shell("mount", "-t", "tmpfs", "tmpfs", "/run")
+        try:
+            shell("ip", "link", "set", "lo", "up")
+            yield
+        finally:
+            shell("umount", "--lazy", "/run")
+            _call("setns", former.fileno(), CLONE_NEWNET)
 
 
 def run_alone(body):

@@ -6,7 +6,7 @@ has its own loss.
 
 import itertools
 
-from isolation import shell
+from cluster.chaos.isolation import shell
 
 HUB = "hub"
 NUMBERS = itertools.count(1)

@@ -5,13 +5,14 @@ import threading
 import time
 import traceback
 
-from cluster import CLIENTS, VOTERS, Cluster, ClusterFailed
-from delays import require_support
-from history import CheckFailed, History, check
-from isolation import Impossible
-from network import EVERYTHING
-from scenario import has, node_phrases
-from workload import Workload
+from cluster.chaos.cluster import CLIENTS, VOTERS, Cluster
+from cluster.chaos.delays import require_support
+from cluster.chaos.history import CheckFailed, History, check
+from cluster.chaos.isolation import Impossible
+from cluster.chaos.network import EVERYTHING
+from cluster.chaos.scenario import has, node_phrases
+from cluster.chaos.workload import Workload
+from cluster.lab.harness import Failure, join, wait_for
 
 # After the loss of the second voter, running operations may finish and a lease may still be valid.
 SILENCE_AFTER_SECONDS = 1.0
@@ -72,7 +73,7 @@ class Play:
         """Records every error as a problem, so that the results so far are still checked."""
         try:
             step()
-        except (ClusterFailed, CheckFailed, Impossible) as problem:
+        except (Failure, CheckFailed, Impossible) as problem:
             self.result.problems.append(str(problem))
         except Exception:  # pylint: disable=broad-except
             self.result.problems.append(traceback.format_exc().strip())
@@ -145,7 +146,7 @@ class Play:
             found += self._named(phrase)
         for node in found:
             if node != CLIENTS and node not in self.cluster.roles:
-                raise ClusterFailed(f"there is no node {node}")
+                raise Failure(f"there is no node {node}")
         self.them = list(dict.fromkeys(found))
         self.note(f"  {text}: {', '.join(self.them)}")
         return self.them
@@ -257,8 +258,8 @@ class Play:
 
     def _delay(self, senders, receivers, milliseconds, more):
         if CLIENTS in senders:
-            raise ClusterFailed("clients cannot delay what they send, only daemons can")
-        require_support(self.stage.programs.folder, ClusterFailed)
+            raise Failure("clients cannot delay what they send, only daemons can")
+        require_support(self.stage.programs.folder, Failure)
         links = [(a, b) for a in senders for b in receivers if a != b]
         self.cluster.delays.hold(int(milliseconds), int(more or 0), links)
 
@@ -297,7 +298,7 @@ class Play:
 
     def restarted(self):
         for thread in self.restarts:
-            thread.join()
+            join("a restart", thread)
         self.restarts = []
 
     def wipe(self, nodes):
@@ -341,29 +342,26 @@ class Play:
     def _patience(self, seconds):
         return float(seconds) * self.stage.patience
 
+    def _expect(self, what, look, seconds, **options):
+        """The scenario continues after a missed expectation."""
+        began = time.monotonic()
+        try:
+            wait_for(what, look, seconds=self._patience(seconds), **options)
+        except Failure as problem:
+            self.result.problems.append(str(problem))
+        else:
+            self.note(f"  {what} after {time.monotonic() - began:.2f} s")
+
     def expect_answers(self, seconds):
         """Waits for the acknowledgement of a write that began after this sentence."""
         began = time.monotonic_ns()
-        while not self.history.writes_since(began):
-            if time.monotonic_ns() - began > self._patience(seconds) * 1e9:
-                self.result.problems.append(
-                    f"no write was acknowledged for {self._patience(seconds):g} s"
-                )
-                return
-            time.sleep(0.02)
-        self.note(f"  after {(time.monotonic_ns() - began) / 1e9:.2f} s")
+        self._expect(
+            "an acknowledged write", lambda: self.history.writes_since(began), seconds, pause=0.02)
 
     def expect_other_leader(self, nodes, seconds):
         before = self.nodes(nodes)
-        began = time.monotonic()
-        while (leader := self.cluster.leader()) in before:
-            if time.monotonic() - began > self._patience(seconds):
-                self.result.problems.append(
-                    f"{leader} has led for {self._patience(seconds):g} s more"
-                )
-                return
-            time.sleep(0.1)
-        self.note(f"  {leader} after {time.monotonic() - began:.2f} s")
+        self._expect(
+            "another leader", self.cluster.leader, seconds, until=lambda node: node not in before)
 
     def expect_silence(self, seconds):
         """Checks that no operation succeeds without a quorum."""

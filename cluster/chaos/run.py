@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Runs a cluster of real daemons under faults of network, disks and processes.
 
 Each daemon runs in its own network namespace. The scenarios in scenarios/ run one after another. At
@@ -13,8 +12,8 @@ line {"type":"summary"} with scenarios, passed, failed, failed_scenarios (names)
 unknown, elections, linearizability_violations, acknowledged_images_lost, seconds and seed, and
 skipped with the reason if no scenario could run.
 
-Exit status: 0 ok, 1 a check failed, 2 this machine cannot create namespaces (0 with --ci),
-64 usage, 130 interrupted.
+Exit status: 0 ok, 1 a check failed, 2 this machine cannot create namespaces, 64 usage,
+130 interrupted.
 """
 
 import argparse
@@ -28,16 +27,15 @@ import sys
 import tempfile
 import time
 
-import randomly
-import scenario
-from cluster import ClusterFailed, Programs, Template
-from disks import compile_slow_fsync
-from isolation import IMPOSSIBLE, Impossible, run_alone
-from network import Network
-from play import Play
+from cluster.chaos import randomly, scenario
+from cluster.chaos.cluster import Programs, Template
+from cluster.chaos.disks import compile_slow_fsync
+from cluster.chaos.isolation import IMPOSSIBLE, Impossible, run_alone
+from cluster.chaos.network import Network
+from cluster.chaos.play import Play
+from cluster.lab.harness import DEFAULT_MODEL, PROGRAMS, Failure
 
 HERE = pathlib.Path(__file__).resolve().parent
-ROOT = HERE.parent.parent
 # The most useful scenarios that run in two minutes.
 CI = [
     "masters-cut-apart",
@@ -222,7 +220,7 @@ class Run:
                 for name, text in find(self.arguments.scenarios):
                     for again in range(self.arguments.repeat):
                         self.play(name, text, self.arguments.seed + again)
-        except (ClusterFailed, Impossible) as problem:
+        except (Failure, Impossible) as problem:
             print(f"chaos: {problem}", file=sys.stderr)
             self.is_aborted = True
         return self.summary()
@@ -297,13 +295,10 @@ def main():
         return 0
     if arguments.seed is None:
         arguments.seed = random.randrange(1 << 31) if arguments.random else 7
-    folder = pathlib.Path(os.environ.get("SFMEDIR_BIN") or ROOT / ".build/release").resolve()
-    checker = folder / "sfmedir-lab"
+    model = os.environ.get("SFMEDIR_MODEL") or DEFAULT_MODEL
     try:
-        programs = Programs(
-            folder, checker, os.environ.get("SFMEDIR_MODEL") or ROOT / "Models/default.safetensors"
-        )
-    except ClusterFailed as problem:
+        programs = Programs(PROGRAMS, PROGRAMS / "sfmedir-lab", model)
+    except Failure as problem:
         print(f"chaos: {problem}", file=sys.stderr)
         return USAGE
     run = Run(arguments, programs)
@@ -319,7 +314,7 @@ def main():
             file=sys.stderr,
         )
         run.summary("cannot create network namespaces")
-        return 0 if arguments.ci else status
+        return status
     if status not in (0, 1):
         print(f"chaos: interrupted; logs and histories: {run.folder}", file=sys.stderr)
     return status

@@ -34,7 +34,7 @@ SECONDS = r"(\d+(?:\.\d+)?) s"
 DELAY = r"(\d+) ms(?: and up to (\d+) ms more)?"
 # The patterns of all sentences. The method of play.Play with the same name runs the sentence.
 SENTENCES = {
-    "begin": rf"start with (\d+) slaves( on small disks)?( and undo)?",
+    "begin": r"start with (\d+) slaves( on small disks)?( and undo)?",
     "run_clients": r"run (\d+) clients",
     "after": rf"after {SECONDS} (.+)",
     "wait": rf"for {SECONDS}",

@@ -7,7 +7,7 @@ import subprocess
 import threading
 import time
 
-from cluster import ClusterFailed
+from cluster.lab.harness import Failure, join
 
 # Percentages of the operations. Removals are rare, so that most images exist most of the time.
 MIX = {"upload": 36, "remove": 18, "get": 22, "list": 8, "query": 8, "series": 8}
@@ -90,7 +90,7 @@ class Workload:
     def stop(self):
         self._stop.set()
         for thread in self._clients:
-            thread.join()
+            join("a client", thread)
         self._clients = []
 
     def fetch_all(self):
@@ -176,7 +176,7 @@ class Caller:
                 images[line["path"]].is_stored = True
         missing = [image.name for image in self.workload.images if image.id is None]
         if missing:
-            raise ClusterFailed(f"cannot upload images before any fault: {missing}; {call[2]}")
+            raise Failure(f"cannot upload images before any fault: {missing}; {call[2]}")
         self._record(
             "upload all", call, [(image.name, "upload", "stored") for image in self.workload.images]
         )

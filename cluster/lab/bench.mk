@@ -17,18 +17,18 @@ rpc: ## compare the RPC with gRPC C++ and gRPC Swift 2; ARGUMENTS='--rounds 9'
 	@cluster/install-dependencies.sh
 	@cluster/lab/bench/rpc/setup.sh
 	swift build -c release --product sfmedir-rpc-bench
-	@cluster/lab/bench/rpc/run.py $(ARGUMENTS)
+	@python3 -m cluster.lab.bench.rpc.run $(ARGUMENTS)
 
 shadows: build ## compare both shadow schemes with zfec, ISA-L and numpy; ARGUMENTS='--rounds 5'
 	@cluster/install-dependencies.sh python3-zfec python3-numpy
-	@cluster/lab/bench/shadows/run.py $(ARGUMENTS)
+	@python3 -m cluster.lab.bench.shadows.run $(ARGUMENTS)
 
-series: export PYTHONPATH = $(CURDIR)/cluster/lab:$(CURDIR)/cluster/lab/eval:$(CURDIR)/cluster/chaos
+series: export PYTHONPATH = $(CURDIR)/Tests/Interop
 series: ## compare series with MinIO, and queries with one server; needs root; SERIES=folder
 	@cluster/install-dependencies.sh dcmtk iproute2
 	@cluster/python-environment.sh $(PEERS)/.build-python $(PEERS)/requirements.txt
 	@$(PROGRAMS)
-	@$(PEERS)/.build-python/bin/python -m bench.series $(STEPS) --series '$(SERIES)' \
+	@$(PEERS)/.build-python/bin/python -m cluster.lab.bench.series $(STEPS) --series '$(SERIES)' \
 	  $(if $(DATA),--data '$(DATA)') $(ARGUMENTS)
 
 segments: build ## compare segment files with the raw disk; DIR=folder on that disk
@@ -39,19 +39,19 @@ repair: build ## measure repair and queries while slaves fail; ARGUMENTS='--imag
 
 metadata: build ## compare the masters' reads and writes with etcd; ARGUMENTS='--rounds 5'
 	@cluster/lab/bench/masters/setup.sh
-	@cluster/lab/bench/masters/metadata.py $(ARGUMENTS)
+	@python3 -m cluster.lab.bench.masters.metadata $(ARGUMENTS)
 
 model: build ## compare the hash network with PyTorch and ONNX; ARGUMENTS='--threads 2'
 	@cluster/python-environment.sh cluster/lab/bench/model/.build-python cluster/lab/bench/model/requirements.txt
-	@cluster/lab/bench/model/run.py $(ARGUMENTS)
+	@python3 -m cluster.lab.bench.model.run $(ARGUMENTS)
 
 failover: build ## measure the failover of masters and of etcd; ARGUMENTS='--kills 50'
 	@cluster/install-dependencies.sh etcd-server python3
-	@cluster/lab/bench/masters/failover.py $(ARGUMENTS)
+	@python3 -m cluster.lab.bench.masters.failover $(ARGUMENTS)
 
 restart: build ## measure a master's start with a million images; ARGUMENTS='--records 100000'
 	@cluster/install-dependencies.sh python3
-	@cluster/lab/bench/masters/restart.py $(ARGUMENTS)
+	@python3 -m cluster.lab.bench.masters.restart $(ARGUMENTS)
 
 eval: build ## evaluate the models; DATA=folder with tmri, amri and kct, OUT=folder
 	@cluster/lab/eval/run.sh '$(DATA)' $(OUT)

@@ -8,9 +8,24 @@ list:
 deb:
 	@$(MAKE) deb
 
+# '$(PYTEST) FOLDER' runs a part of the suite (docs/lab.md). If CI is set, pytest compares whole
+# pictures after a failure, which takes minutes.
+ENVIRONMENT = .build-lab/python
+WORDS = $(strip $(filter-out short,$(STEPS)) $(SCENARIO))
+PYTEST = env -u CI $(ENVIRONMENT)/bin/python -m pytest $(if $(filter short,$(STEPS)),-m short) \
+  $(if $(WORDS),-k '$(subst $() , or ,$(WORDS))') $(if $(DATA),--data='$(DATA)') \
+  $(if $(SERIES),--series='$(SERIES)') $(if $(OUT),--out='$(OUT)') $(ARGUMENTS) \
+  -c cluster/lab/pytest.ini
+# In a namespace of processes, no daemon or machine outlasts the tests. The shell reaps orphans.
+UNSHARE = unshare --pid --fork --kill-child --mount-proc
+ALONE = $(if $(shell $(UNSHARE) echo works 2>/dev/null),$(UNSHARE) bash -c '"$$@"; exit' -)
+
+python:
+	@cluster/python-environment.sh $(ENVIRONMENT) cluster/lab/requirements.txt
+
 # For .ci/run. It installs all packages first, because an installation restarts a running build.
-programs:
-	@cluster/install-dependencies.sh $(TEST_PACKAGES) $(PAGE_PACKAGES)
+programs: python
+	@cluster/install-dependencies.sh $(TEST_PACKAGES) $(PAGE_PACKAGES) $(DICOM_PACKAGES)
 	@cluster/install-dependencies.sh iproute2 nftables || true
 	swift build $(BUILD_OPTIONS)
 
@@ -33,53 +48,52 @@ coverage: ## run all tests, compare each module with .ci/coverage.txt; ARGUMENTS
 	swift test --skip-build --scratch-path .build-coverage
 	@.ci/coverage.py .build-coverage $(ARGUMENTS)
 
-pacs: ## test the gateway with real DICOM peers; DATA=folder with dicom, STEPS='store tls'
-	@cluster/install-dependencies.sh
-	@$(PROGRAMS)
-	@cluster/lab/pacs/check.py '$(DATA)' $(STEPS)
+harness: python ## test the waits, deadlines and exit codes of the suite itself
+	@$(PYTEST) cluster/lab/harness
 
-dicom: ## test DICOM's rules, and DICOMweb with real clients; ARGUMENTS=--help
-	@cluster/install-dependencies.sh chromium curl fonts-liberation orthanc orthanc-dicomweb
-	@cluster/python-environment.sh .build-dicom/python cluster/lab/dicom/requirements.txt
+DICOM_PACKAGES = dcmtk orthanc orthanc-dicomweb
+pacs: python ## test the gateway with real DICOM peers; DATA=folder with dicom, STEPS=short
+	@cluster/install-dependencies.sh $(DICOM_PACKAGES)
 	@$(PROGRAMS)
-	@.build-dicom/python/bin/python cluster/lab/dicom/check.py $(STEPS) $(ARGUMENTS) \
-	  $(if $(DATA),--data '$(DATA)') $(if $(SERIES),--series '$(SERIES)')
+	@$(PYTEST) cluster/lab/pacs
 
-buckets: ## test slaves with real S3 servers; DATA=folder with pictures, STEPS=short
+dicom: python ## test DICOM's rules, and DICOMweb with real clients; DATA= SERIES= STEPS=short
+	@cluster/install-dependencies.sh $(DICOM_PACKAGES) chromium fonts-liberation
+	@$(PROGRAMS)
+	@$(PYTEST) cluster/lab/dicom
+
+buckets: python ## test slaves with real S3 servers; DATA=folder with pictures, STEPS=short
 	@cluster/install-dependencies.sh
 	@cluster/lab/conda-environment.sh .build-servers/s3 seaweedfs \
 	  $(if $(filter short,$(STEPS)),,minio-server)
 	@$(PROGRAMS)
-	@PATH="$(CURDIR)/.build-servers/s3/bin:$$PATH" cluster/lab/buckets/check.py $(STEPS) \
-	  $(if $(DATA),--data '$(DATA)')
+	@PATH="$(CURDIR)/.build-servers/s3/bin:$$PATH" $(PYTEST) cluster/lab/buckets
 
-postgresql: ## test the index in real PostgreSQL servers; STEPS=short ARGUMENTS=--help
+postgresql: python ## test the index in real PostgreSQL servers; STEPS=short ARGUMENTS=--help
 	@cluster/install-dependencies.sh
 	@cluster/lab/conda-environment.sh .build-servers/postgresql postgresql pgvector
 	@$(PROGRAMS)
 	$(if $(STEPS),,swift build --build-tests $(BUILD_OPTIONS))
-	@PATH="$(CURDIR)/.build-servers/postgresql/bin:$$PATH" cluster/lab/postgresql/check.py \
-	  $(STEPS) $(ARGUMENTS)
+	@PATH="$(CURDIR)/.build-servers/postgresql/bin:$$PATH" $(PYTEST) cluster/lab/postgresql
 
-PAGE_PACKAGES = chromium dcmtk glewlwyd fonts-liberation python3-venv
-page: ## test page, HTTP API and Python in Chromium; STEPS=short ARGUMENTS=--help
+PAGE_PACKAGES = chromium dcmtk glewlwyd fonts-liberation
+page: python ## test page, HTTP API and Python in Chromium; STEPS=short ARGUMENTS=--help
 	@cluster/install-dependencies.sh $(PAGE_PACKAGES)
-	@cluster/python-environment.sh .build-page/python cluster/lab/page/requirements.txt
 	@$(PROGRAMS)
-	@.build-page/python/bin/python cluster/lab/page/check.py $(STEPS) $(ARGUMENTS)
+	@$(PYTEST) cluster/lab/page
 
-reader: ## measure uploads while bombs and crashing files arrive; FILES=more such files
+reader: python ## measure uploads while bombs and crashing files arrive; FILES=more such files
 	@cluster/install-dependencies.sh dcmtk
 	@$(PROGRAMS)
-	@cluster/lab/pacs/bombs.py $(FILES)
+	@$(PYTEST) cluster/lab/reader $(addprefix --hostile=,$(FILES))
 
 federation: ## train with five real owners, and attack them; DATA=folder with tmri, STEPS=faults
 	@cluster/lab/train/federation.sh '$(DATA)' '$(or $(OUT),.build-federation)' $(STEPS)
 
-versions: ## upgrade and downgrade a cluster, with a build that has one more log command
+versions: python ## upgrade and downgrade a cluster, with a build that has one more log command
 	@cluster/install-dependencies.sh
 	@$(PROGRAMS)
-	@cluster/lab/versions/check.py
+	@$(PYTEST) cluster/lab/versions
 
 trust: ## attack real daemons, rewrap 1,000 images, and print the figures
 	@cluster/install-dependencies.sh
@@ -126,53 +140,54 @@ sanitize: ## run the RPC's tests with the address and thread sanitizers
 	SFMEDIR_PART=rpc swift build --build-tests --sanitize=thread --scratch-path .build-tsan
 	TSAN_OPTIONS=suppressions=$(CURDIR)/Tests/races.supp SFMEDIR_PART=rpc swift test --no-parallel --skip-build --sanitize=thread --scratch-path .build-tsan --skip generatedCodeIsFresh
 
-monitoring: ## test the alerts, and compare them with the runbooks and the metrics
-	@cluster/install-dependencies.sh prometheus python3-yaml
-	cluster/monitoring/check.py
+monitoring: python ## test the alerts, and compare them with the runbooks and the metrics
+	@cluster/install-dependencies.sh prometheus
+	@$(PYTEST) cluster/lab/monitoring
 
-alerts: ## fire each alert by a real fault; needs root; SCENARIO=name
-	@cluster/install-dependencies.sh prometheus python3-yaml iproute2 nftables
+alerts: python ## fire each alert by a real fault; needs root; SCENARIO=name
+	@cluster/install-dependencies.sh prometheus iproute2 nftables
 	@$(FAULTY_PROGRAMS)
-	@cluster/monitoring/fire_alerts.py $(SCENARIO)
+	@$(ALONE) $(PYTEST) cluster/lab/alerts
 
+ec2 machines-ec2: ENVIRONMENT = .build-lab/ec2
 ec2: ## check the templates for EC2 in a simulated account
-	@cluster/install-dependencies.sh python3-venv shellcheck
-	@cluster/ec2/check.sh
+	@cluster/install-dependencies.sh shellcheck
+	@cluster/python-environment.sh $(ENVIRONMENT) cluster/lab/ec2/requirements.txt
+	@$(PYTEST) cluster/lab/ec2/test_templates.py
 
-containers: deb ## build the container image, and store a picture in a cluster of containers; needs root
+containers: deb python ## build the container image, and store a picture in a cluster of containers; needs root
 	@cluster/install-dependencies.sh podman crun netavark aardvark-dns iptables iproute2 \
-	  catatonit mmdebstrap python3-venv
-	@cluster/containers/check.sh
+	  catatonit mmdebstrap
+	@cluster/lab/containers/podman.sh run $(PYTEST) cluster/lab/containers
 
-kubernetes: ## install, drain and upgrade the Helm chart on a real Kubernetes; needs root
+kubernetes: python ## install, drain and upgrade the Helm chart on a real Kubernetes; needs root
 	@cluster/install-dependencies.sh podman crun mmdebstrap containerd runc \
 	  containernetworking-plugins iproute2 gcc
 	@cluster/lab/conda-environment.sh .build-servers/kubernetes kubernetes-server kubernetes-node \
 	  kubernetes-client kubernetes-helm etcd coredns
-	@cluster/python-environment.sh .build-servers/client cluster/lab/kubernetes/requirements.txt
 	@[ -n "$$SFMEDIR_PACKAGES" ] || $(MAKE) deb
-	@cluster/lab/kubernetes/check.sh
+	@cluster/lab/kubernetes/with-cluster.sh $(PYTEST) cluster/lab/kubernetes
 
-machines: deb ## install, restart and break a cluster on booted machines, as the guide says; needs root
+machines: deb python ## install, restart and break a cluster on booted machines, as the guide says; needs root
 	@cluster/install-dependencies.sh systemd-container mmdebstrap iproute2 procps
-	@cluster/machines/run.py $(ARGUMENTS)
+	@$(ALONE) $(PYTEST) cluster/lab/machines
 
-guide: ## do the same on six machines with the build of 'make test'; BUILD=its folder
+guide: python ## do the same on six machines with the build of 'make test'; BUILD=its folder
 	@cluster/install-dependencies.sh $(DEB_PACKAGES)
 	@cluster/install-dependencies.sh systemd-container mmdebstrap iproute2 procps \
 	  || echo 'guide: packages are missing; trying without them'
 	@cluster/packaging/build.sh --debug $(or $(BUILD),.build)
-	@cluster/machines/run.py --ci --packages .build-deb-debug $(ARGUMENTS)
+	@$(ALONE) $(PYTEST) cluster/lab/machines --six-machines --packages=.build-deb-debug
 
 machines-ec2: deb ## run the user data for EC2 with cloud-init on booted machines; needs root
-	@cluster/install-dependencies.sh python3-venv shellcheck systemd-container mmdebstrap \
-	  iproute2 procps
-	@cluster/ec2/check.sh $(CURDIR)/.build-deb
+	@cluster/install-dependencies.sh shellcheck systemd-container mmdebstrap iproute2 procps
+	@cluster/python-environment.sh $(ENVIRONMENT) cluster/lab/ec2/requirements.txt
+	@$(ALONE) $(PYTEST) cluster/lab/ec2
 
-paper: export PYTHONPATH = $(CURDIR)/cluster/lab/eval:$(CURDIR)/cluster/lab
+paper: ENVIRONMENT = $(PEERS)/.build-python
 paper: ## test the programs of 'make paper'; installs PyTorch (6 GB)
-	@cluster/python-environment.sh $(PEERS)/.build-python $(PEERS)/requirements.txt
-	@$(PEERS)/.build-python/bin/python -m unittest discover --buffer -s cluster/lab/eval/tests
+	@cluster/python-environment.sh $(ENVIRONMENT) $(PEERS)/requirements.txt
+	@$(PYTEST) --capture=fd cluster/lab/eval
 
 documentation: ## build the API documentation of RPC, Raft and SegmentStore, in .build-docs
 	@cluster/install-dependencies.sh

@@ -6,17 +6,15 @@ import hashlib
 import http.client
 import http.server
 import json
-import os
 import secrets
 import socket
 import ssl
-import subprocess
 import threading
 import time
 import urllib.parse
 from xml.etree import ElementTree
 
-from checks import certificate, free_port, require, wait_for
+from cluster.lab.harness import certificate, free_port, run
 
 VERSIONING = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
 LOCK = """<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule>
@@ -27,25 +25,22 @@ LOCK = """<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled
 class Server:
     """SeaweedFS or MinIO, with the bucket `shadows`. It keeps versions."""
 
-    def __init__(self, run, kind, is_locked=False):
-        self.kind, self.folder, self.port = kind, run.folder(), free_port()
+    def __init__(self, lab, kind, is_locked=False):
+        self.kind, self.folder, self.port = kind, lab.folder(), free_port()
         self.key_id, self.secret = secrets.token_hex(10), secrets.token_hex(20)
         self.key, self.authority = certificate(self.folder)
         self.credentials = self.folder / "credentials"
         self.credentials.touch(0o600)
         self.write_credentials(self.secret)
         words, environment = getattr(self, f"_{kind}")()
-        process = subprocess.Popen(
-            words, cwd=self.folder, env=os.environ | environment, stdin=subprocess.DEVNULL,
-            stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-        run.cleanup.callback(lambda: (process.kill(), process.wait()))
         lock = ["-H", "x-amz-bucket-object-lock-enabled: true"] if is_locked else []
-        wait_for(kind, lambda: self._call("", "-X", "PUT", "-d", "", *lock) is not None)
+        lab.start(*words, cwd=self.folder, environment=environment,
+                  ready=lambda: self._call("", "-X", "PUT", "-d", "", *lock) is not None)
         query, body = ("object-lock", LOCK) if is_locked else ("versioning", VERSIONING)
         digest = base64.b64encode(hashlib.md5(body.encode()).digest()).decode()
         reply = self._call(f"?{query}=", "-X", "PUT", "--data-binary", body,
                            "-H", f"Content-MD5: {digest}", "-H", "Content-Type: text/xml")
-        require(reply is not None, f"{kind} refuses {query}")
+        assert reply is not None, f"{kind} refuses {query}"
 
     def _seaweedfs(self):
         keys = [{"accessKey": self.key_id, "secretKey": self.secret}]
@@ -67,12 +62,12 @@ class Server:
 
     def _call(self, path, *options):
         """Returns the body, or None after an error."""
-        done = subprocess.run(
-            ["curl", "--silent", "--fail", "--max-time", "60", "--noproxy", "*", "--config", "-",
-             "--cacert", self.authority, "--aws-sigv4", "aws:amz:us-east-1:s3",
-             "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD", *options,
-             f"https://127.0.0.1:{self.port}/shadows{path}"],
-            input=f"user = {self.key_id}:{self.secret}".encode(), capture_output=True, check=False)
+        done = run(
+            "curl", "--silent", "--fail", "--max-time", "60", "--noproxy", "*", "--config", "-",
+            "--cacert", self.authority, "--aws-sigv4", "aws:amz:us-east-1:s3",
+            "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD", *options,
+            f"https://127.0.0.1:{self.port}/shadows{path}",
+            input=f"user = {self.key_id}:{self.secret}".encode(), text=False, check=False)
         return None if done.returncode else done.stdout
 
     def write_credentials(self, secret):
@@ -89,7 +84,7 @@ class Server:
     def contents(self):
         """The bytes of all versions of all objects, by key and version."""
         listing = ElementTree.fromstring(self._call("?versions="))
-        require(listing.findtext("{*}IsTruncated") != "true", "the listing has several pages")
+        assert listing.findtext("{*}IsTruncated") != "true", "the listing has several pages"
         names = [(version.findtext("{*}Key"), version.findtext("{*}VersionId"))
                  for version in listing.iterfind("{*}Version")]
         return {(key, version): self._call(f"/{key}?versionId={urllib.parse.quote(version)}") or b""
@@ -113,7 +108,7 @@ class _Forwarder(http.server.BaseHTTPRequestHandler):
             text = f"<Error><Code>{code}</Code></Error>".encode()
             return self.answer(status, {"Content-Length": len(text)}, text)
         self.upstream = self.upstream or http.client.HTTPSConnection(
-            "127.0.0.1", proxy.target.port, context=proxy.trust)
+            "127.0.0.1", proxy.target.port, context=proxy.trust, timeout=120)
         self.upstream.request(self.command, self.path, body or None, dict(self.headers))
         reply = self.upstream.getresponse()
         status, body, fields = reply.status, reply.read(), dict(reply.getheaders())
@@ -143,13 +138,13 @@ class _Forwarder(http.server.BaseHTTPRequestHandler):
 class Proxy:
     """`fault` is None, (status, code), "silence", "no ranges" or "short bodies"."""
 
-    def __init__(self, run, target):
+    def __init__(self, lab, target):
         self.target, self.requests, self.fault, self.delay_seconds = target, [], None, 0
         self.before_answer = lambda path: None
         self.trust = ssl.create_default_context(cafile=target.authority)
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_cert_chain(target.authority, target.key)
-        self.port = serve(run, _Forwarder, context, proxy=self)
+        self.port = serve(lab, _Forwarder, context, proxy=self)
 
 
 class _Metadata(http.server.BaseHTTPRequestHandler):
@@ -166,12 +161,12 @@ class _Metadata(http.server.BaseHTTPRequestHandler):
     do_GET = do_PUT = answer
 
 
-def metadata_service(run, target):
+def metadata_service(lab, target):
     """Gives the server's keys as EC2 gives those of a role. Returns its address."""
-    return f"http://127.0.0.1:{serve(run, _Metadata, target=target)}"
+    return f"http://127.0.0.1:{serve(lab, _Metadata, target=target)}"
 
 
-def serve(run, handler, context=None, **attributes):
+def serve(lab, handler, context=None, **attributes):
     server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), handler)
     server.socket.listen(socket.SOMAXCONN)
     if context:
@@ -179,5 +174,5 @@ def serve(run, handler, context=None, **attributes):
             server.socket, server_side=True, do_handshake_on_connect=False)
     vars(server).update(attributes, block_on_close=False)
     threading.Thread(target=server.serve_forever, daemon=True).start()
-    run.cleanup.callback(lambda: (server.shutdown(), server.server_close()))
+    lab.callback(lambda: (server.shutdown(), server.server_close()))
     return server.server_port

@@ -1,72 +1,32 @@
 """A cluster with a gateway and a web server, and a second site with a grant."""
 
 import functools
-import json
-import re
-import socket
-import subprocess
-import tempfile
 import time
-from pathlib import Path
 
 import httpx
-from devcluster import DevCluster
-from objects import attributes, encoded
 from pydicom import uid
-from pynetdicom import AE, ALL_TRANSFER_SYNTAXES, AllStoragePresentationContexts, evt, sop_class
+from pynetdicom import ALL_TRANSFER_SYNTAXES, AllStoragePresentationContexts, evt, sop_class
 
-HOST = "127.0.0.1"
+from cluster.lab.dicom.objects import attributes, encoded
+from cluster.lab.harness import HOST, free_port, wait_for
+from cluster.lab.pacs.gateway import Gateway, application
+
 COMMITMENT = sop_class.StorageCommitmentPushModel
 
 
-class Skipped(Exception):
-    pass
-
-
-def free_port():
-    with socket.create_server((HOST, 0)) as probe:
-        return probe.getsockname()[1]
-
-
-def listens(port):
-    with socket.socket() as probe:
-        return probe.connect_ex((HOST, port)) == 0
-
-
-def wait_until(what, condition):
-    end = time.monotonic() + 180
-    while not (value := condition()):
-        assert time.monotonic() < end, f"timeout while waiting for {what}"
-        time.sleep(0.2)
-    return value
-
-
 class Sites:
-    """`step` is an ExitStack that ends with the running step."""
-
-    def __init__(self, programs, folder, options, cleanup):
-        self.programs, self.folder, self.options, self.cleanup = programs, folder, options, cleanup
-        self.cluster = cleanup.enter_context(
-            DevCluster(programs, folder / "dev", "--slaves", 3, "--masters", 1, "--wait", 300))
-        self.config, self.step = self.cluster.folder / "cli.toml", None
-        self.port, self.pacs_port = free_port(), free_port()
-
-    def run(self, *words, config=None):
-        """Returns the exit code, the JSON lines and the messages of a command."""
-        command = [self.programs / "sfmedir", *map(str, words), "--json"]
-        done = subprocess.run(
-            command + ["--config", config or self.config], capture_output=True, text=True,
-            timeout=900, check=False)
-        return done.returncode, [json.loads(line) for line in done.stdout.splitlines()], done.stderr
+    def __init__(self, lab):
+        self._lab = lab
+        self.cluster = lab.cluster("--slaves", 3, "--masters", 1)
+        self.run = self.cluster.attempt
 
     def lines(self, kind, *words, config=None):
-        code, lines, messages = self.run(*words, config=config)
-        assert code == 0, (words, lines[-3:], messages)
+        lines = self.cluster.command(*words, config=config)
         return [line for line in lines if line["type"] == kind]
 
     def write(self, contents):
         """Takes objects or bytes, in a list or by their file names. Returns the paths."""
-        folder = Path(tempfile.mkdtemp(dir=self.folder))
+        folder = self._lab.folder()
         named = contents if isinstance(contents, dict) else {
             f"{number}.dcm": content for number, content in enumerate(contents)}
         for name, content in named.items():
@@ -85,55 +45,25 @@ class Sites:
 
     def get(self, image, config=None):
         """Returns the file, or None if this site may not open it."""
-        path = self.folder / "fetched"
+        path = self._lab.root / "fetched"
         code, _, messages = self.run("get", image, "-o", path, "--force", config=config)
         assert code in (0, 66), messages
         return None if code else path.read_bytes()
 
-    def _member(self, node, role, like, **settings):
-        """Admits a member, and returns the path of the configuration `like` with its settings."""
-        name = self.folder / node.replace("/", "-")
-        self.cluster.command(
-            "admin", "member", "add", node, "--role", role, "--out", f"{name}.join")
-        text = (self.cluster.folder / like).read_text()
-        settings |= {"state_directory": name, "join_file": f"{name}.join"}
-        for key, value in settings.items():
-            text, found = re.subn(f"(?m)^{key} = .*", f'{key} = "{value}"', text, count=1)
-            text = text if found else f'{key} = "{value}"\n{text}'
-        name.with_suffix(".toml").write_text(text)
-        return name.with_suffix(".toml")
-
-    def _daemon(self, node, role, **settings):
-        address = f"{HOST}:{free_port()}"
-        config = self._member(
-            node, role, f"config/{role}-1.toml", **settings | {"listen": address})
-        text = re.sub("(?m)^node = .*", f'node = "{node}"', config.read_text(), count=1)
-        config.write_text(text)
-        self._start(f"sfmedir-{role}", config, self.cleanup)
-        return address
-
-    def _start(self, program, config, stack):
-        log = config.with_suffix(".log")
-        with log.open("w") as output:
-            process = subprocess.Popen([self.programs / program, "--config", config], stderr=output)
-        stack.callback(process.wait)
-        stack.callback(process.kill)
-        wait_until(program, lambda: "serving" in log.read_text() or process.poll() is not None)
-        assert process.poll() is None, log.read_text()
-
     @functools.cached_property
     def north(self):
         """The configuration of a reader at the site that may open the collection `research`."""
-        user, port = self._daemon("north/mu-2", "mu"), free_port()
+        user, _ = self._lab.add_node(self.cluster, "north/mu-2", "mu")
+        page = f"{HOST}:{free_port()}"
         names = {"image_user": user, "image_user_node": "north/mu-2"}
-        server = self._daemon(
-            "north/web-2", "web", http_listen=f"{HOST}:{port}", url=f"http://{HOST}:{port}",
+        server, _ = self._lab.add_node(
+            self.cluster, "north/web-2", "web", http_listen=page, url=f"http://{page}",
             image_owner_node="north/mo-2", **names)
-        config = self._member(
-            "north/nora", "reader,officer", "cli.toml", web=server, web_node="north/web-2", **names)
+        config = self.cluster.admit(
+            "north/nora", "reader,officer", web=server, web_node="north/web-2", **names)
         self.cluster.command("admin", "collection", "add", "research")
         self.cluster.command("admin", "grant", "add", "research", "north")
-        self.lines("", "admin", "grant", "accept", "mo-1:research", config=config)
+        self.cluster.command("admin", "grant", "accept", "mo-1:research", config=config)
         return config
 
     def login(self, config=None, roles=("reader", "uploader")):
@@ -151,52 +81,20 @@ class Sites:
         return self.login()
 
     @functools.cached_property
-    def _gateway_settings(self):
-        address = f"{HOST}:{free_port()}"
-        self.config.write_text(
-            f'gateway = "{address}"\ngateway_node = "gateway-1"\n' + self.config.read_text())
-        self.cluster.command(
-            "admin", "member", "add", "gateway-1", "--role", "gateway", "--out",
-            self.folder / "gateway.join")
-        peers = re.findall(
-            r"(?m)^(?:cluster|key_control|image_owner|image_user)(?:_node)? = .*\n",
-            self.config.read_text())
-        return "".join(peers) + f"""
-            node = "gateway-1"
-            listen = "{address}"
-            state_directory = "{self.folder}/gateway"
-            join_file = "{self.folder}/gateway.join"
-            dicom_listen = "{HOST}:{self.port}"
-            purpose = "research"
-            reserve_free_mib = 0
-            [[pacs]]
-            title = "PACS"
-            from = ["{HOST}"]
-            address = "{HOST}:{self.pacs_port}"
-            storage_commitment = true"""
-
-    def gateway(self, settings="", syntaxes=ALL_TRANSFER_SYNTAXES, **handlers):
-        """Starts a gateway and its PACS for this step. Handlers are named like C_FIND."""
-        config = self.folder / "gateway.toml"
-        config.write_text(f"{settings}\n{self._gateway_settings}")
-        self._start("sfmedir-pacs", config, self.step)
-        self.step.callback(self.run, "admin", "pacs", "discard", "--all")
-        return Archive(self, syntaxes, handlers)
-
-    def drain(self):
-        """Returns the gateway's status when it has nothing left to do."""
-        def idle():
-            status = self.run("admin", "pacs", "status")[1][-1]
-            return not status["waiting"] + status["waiting_queries"] and status
-
-        return wait_until("an empty spool", idle)
+    def gateway(self):
+        return Gateway(self.cluster)
 
 
 class Archive:
-    """A PACS of pynetdicom."""
+    """Runs a gateway and a PACS of pynetdicom until `lab` closes. Handlers are named as C_FIND."""
 
-    def __init__(self, sites, syntaxes, handlers):
-        self.received, self._reports, self._port, node = [], [], sites.port, AE("PACS")
+    def __init__(self, lab, gateway, settings="", syntaxes=ALL_TRANSFER_SYNTAXES, **handlers):
+        self.received = []
+        self._reports = []
+        self._port = gateway.port
+        gateway.start(lab, settings)
+        lab.callback(gateway.cluster.attempt, "admin", "pacs", "discard", "--all")
+        node = application("PACS")
         for context in AllStoragePresentationContexts:
             node.add_supported_context(context.abstract_syntax, syntaxes)
         node.add_supported_context(COMMITMENT, scu_role=True, scp_role=True)
@@ -204,8 +102,8 @@ class Archive:
         node.add_supported_context(sop_class.StudyRootQueryRetrieveInformationModelMove)
         handlers |= {"C_STORE": self._store, "N_EVENT_REPORT": self._report}
         events = [(getattr(evt, f"EVT_{name}"), handler) for name, handler in handlers.items()]
-        server = node.start_server((HOST, sites.pacs_port), block=False, evt_handlers=events)
-        sites.step.callback(server.shutdown)
+        node.start_server((HOST, gateway.pacs_port), block=False, evt_handlers=events)
+        lab.callback(node.shutdown)
 
     def _store(self, event):
         event.dataset.file_meta = event.file_meta
@@ -217,8 +115,7 @@ class Archive:
         return 0, None
 
     def associate(self, contexts, title="SFMEDIR"):
-        node = AE("PACS")
-        node.dimse_timeout = 120
+        node = application("PACS")
         for context in contexts:
             node.add_requested_context(*context)
         return node.associate(HOST, self._port, ae_title=title)
@@ -242,6 +139,6 @@ class Archive:
         association = self.associate([(COMMITMENT,)])
         association.send_n_action(request, 1, COMMITMENT, COMMITMENT + ".1")
         association.release()
-        wait_until("the commitment", lambda: self._reports)
+        wait_for("the commitment", lambda: self._reports)
         failed = self._reports.pop().get("FailedSOPSequence")
         return failed[0].FailureReason if failed else 0

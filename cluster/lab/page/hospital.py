@@ -1,21 +1,16 @@
 """A cluster with cases, a login provider and a browser."""
 
 import functools
-import os
-import re
-import shutil
-import subprocess
-from pathlib import Path
 
 import httpx
 import numpy as np
 import pydicom
-from devcluster import DevCluster
-from playwright.sync_api import expect, sync_playwright
-from provider import CLIENT_SECRET, Provider, free_port, listens, wait_until
+import sfmedir
+from playwright.sync_api import expect
 from pydicom.uid import CTImageStorage, ExplicitVRLittleEndian, generate_uid
 
-import sfmedir
+from cluster.lab.harness import wait_for
+from cluster.lab.page.provider import CLIENT_SECRET, Provider
 
 SECONDS = 120
 REPORT = "Calcified plaque in the aorta. No nodule."
@@ -53,18 +48,15 @@ def write_ct(path, patient, number, side=96, **attributes):
 class Hospital:
     """`query` is a slice of the whole CT series under another patient. It is not stored."""
 
-    def __init__(self, programs, folder, options, cleanup):
-        self.programs, self.folder, self.options, self.cleanup = programs, folder, options, cleanup
-        self.script_errors, self._contexts = [], []
-        cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
-        wants_encoder = options.data or options.blood or "readme" in options.steps
-        self.encoder = cache / "sfmedir/encoder.safetensors" if wants_encoder else "none"
-        gateway = ["--pacs"] if "summary" in options.steps else []
-        self.cluster = cleanup.enter_context(DevCluster(
-            programs, folder / "dev", "--slaves", 4, "--encoder", self.encoder, *gateway))
+    def __init__(self, lab, browser, options, *cluster_options):
+        self.lab = lab
+        self.browser = browser
+        self.options = options
+        self.folder = lab.folder()
+        self.cluster = lab.cluster("--slaves", 4, *cluster_options)
         self.url = self.link().split("/#")[0]
-        self.browser = cleanup.enter_context(sync_playwright()).chromium.launch(
-            executable_path=shutil.which("chromium"), args=["--no-proxy-server"])
+        self._script_errors = []
+        self._contexts = []
         expect.set_options(timeout=1000 * SECONDS)
 
     @functools.cached_property
@@ -97,7 +89,7 @@ class Hospital:
 
     @functools.cached_property
     def provider(self):
-        provider = Provider(self.folder / "provider", self.url, self.cleanup)
+        provider = Provider(self.lab, self.url)
         (self.folder / "secret").write_text(CLIENT_SECRET + "\n")
         self.cluster.command(
             "admin", "web", "admit", provider.issuer, "--client", "sfmedir", "--claim", "groups",
@@ -106,8 +98,7 @@ class Hospital:
         return provider
 
     def link(self, config=None):
-        config = config or self.cluster.folder / "cli.toml"
-        return self.cluster.sfmedir("login", "--browser", "--config", config)[0]["link"]
+        return self.cluster.command("login", "--browser", config=config)[0]["link"]
 
     def page(self, width=1600, logged_in=True, **options):
         """A new browser profile."""
@@ -115,7 +106,7 @@ class Hospital:
             viewport={"width": width, "height": 1000 if width > 1000 else 1180}, **options)
         context.set_default_timeout(1000 * SECONDS)
         context.on("weberror", lambda error: (
-            "//localhost" in error.page.url or self.script_errors.append(str(error.error))))
+            "//localhost" in error.page.url or self._script_errors.append(str(error.error))))
         self._contexts.append(context)
         page = context.new_page()
         page.goto(self.link() if logged_in else self.url)
@@ -123,12 +114,15 @@ class Hospital:
         return page
 
     def close_pages(self, screenshot):
+        """Returns the errors of their scripts."""
         for number, context in enumerate(self._contexts):
             if screenshot and context.pages:
                 context.pages[0].screenshot(path=self.options.out / f"{screenshot}-{number}.png")
             context.close()
-        self.script_errors.clear()
         self._contexts.clear()
+        errors = self._script_errors
+        self._script_errors = []
+        return errors
 
     def session(self, link=None, **options):
         """An HTTP client that is logged in like a browser."""
@@ -145,34 +139,6 @@ class Hospital:
     @functools.cached_property
     def db(self):
         return sfmedir.connect(self.url, self.token())
-
-    def member(self, node, role, like, **settings):
-        """Admits a member, and returns the path of the configuration `like` with its settings."""
-        name = self.folder / node.replace("/", "-")
-        self.cluster.command("member", "add", node, "--role", role, "--out", f"{name}.join")
-        text = (self.cluster.folder / like).read_text()
-        settings |= {"state_directory": name, "join_file": f"{name}.join"}
-        if like != "cli.toml":
-            settings["node"] = node
-        for key, value in settings.items():
-            text, found = re.subn(f"(?m)^{key} = .*", f'{key} = "{value}"', text, count=1)
-            text = text if found else f'{key} = "{value}"\n{text}'
-        name.with_suffix(".toml").write_text(text)
-        return name.with_suffix(".toml")
-
-    def daemon(self, node, role, **settings):
-        """Starts a further daemon. Returns its address and its process."""
-        port = free_port()
-        config = self.member(
-            node, role, f"config/{role}-1.toml", listen=f"127.0.0.1:{port}", **settings)
-        with config.with_suffix(".log").open("w") as log:
-            process = subprocess.Popen(
-                [self.programs / f"sfmedir-{role}", "--config", config], stderr=log)
-        self.cleanup.callback(process.wait)
-        self.cleanup.callback(process.kill)
-        wait_until(node, lambda: listens(port) or process.poll() is not None)
-        assert process.poll() is None, config.with_suffix(".log").read_text()
-        return f"127.0.0.1:{port}", process
 
 
 def drop(page, *paths):
@@ -191,7 +157,7 @@ def press(page, name):
 def settle(page):
     """Waits until nothing on the screen is loading."""
     expect(page.locator(".spinner")).to_have_count(0)
-    wait_until("the thumbnails", lambda: not page.evaluate("""() =>
+    wait_for("the thumbnails", lambda: not page.evaluate("""() =>
       [...document.querySelectorAll('[aria-busy=true]')].some((node) => {
         const box = node.getBoundingClientRect();
         return box.top < innerHeight && box.bottom > 0 && box.left < innerWidth && box.right > 0;

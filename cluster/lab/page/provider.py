@@ -1,15 +1,14 @@
 """Debian's Glewlwyd as the OpenID Connect provider of a hospital."""
 
 import json
-import socket
 import sqlite3
-import subprocess
-import time
 from pathlib import Path
 
 import httpx
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
+
+from cluster.lab.harness import free_port, listens, run
 
 PASSWORD = "only for this test"
 CLIENT_SECRET = "only-for-this-client"
@@ -17,37 +16,16 @@ MODULES = {
     "user": "user", "client": "client", "user_auth_scheme": "scheme", "plugin": "plugin"}
 
 
-def free_port():
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
-
-
-def wait_until(what, condition, seconds=120):
-    deadline = time.monotonic() + seconds
-    while not condition():
-        assert time.monotonic() < deadline, f"waited {seconds} s for {what}"
-        time.sleep(0.05)
-
-
-def listens(port):
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", port)) == 0
-
-
 class Provider:
     """Anna is in the group "radiology", and Gus in "guests". Its host is not that of the page."""
 
-    def __init__(self, folder, page_url, cleanup):
-        folder.mkdir()
+    def __init__(self, lab, page_url):
+        folder = lab.folder()
         self.port = free_port()
         self.url = f"http://localhost:{self.port}"
         self.issuer = f"{self.url}/api/oidc"
         self._write_files(folder)
-        process = subprocess.Popen(["glewlwyd", "-c", folder / "glewlwyd.conf"])
-        cleanup.callback(process.wait)
-        cleanup.callback(process.kill)
-        wait_until("Glewlwyd", lambda: listens(self.port))
+        lab.start("glewlwyd", "-c", folder / "glewlwyd.conf", ready=lambda: listens(self.port))
         with httpx.Client(base_url=f"http://127.0.0.1:{self.port}/api/", trust_env=False,
                           timeout=60) as admin:
             self._register(admin, page_url)
@@ -58,8 +36,8 @@ class Provider:
         (folder / "none").mkdir()
         webapp = folder / "webapp"
         # The package has links, and some lead nowhere.
-        subprocess.run(["cp", "-rL", "/usr/share/glewlwyd/webapp", webapp], capture_output=True)
-        subprocess.run(["rm", "-rf", webapp / "config.json"], check=True)
+        run("cp", "-rL", "/usr/share/glewlwyd/webapp", webapp, check=False)
+        run("rm", "-rf", webapp / "config.json")
         settings = json.loads(Path("/usr/share/glewlwyd/templates/config.json").read_text())
         (webapp / "config.json").write_text(json.dumps(settings | {"GlewlwydUrl": self.url + "/"}))
         texts = {

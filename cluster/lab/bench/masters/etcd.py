@@ -10,17 +10,14 @@ import shutil
 import socket
 import subprocess
 import tempfile
-import time
+
+from cluster.lab.harness import Failure, wait_for
 
 PROGRAM = "/usr/bin/etcd"
 MEMBERS = 3
 # A member starts within two seconds. A loaded machine needs more.
 _START_SECONDS = 60
 _ANSWER_SECONDS = 2
-
-
-class EtcdFailed(Exception):
-    """The etcd cluster cannot be measured."""
 
 
 def _free_ports(count):
@@ -38,7 +35,7 @@ def _free_ports(count):
             found.append(port)
         if len(found) == count:
             return found
-    raise EtcdFailed("there are no free ports")
+    raise Failure("there are no free ports")
 
 
 class Cluster:
@@ -70,7 +67,7 @@ class Cluster:
     def __exit__(self, *problem):
         for member in filter(None, self._members):
             member.kill()
-            member.wait()
+            member.wait(_START_SECONDS)
         shutil.rmtree(self._folder, ignore_errors=True)
 
     def start(self, index):
@@ -129,7 +126,7 @@ class Cluster:
     def kill(self, index):
         """Kills a member and waits until it has ended."""
         self._members[index].kill()
-        self._members[index].wait()
+        self._members[index].wait(_START_SECONDS)
 
     def leader(self):
         """Returns the leader, or None if the members do not agree."""
@@ -141,11 +138,10 @@ class Cluster:
 
     def wait_until_healthy(self):
         """Waits until every member serves linearizable reads. Returns the leader."""
-        limit = time.monotonic() + _START_SECONDS
-        while time.monotonic() < limit:
+        def healthy_leader():
             for index, member in enumerate(self._members):
                 if member.poll() is not None:
-                    raise EtcdFailed(
+                    raise Failure(
                         f"member {index} exited with {member.returncode}: {self._last_line(index)}"
                     )
             leader = self.leader()
@@ -153,8 +149,10 @@ class Cluster:
             healthy = [self._ask(index, "GET", "/health") for index in range(MEMBERS)]
             if leader is not None and all(one and one.get("health") == "true" for one in healthy):
                 return leader
-            time.sleep(0.05)
-        raise EtcdFailed(f"not healthy within {_START_SECONDS} s: {self._last_line(0)}")
+            return self._last_line(0)
+
+        return wait_for("a healthy etcd", healthy_leader, until=lambda seen: isinstance(seen, int),
+                        seconds=_START_SECONDS, pause=0.05)
 
     def _ask(self, index, method, path):
         """Returns a reply of the JSON gateway, or None. Unlike urllib, this uses no proxy."""

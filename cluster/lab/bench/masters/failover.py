@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Measures the time without writes after the leader is killed, for SFMedIR's masters and for etcd.
 
 etcd runs with its default timers and with short ones. The last line of standard output is a JSON
@@ -15,9 +14,9 @@ import sys
 import threading
 import time
 
-import etcd
-import measuring
-from measuring import median, rounded, shown
+from cluster.lab.bench.masters import etcd, measuring
+from cluster.lab.bench.masters.measuring import median, rounded, shown
+from cluster.lab.harness import Failure
 
 TIMERS = {"default": (100, 1000), "fast": (20, 200)}
 GOALS = {
@@ -95,7 +94,7 @@ def first_put_after_kill(cluster):
         # Kill at a random time between two heartbeats, after some load.
         time.sleep(0.5 + random.random() * 0.5)
         if acknowledged.empty():
-            raise etcd.EtcdFailed("no write succeeded before the kill")
+            raise Failure("no write succeeded before the kill")
         killed = time.monotonic()
         cluster.kill(leader)
         # The old leader has ended, so it cannot acknowledge a put that begins later.
@@ -106,7 +105,7 @@ def first_put_after_kill(cluster):
                     timeout=max(0.001, killed + LIMIT_SECONDS - time.monotonic())
                 )
             except queue.Empty:
-                raise etcd.EtcdFailed(
+                raise Failure(
                     f"no write succeeded within {LIMIT_SECONDS} s after a kill"
                 ) from None
             if began > dead:
@@ -132,7 +131,7 @@ def etcd_failovers(options, folder, name, failures):
                 times.append(first_put_after_kill(cluster))
             # The cluster must also recover from the last kill.
             cluster.wait_until_healthy()
-    except (etcd.EtcdFailed, OSError) as problem:
+    except (Failure, OSError) as problem:
         failures.append(f"etcd {name}: {problem}")
     return times
 

@@ -12,13 +12,10 @@ import sys
 import tempfile
 import time
 
-import etcd
+from cluster.lab.bench import machine
+from cluster.lab.bench.masters import etcd
 
 HERE = pathlib.Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parent))
-
-import machine  # noqa: E402
-
 # The time in which `sfmedir` must stop its masters and remove its files.
 _END_SECONDS = 30
 

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Compares writes and linearizable reads of SFMedIR's masters with etcd, in alternating rounds.
 
 The last line of standard output is a JSON object; cluster/lab/bench/masters/README.md describes its
@@ -9,9 +8,9 @@ import itertools
 import subprocess
 import sys
 
-import etcd
-import measuring
-from measuring import median, rounded, shown
+from cluster.lab.bench.masters import etcd, measuring
+from cluster.lab.bench.masters.measuring import median, rounded, shown
+from cluster.lab.harness import Failure
 
 LOAD = measuring.HERE / ".build-etcd-load/etcd-load"
 CALLERS = [1, 16, 64]
@@ -107,7 +106,7 @@ def etcd_round(options, folder, failures):
                         options, kind, cluster.ports, callers, etcd.MEMBERS
                     )
     except (
-        etcd.EtcdFailed,
+        Failure,
         measuring.ProgramFailed,
         OSError,
         subprocess.TimeoutExpired,

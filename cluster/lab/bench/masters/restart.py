@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Measures how long a master with many images takes to serve after a restart.
 
 Stores one image in a new cluster, copies it many times in the master's tables while the cluster is
@@ -15,11 +14,8 @@ import sqlite3
 import sys
 import time
 
-import measuring
-
-sys.path.insert(0, str(measuring.HERE.parents[1]))
-
-from devcluster import DevCluster, Failure  # noqa: E402
+from cluster.lab.bench.masters import measuring
+from cluster.lab.harness import DevCluster, Failure
 
 GOAL_SECONDS = 1.0
 FIGURES = {

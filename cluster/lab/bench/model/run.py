@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Compares the hash network with PyTorch and ONNX Runtime, in alternating rounds on the same cores.
 
 The last line of standard output is a JSON object; README.md describes its keys.
@@ -14,10 +13,9 @@ import subprocess
 import sys
 import time
 
-HERE = pathlib.Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parent))
-import machine  # noqa: E402
+from cluster.lab.bench import machine
 
+HERE = pathlib.Path(__file__).resolve().parent
 # Numerator, denominator and goal of each ratio. Above 1 means that SFMedIR is faster.
 RATIOS = {
     "vs_torch_latency_1": ("torch_latency_1_ms", "latency_1_ms", 2.0),

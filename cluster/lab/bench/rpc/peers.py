@@ -14,8 +14,8 @@ import select
 import subprocess
 import time
 
-import machine
-import tls_probe
+from cluster.lab.bench import machine
+from cluster.lab.bench.rpc import tls_probe
 
 _HERE = pathlib.Path(__file__).resolve().parent
 _ROOT = _HERE.parents[3]

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Compares SFMedIR's RPC with gRPC on this machine: unary echo, mutual TLS 1.3, loopback.
 
 All servers run at the same time. Each round runs the load generator of each program once, in a
@@ -18,12 +17,8 @@ import signal
 import sys
 import tempfile
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent))
-
-import certificates  # noqa: E402
-import machine  # noqa: E402
-import peers  # noqa: E402
-import report  # noqa: E402
+from cluster.lab.bench import machine
+from cluster.lab.bench.rpc import certificates, peers, report
 
 
 @dataclasses.dataclass(frozen=True)

@@ -7,6 +7,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 root=$(cd "$here/../../../.." && pwd)
 folder=$(mktemp -d)
 trap 'rm -rf "$folder"' EXIT
-PYTHONPATH=$here PYTHONDONTWRITEBYTECODE=1 python3 -c \
-  'import certificates, sys; certificates.make(sys.argv[1])' "$folder"
+cd "$root"
+python3 -c 'import sys; from cluster.lab.bench.rpc.certificates import make; make(sys.argv[1])' \
+  "$folder"
 "$root/.build/release/sfmedir-rpc-bench" soak --certs "$folder" "$@"

@@ -9,10 +9,10 @@ import shutil
 import sys
 import tempfile
 
-import isolation
-from bench import machine
-from bench.series import hospital, kills, large, precision, queries, storage
-from devcluster import ROOT, DevCluster, Failure
+from cluster.chaos import isolation
+from cluster.lab.bench import machine
+from cluster.lab.bench.series import hospital, kills, large, precision, queries, storage
+from cluster.lab.harness import ROOT, DevCluster, Failure
 
 STEPS = {
     step.__name__: step

@@ -3,10 +3,10 @@
 import statistics
 import time
 
-from bench import machine
-from bench.series import slices
-from bench.series.storage import wait_for
-from paper.calls import connect
+from cluster.lab.bench import machine
+from cluster.lab.bench.series import slices
+from cluster.lab.eval.paper.calls import connect
+from cluster.lab.harness import wait_for
 
 SLICES = 250
 QUERIES = 9
@@ -38,7 +38,7 @@ def _start(run, cluster, key, text):
 
     def start():
         cluster.up()
-        wait_for("complete index", is_complete, pause=5, seconds=LONG_SECONDS)
+        wait_for("a complete index", is_complete, pause=5, seconds=LONG_SECONDS)
 
     run.report(key, f"seconds until the user has all series, {text}", _seconds(start))
 

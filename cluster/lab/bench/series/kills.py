@@ -9,9 +9,9 @@ import struct
 
 import pydicom
 
-from bench.series import slices
-from devcluster import Failure
-from disks import compile_library
+from cluster.chaos.disks import compile_library
+from cluster.lab.bench.series import slices
+from cluster.lab.harness import Failure
 
 SLICES = 6
 # So few that each has a shadow of each pack.

@@ -7,11 +7,10 @@ import subprocess
 
 import pydicom
 
-from bench.series import slices
-from bench.series.meter import nodes
-from bench.series.storage import wait_for
-from devcluster import COMMAND_SECONDS, Failure
-from paper.calls import connect
+from cluster.lab.bench.series import slices
+from cluster.lab.bench.series.meter import nodes
+from cluster.lab.eval.paper.calls import connect
+from cluster.lab.harness import COMMAND_SECONDS, Failure, wait_for
 
 GOAL_MIB = 64
 
@@ -59,7 +58,7 @@ def _send_by_dicom(cluster, path):
         status = cluster.command("admin", "pacs", "status")[-1]
         return status["stored"] and not status["waiting"]
 
-    wait_for("empty spool", stored, pause=3)
+    wait_for("an empty spool", stored, pause=3, seconds=900)
 
 
 def large(run):

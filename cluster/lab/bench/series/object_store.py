@@ -10,8 +10,8 @@ import subprocess
 import minio
 import urllib3
 
-import isolation
-from devcluster import Failure
+from cluster.chaos import isolation
+from cluster.lab.harness import Failure, kill
 
 # MinIO refuses a cluster on 127.0.0.1. The benchmark has a network namespace of its own.
 HOST = "192.0.2.1"
@@ -65,8 +65,7 @@ class ObjectStore:
 
     def __exit__(self, *_):
         for server in self._servers:
-            server.kill()
-            server.wait()
+            kill(server)
 
     @property
     def pids(self):

@@ -7,8 +7,8 @@ import statistics
 import pydicom
 from PIL import Image
 
-from bench.series.queries import query
-from paper.calls import connect
+from cluster.lab.bench.series.queries import query
+from cluster.lab.eval.paper.calls import connect
 
 RESULTS = 10
 # The pictures have no positions. Each volume covers about this much of a head.

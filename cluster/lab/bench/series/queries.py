@@ -8,11 +8,11 @@ import random
 import socket
 import ssl
 
-from bench.series.meter import Meter, compare, nodes
-from bench.series.object_store import certificate
-from devcluster import ROOT, Failure
-from paper.calls import connect
-from peers import manifest
+from cluster.lab.bench.series.meter import Meter, compare, nodes
+from cluster.lab.bench.series.object_store import certificate
+from cluster.lab.eval.paper.calls import connect
+from cluster.lab.eval.peers import manifest
+from cluster.lab.harness import ROOT, Failure
 
 STORED, QUERIES, REPEATS = 500, 40, 5
 HOST = "127.0.0.1"
@@ -30,7 +30,7 @@ def _receive(stream):
 def _serve(listener, folder, stored):
     """Deep hashing on one server. It answers a picture with the five nearest files."""
     # PyTorch takes seconds to load, and the other steps do not need it.
-    from peers.single_server import DeepHashing
+    from cluster.lab.eval.peers.single_server import DeepHashing
 
     hashing = DeepHashing(stored, ROOT / "Models/default.safetensors")
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

@@ -6,7 +6,7 @@ import struct
 
 import pydicom
 
-from devcluster import Failure
+from cluster.lab.harness import Failure
 
 
 def real(folder):

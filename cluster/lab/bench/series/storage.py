@@ -3,22 +3,13 @@
 import contextlib
 import shutil
 import sqlite3
-import time
 
-from bench.series import slices
-from bench.series.meter import Meter, compare, nodes
-from bench.series.object_store import ObjectStore
-from devcluster import Failure
+from cluster.lab.bench.series import slices
+from cluster.lab.bench.series.meter import Meter, compare, nodes
+from cluster.lab.bench.series.object_store import ObjectStore
+from cluster.lab.harness import Failure, wait_for
 
 SLICES = 300
-
-
-def wait_for(what, condition, pause, seconds=900):
-    end = time.monotonic() + seconds
-    while not condition():
-        if time.monotonic() > end:
-            raise Failure(f"no {what} after {seconds} s")
-        time.sleep(pause)
 
 
 def _fetch(cluster, paths, out):
@@ -115,7 +106,7 @@ def _repair(run, before):
 
         def lose():
             cluster.dev("kill", victim)
-            wait_for("end of the repair", repaired, pause=8)
+            wait_for("the end of the repair", repaired, pause=8, seconds=900)
 
         return meter.by_role(lose, shadows[victim] * slices_of_shadow)
 

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Compares both shadow schemes with zfec, ISA-L and the paper's algorithms in numpy, on one core.
 
 The last line of standard output is a JSON object; cluster/lab/bench/shadows/README.md describes its
@@ -14,10 +13,9 @@ import statistics
 import subprocess
 import sys
 
-HERE = pathlib.Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parent))
-import machine  # noqa: E402
+from cluster.lab.bench import machine
 
+HERE = pathlib.Path(__file__).resolve().parent
 SHARINGS = [(3, 5), (6, 10)]
 SIZES = [512 << 10, 64 << 20]
 CELLS = list(itertools.product(SHARINGS, SIZES))

@@ -17,8 +17,8 @@ import tempfile
 import textwrap
 import time
 
-from paper import running
-from peers import manifest
+from cluster.lab.eval.paper import running
+from cluster.lab.eval.peers import manifest
 
 PARTS = {
     "backbones": "Tables 5 to 10",
@@ -105,7 +105,7 @@ def measure(part, run):
     try:
         if was_busy := part in TIMED_PARTS and running.is_busy():
             say("WARNING: other programs keep this machine busy, so times will be too long")
-        result = importlib.import_module(f"paper.{part}").measure(run)
+        result = importlib.import_module(f"{__package__}.{part}").measure(run)
     except running.Failure as failure:
         sys.exit(f"paper: {part} FAILED: {failure}")
     except KeyboardInterrupt:
@@ -140,13 +140,13 @@ def measure_apart(part, run):
 def write_page(out):
     """Writes the page from the latest result of each part in `out`, and prints the verdicts."""
     # The check of the arguments runs before the page's libraries are installed.
-    from paper import page
+    from cluster.lab.eval.paper import page
 
     sections, missing, remarks = [], {}, []
     for part, title in PARTS.items():
         if (path := out / f"{part}.json").exists():
             result = json.loads(path.read_text())
-            sections += importlib.import_module(f"paper.{part}").sections(result)
+            sections += importlib.import_module(f"{__package__}.{part}").sections(result)
             remarks += result.get("remarks", [])
         else:
             missing[title] = f"Not measured: run `make paper DATA=DIR ONLY={part}`."

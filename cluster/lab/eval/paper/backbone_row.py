@@ -10,9 +10,9 @@ import sys
 
 import torch
 
-from bench import machine
-from paper import running
-from peers import manifest, networks, pictures, scoring, training
+from cluster.lab.bench import machine
+from cluster.lab.eval.paper import running
+from cluster.lab.eval.peers import manifest, networks, pictures, scoring, training
 
 STAGES = ("clean", "adversarial")
 # Shares of the published channels that give about as many parameters as our ConvNeXt has.

@@ -6,7 +6,7 @@ import itertools
 import math
 import pathlib
 
-from paper.page import Curves, Panel, Row, Section, Table, grade
+from cluster.lab.eval.paper.page import Curves, Panel, Row, Section, Table, grade
 
 # For each set: its title, and the paper's tables for normal and for attacked queries.
 SETS = {"amri": ("Alzheimer MRI", 5, 8), "tmri": ("tumour MRI", 6, 9), "kct": ("kidney CT", 7, 10)}

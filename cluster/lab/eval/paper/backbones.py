@@ -10,9 +10,9 @@ import sys
 
 import torch
 
-from paper import backbone_row, running
-from paper.backbone_sections import SETS, TOLERANCE, largest_difference, sections
-from peers import manifest, networks, pictures, scoring
+from cluster.lab.eval.paper import backbone_row, running
+from cluster.lab.eval.paper.backbone_sections import SETS, TOLERANCE, largest_difference, sections
+from cluster.lab.eval.peers import manifest, networks, pictures, scoring
 
 __all__ = ["measure", "sections"]
 

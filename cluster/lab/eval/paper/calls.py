@@ -2,15 +2,12 @@
 
 import functools
 import pathlib
-import sys
 import tomllib
 
-from paper.running import ROOT
+from sfmedir_frames import RPCError, Schemas
+from sfmedir_wire import Connection, tls_context
 
-sys.path.append(str(ROOT / "Tests/Interop"))
-
-from sfmedir_frames import RPCError, Schemas  # noqa: E402
-from sfmedir_wire import Connection, tls_context  # noqa: E402
+from cluster.lab.eval.paper.running import ROOT
 
 # The errors of a call on a connection. OSError includes timeouts.
 CALL_ERRORS = (RPCError, OSError)

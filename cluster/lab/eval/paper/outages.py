@@ -9,9 +9,9 @@ import signal
 import threading
 import time
 
-from paper.calls import CALL_ERRORS, connect, schemas
-from paper.running import Failure
-from paper.waiting import PAUSE_SECONDS, WAIT_SECONDS, wait_for
+from cluster.lab.eval.paper.calls import CALL_ERRORS, connect, schemas
+from cluster.lab.eval.paper.running import Failure
+from cluster.lab.harness.waiting import PAUSE_SECONDS, WAIT_SECONDS, wait_for
 
 READERS = 8
 DEADLINE_SECONDS = 30

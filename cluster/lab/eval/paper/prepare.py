@@ -13,8 +13,8 @@ import numpy
 import scipy.sparse.csgraph
 from PIL import Image
 
-from paper.running import Failure, Run
-from peers import manifest, pictures
+from cluster.lab.eval.paper.running import Failure, Run
+from cluster.lab.eval.peers import manifest, pictures
 
 USAGE = "make paper FROM=DOWNLOAD DATA=DIR"
 SUFFIXES = (".jpg", ".jpeg", ".png")

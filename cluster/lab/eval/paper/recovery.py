@@ -6,11 +6,11 @@ import statistics
 import time
 import typing
 
-from devcluster import DevCluster
-from paper import outages
-from paper.page import Row, Section, Table, grade
-from paper.running import Failure
-from peers import manifest, tahoe
+from cluster.lab.eval.paper import outages
+from cluster.lab.eval.paper.page import Row, Section, Table, grade
+from cluster.lab.eval.paper.running import Failure
+from cluster.lab.eval.peers import manifest, tahoe
+from cluster.lab.harness import DevCluster
 
 PICTURES = 64
 # So many of them decide which protocol Tahoe-LAFS uses.

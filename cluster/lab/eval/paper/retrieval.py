@@ -4,10 +4,9 @@ import functools
 import random
 import time
 
-from devcluster import DevCluster
-from paper.calls import CALL_ERRORS
-from paper.retrieval_costs import CostMeter
-from paper.retrieval_load import (
+from cluster.lab.eval.paper.calls import CALL_ERRORS
+from cluster.lab.eval.paper.retrieval_costs import CostMeter
+from cluster.lab.eval.paper.retrieval_load import (
     OPEN_CALLS_AT_SATURATION,
     RESULTS,
     ClusterClient,
@@ -16,8 +15,9 @@ from paper.retrieval_load import (
     saturate,
     timing,
 )
-from paper.retrieval_page import LOADS, SET_SIZES, sections
-from paper.running import RELEASED_MODEL, ROOT, Failure
+from cluster.lab.eval.paper.retrieval_page import LOADS, SET_SIZES, sections
+from cluster.lab.eval.paper.running import RELEASED_MODEL, ROOT, Failure
+from cluster.lab.harness import DevCluster
 
 __all__ = ["measure", "sections"]
 
@@ -34,7 +34,7 @@ LEAST_AGREEMENT = 0.98
 
 def measure(run):
     # PyTorch takes seconds to load, and `sections` does not need it.
-    from peers.single_server import BITS, ColourAndTexture, DeepHashing
+    from cluster.lab.eval.peers.single_server import BITS, ColourAndTexture, DeepHashing
 
     pictures = Workload(run.data)
     if len(pictures.queries) < max(SET_SIZES):

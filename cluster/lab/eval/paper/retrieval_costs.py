@@ -1,17 +1,13 @@
 """Measures what the network, TLS and decryption add to a query of the cluster."""
 
 import struct
-import sys
 import time
 
-from bench.machine import process_seconds
-from paper.retrieval_load import RESULTS, timing
-from paper.running import ROOT, Failure
-
-sys.path.append(str(ROOT / "cluster/chaos"))
-
-import delays  # noqa: E402
-from disks import compile_library  # noqa: E402
+from cluster.chaos import delays
+from cluster.chaos.disks import compile_library
+from cluster.lab.bench.machine import process_seconds
+from cluster.lab.eval.paper.retrieval_load import RESULTS, timing
+from cluster.lab.eval.paper.running import ROOT, Failure
 
 METER = ROOT / "cluster/lab/eval/paper/transport_meter.c"
 # The layout of the counters in transport_meter.c.

@@ -14,9 +14,10 @@ import time
 
 import numpy
 
-from paper.calls import connect
-from paper.running import Failure
-from peers import manifest
+from cluster.lab.eval.paper.calls import connect
+from cluster.lab.eval.paper.running import Failure
+from cluster.lab.eval.peers import manifest
+from cluster.lab.harness import COMMAND_SECONDS
 
 RESULTS = 5
 CORES = len(os.sched_getaffinity(0))
@@ -126,7 +127,7 @@ def _start_worker(client, ready):
 def _work(queries):
     # The first queries after a fork copy pages.
     _worker["client"].in_sequence(queries[:20])
-    _worker["ready"].wait()
+    _worker["ready"].wait(COMMAND_SECONDS)
     answers, first = [], {}
     for query in queries:
         [answer] = _worker["client"].in_sequence([query])

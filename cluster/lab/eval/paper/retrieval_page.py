@@ -2,7 +2,7 @@
 
 import statistics
 
-from paper.page import Row, Section, Table, grade
+from cluster.lab.eval.paper.page import Row, Section, Table, grade
 
 SET_SIZES = (100, 500, 1000)
 LOADS = (10, 50, 100)

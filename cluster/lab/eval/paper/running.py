@@ -8,8 +8,8 @@ import pathlib
 import sys
 import time
 
-from bench import machine
-from devcluster import Failure  # noqa: F401
+from cluster.lab.bench import machine
+from cluster.lab.harness import Failure  # noqa: F401
 
 ROOT = pathlib.Path(__file__).resolve().parents[4]
 RELEASED_MODEL = "cluster/lab/models/tmri-group-adversarial.safetensors"

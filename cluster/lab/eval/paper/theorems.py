@@ -5,8 +5,8 @@ import os
 import pathlib
 import subprocess
 
-from paper.page import Curves, Panel, Picture, Row, Section, Table
-from paper.running import ROOT, Failure
+from cluster.lab.eval.paper.page import Curves, Panel, Picture, Row, Section, Table
+from cluster.lab.eval.paper.running import ROOT, Failure
 
 THEOREMS = (1, 2, 3, 4, 5)
 THEOREM_SECONDS = 1800

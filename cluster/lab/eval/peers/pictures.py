@@ -7,7 +7,7 @@ import torch
 from PIL import Image, ImageOps
 from torch.nn import functional
 
-from peers import manifest
+from cluster.lab.eval.peers import manifest
 
 # A picture is fitted into the canvas. The network sees the means of its blocks.
 CANVAS = 128

@@ -2,7 +2,7 @@
 
 import torch
 
-from peers import training
+from cluster.lab.eval.peers import training
 
 CUTS = (1, 5, 10, 20, 50, 100, 200, 500, 1000)
 # The product takes 100 steps of 1/255. That would cost more than the training.

@@ -12,8 +12,8 @@ import numpy
 import onnxruntime
 import torch
 
-from peers.networks import BITS, load_convnext
-from peers.pictures import SIDE
+from cluster.lab.eval.peers.networks import BITS, load_convnext
+from cluster.lab.eval.peers.pictures import SIDE
 
 LEVELS = 16
 BLOCKS = 3

@@ -15,8 +15,8 @@ import random
 import socket
 import subprocess
 
-from paper.running import ROOT, Failure
-from paper.waiting import WAIT_SECONDS, wait_for
+from cluster.lab.eval.paper.running import ROOT, Failure
+from cluster.lab.harness.waiting import WAIT_SECONDS, wait_for
 
 # The script bin/tahoe has an absolute path in its first line, so it fails in a moved clone.
 PYTHON = ROOT / "cluster/lab/eval/peers/.build-tahoe/bin/python"

@@ -7,7 +7,7 @@ import scipy.linalg
 import torch
 from torch.nn import functional
 
-from peers.networks import BITS
+from cluster.lab.eval.peers.networks import BITS
 
 # Darker pixels are background, and keep their brightness.
 BACKGROUND = 0.02

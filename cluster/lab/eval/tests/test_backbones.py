@@ -2,14 +2,15 @@
 
 import math
 import pathlib
+import re
 import tempfile
-import unittest
 from unittest import mock
 
+import pytest
 import torch
 
-from paper import backbone_row, backbone_sections, backbones, running
-from peers import networks, pictures, scoring, training
+from cluster.lab.eval.paper import backbone_row, backbone_sections, backbones, running
+from cluster.lab.eval.peers import networks, pictures, scoring, training
 
 
 def stripes(count):
@@ -32,98 +33,108 @@ def row(name, maps):
     return plan | {"scores": scores}
 
 
-class Training(unittest.TestCase):
-    def setUp(self):
-        torch.set_num_threads(1)
-
-    def train(self, folder):
-        settings = backbone_row.plan("alexnet-group") | {"width": 0.125}
-        settings["recipe"] |= {"epochs": 5, "adversarial_epochs": 2, "batch": 8}
-        path = pathlib.Path(folder)
-        return backbone_row.train_peer("test", settings, stripes(32), stripes(8), path)
-
-    def test_a_training_learns_and_an_interruption_changes_no_figure(self):
-        with tempfile.TemporaryDirectory() as first, tempfile.TemporaryDirectory() as second:
-            whole = self.train(first)
-            with mock.patch.object(running.Run, "say", side_effect=[None, InterruptedError]):
-                self.assertRaises(InterruptedError, self.train, second)
-            with mock.patch.object(running.Run, "say") as epochs:
-                resumed = self.train(second)
-        self.assertEqual(epochs.call_count, 5)
-        self.assertEqual(whole | {"seconds": 0}, resumed | {"seconds": 0})
-        self.assertLess(whole["losses"]["clean"][-1], whole["losses"]["clean"][0] / 2)
-
-    def test_the_peers_keep_all_published_convolutions(self):
-        published = {"alexnet": 5, "vgg16": 13, "densenet121": 120, "densenet201": 200}
-        for name, count in published.items():
-            layers = networks.create(name, backbone_row.WIDTHS[name]).modules()
-            self.assertEqual(sum(isinstance(layer, torch.nn.Conv2d) for layer in layers), count)
-
-    def test_class_codes_are_repeated_rows_of_a_hadamard_matrix(self):
-        rows = [[1, 1, 1], [-1, 1, -1], [1, -1, -1], [-1, -1, 1]]
-        self.assertEqual(training.class_codes(4).tolist(), [(row * 6)[:16] for row in rows])
-
-    def test_the_loss_has_all_four_terms(self):
-        ones, recipe = torch.ones(2, 16), training.Recipe(phi=0.5)
-        expected = math.log1p(math.exp(-2)) + math.log(2) + 0.5 + 0.1 * math.tanh(1) ** 2
-        loss = training.total_loss(ones, 0 * ones, ones, recipe)
-        self.assertAlmostEqual(loss.item(), expected, 5)
-
-    def test_an_attack_climbs_to_the_radius_and_keeps_pixels_valid(self):
-        pixels, slopes = torch.tensor([0.5, 0.5, 1, 0]), torch.tensor([1.0, -1, 1, -1])
-        moved = training.attack(torch.nn.Identity(), pixels, lambda x, _: x @ slopes, 20, 2, 8)
-        torch.testing.assert_close(moved, torch.tensor([0.5 + 8 / 255, 0.5 - 8 / 255, 1, 0]))
+@pytest.fixture(autouse=True)
+def one_thread():
+    torch.set_num_threads(1)
 
 
-class Scores(unittest.TestCase):
-    def test_average_precision_divides_by_the_hits(self):
-        stored = torch.ones(6, 6).triu() * 2 - 1
-        labels = torch.tensor([0, 1, 0, 1, 1, 0])
-        scores = scoring.scores(torch.ones(2, 6), torch.zeros(2), stored, labels)
-        self.assertAlmostEqual(scores["map"]["5"], (1 + 2 / 3) / 2, 3)
-        self.assertAlmostEqual(scores["precision"]["5"], 0.4)
-
-    def test_equal_codes_score_as_chance_in_a_sorted_database(self):
-        codes = torch.ones(400, 16)
-        scores = scoring.scores(codes, torch.zeros(400), codes, torch.arange(400) // 100)
-        self.assertAlmostEqual(scores["precision"]["100"], 0.25, delta=0.02)
+def train(folder):
+    settings = backbone_row.plan("alexnet-group") | {"width": 0.125}
+    settings["recipe"] |= {"epochs": 5, "adversarial_epochs": 2, "batch": 8}
+    path = pathlib.Path(folder)
+    return backbone_row.train_peer("test", settings, stripes(32), stripes(8), path)
 
 
-class Verdicts(unittest.TestCase):
-    def test_results_with_other_settings_are_not_used(self):
-        with mock.patch.dict(scoring.ATTACK, steps=1):
-            self.assertEqual(backbones.committed_rows(), {})
+def test_a_training_learns_and_an_interruption_changes_no_figure():
+    with tempfile.TemporaryDirectory() as first, tempfile.TemporaryDirectory() as second:
+        whole = train(first)
+        with mock.patch.object(running.Run, "say", side_effect=[None, InterruptedError]):
+            with pytest.raises(InterruptedError):
+                train(second)
+        with mock.patch.object(running.Run, "say") as epochs:
+            resumed = train(second)
+    assert epochs.call_count == 5
+    assert whole | {"seconds": 0} == resumed | {"seconds": 0}
+    assert whole["losses"]["clean"][-1] < whole["losses"]["clean"][0] / 2
 
-    def test_convnext_is_best_only_with_a_lead_beyond_queries_and_seeds(self):
-        for ours, twin, ahead, behind in [
-            (0.9, 0.9, True, 0),
-            (0.81, 0.81, False, 0),
-            (0.9, 0.75, False, 0),
-            (0.7, 0.7, False, 2),
-        ]:
-            maps = {"convnext": ours, "sfmedir": twin, "vgg16": 0.8}
-            rows = {name: row(name, maps) for name in running.TRAININGS}
-            checks, sentence = backbone_sections.ranking_verdict(rows, ["clean"], "normal")
-            self.assertEqual(checks, [ahead, ahead])
-            self.assertRegex(sentence, f"behind in {behind} .* 0.800 of VGG16")
 
-    def test_each_split_is_compared_with_the_paper(self):
-        table = (
-            "**tmri, {} split: mAP@100\n\n| queries | adversarial training | 8 bits | 16 bits |\n"
-            "|---|\n| normal | yes | 1 | 1 |\n| adversary | yes | 0.1 | {} |\n\n"
-        )
-        text = table.format("random", 0.899) + table.format("group", 0.89)
-        figures = backbones.parse_evaluation(text)
-        checks, _ = backbone_sections.level_verdict(figures, "tmri", 9, ["adversarial"], "attacked")
-        self.assertEqual(checks, [True, False])
+def test_the_peers_keep_all_published_convolutions():
+    published = {"alexnet": 5, "vgg16": 13, "densenet121": 120, "densenet201": 200}
+    for name, count in published.items():
+        layers = networks.create(name, backbone_row.WIDTHS[name]).modules()
+        assert sum(isinstance(layer, torch.nn.Conv2d) for layer in layers) == count
 
-    def test_a_network_below_raw_pixels_is_named(self):
-        keys = [f"amri {split} clean normal 100 16" for split in ("random", "group")]
-        figures = dict(zip(keys, (0.99, 0.45))) | {"amri group pixels normal 100 16": 0.48}
-        _, sentence = backbone_sections.level_verdict(figures, "amri", 5, ["clean"], "normal")
-        self.assertRegex(sentence, r"\(0.990\).*\(0.450, less than the 0.480 of raw pixels\)")
 
-    def test_a_repeated_training_is_judged_by_its_worst_figure(self):
-        first, second = (row("alexnet-random", {}) for _ in range(2))
-        second["scores"]["adversarial"]["attacked"]["map"]["500"] += 0.03
-        self.assertAlmostEqual(backbone_sections.largest_difference(first, second), 0.03)
+def test_class_codes_are_repeated_rows_of_a_hadamard_matrix():
+    rows = [[1, 1, 1], [-1, 1, -1], [1, -1, -1], [-1, -1, 1]]
+    assert training.class_codes(4).tolist() == [(row * 6)[:16] for row in rows]
+
+
+def test_the_loss_has_all_four_terms():
+    ones, recipe = torch.ones(2, 16), training.Recipe(phi=0.5)
+    expected = math.log1p(math.exp(-2)) + math.log(2) + 0.5 + 0.1 * math.tanh(1) ** 2
+    loss = training.total_loss(ones, 0 * ones, ones, recipe)
+    assert loss.item() == pytest.approx(expected, abs=5e-6)
+
+
+def test_an_attack_climbs_to_the_radius_and_keeps_pixels_valid():
+    pixels, slopes = torch.tensor([0.5, 0.5, 1, 0]), torch.tensor([1.0, -1, 1, -1])
+    moved = training.attack(torch.nn.Identity(), pixels, lambda x, _: x @ slopes, 20, 2, 8)
+    torch.testing.assert_close(moved, torch.tensor([0.5 + 8 / 255, 0.5 - 8 / 255, 1, 0]))
+
+
+def test_average_precision_divides_by_the_hits():
+    stored = torch.ones(6, 6).triu() * 2 - 1
+    labels = torch.tensor([0, 1, 0, 1, 1, 0])
+    scores = scoring.scores(torch.ones(2, 6), torch.zeros(2), stored, labels)
+    assert scores["map"]["5"] == pytest.approx((1 + 2 / 3) / 2, abs=5e-4)
+    assert scores["precision"]["5"] == pytest.approx(0.4, abs=5e-8)
+
+
+def test_equal_codes_score_as_chance_in_a_sorted_database():
+    codes = torch.ones(400, 16)
+    scores = scoring.scores(codes, torch.zeros(400), codes, torch.arange(400) // 100)
+    assert scores["precision"]["100"] == pytest.approx(0.25, abs=0.02)
+
+
+def test_results_with_other_settings_are_not_used():
+    with mock.patch.dict(scoring.ATTACK, steps=1):
+        assert backbones.committed_rows() == {}
+
+
+def test_convnext_is_best_only_with_a_lead_beyond_queries_and_seeds():
+    for ours, twin, ahead, behind in [
+        (0.9, 0.9, True, 0),
+        (0.81, 0.81, False, 0),
+        (0.9, 0.75, False, 0),
+        (0.7, 0.7, False, 2),
+    ]:
+        maps = {"convnext": ours, "sfmedir": twin, "vgg16": 0.8}
+        rows = {name: row(name, maps) for name in running.TRAININGS}
+        checks, sentence = backbone_sections.ranking_verdict(rows, ["clean"], "normal")
+        assert checks == [ahead, ahead]
+        assert re.search(f"behind in {behind} .* 0.800 of VGG16", sentence)
+
+
+def test_each_split_is_compared_with_the_paper():
+    table = (
+        "**tmri, {} split: mAP@100\n\n| queries | adversarial training | 8 bits | 16 bits |\n"
+        "|---|\n| normal | yes | 1 | 1 |\n| adversary | yes | 0.1 | {} |\n\n"
+    )
+    text = table.format("random", 0.899) + table.format("group", 0.89)
+    figures = backbones.parse_evaluation(text)
+    checks, _ = backbone_sections.level_verdict(figures, "tmri", 9, ["adversarial"], "attacked")
+    assert checks == [True, False]
+
+
+def test_a_network_below_raw_pixels_is_named():
+    keys = [f"amri {split} clean normal 100 16" for split in ("random", "group")]
+    figures = dict(zip(keys, (0.99, 0.45))) | {"amri group pixels normal 100 16": 0.48}
+    _, sentence = backbone_sections.level_verdict(figures, "amri", 5, ["clean"], "normal")
+    assert re.search(r"\(0.990\).*\(0.450, less than the 0.480 of raw pixels\)", sentence)
+
+
+def test_a_repeated_training_is_judged_by_its_worst_figure():
+    first, second = (row("alexnet-random", {}) for _ in range(2))
+    second["scores"]["adversarial"]["attacked"]["map"]["500"] += 0.03
+    assert backbone_sections.largest_difference(first, second) == pytest.approx(0.03, abs=5e-8)

@@ -1,0 +1,307 @@
+"""Slaves with buckets against real S3 servers: `make check WHAT=buckets`."""
+
+import itertools
+import os
+import shutil
+import signal
+import statistics
+import time
+from pathlib import Path
+
+import pytest
+
+from cluster.lab.buckets.servers import Proxy, Server, metadata_service
+from cluster.lab.harness import noise_png, wait_for
+
+AT_ONCE = {"upload_after_seconds": 1, "keep_local_seconds": 0}
+# Each slave has a shadow of each image, and repair cannot hide a loss.
+NO_SPARE = (
+    "--no-web", "--slaves", 3, "--threshold", 2, "--shadows", 3, "--no-repair", "--masters", 1)
+KINDS = [pytest.param("seaweedfs", marks=pytest.mark.short), "minio"]
+
+
+def pictures(lab, cluster, options):
+    """The folder DATA, or else synthetic pictures."""
+    if options.data:
+        return options.data
+    folder = lab.folder()
+    cluster.sfmedir("dev", "phantom", "--out", folder, "--count", 24)
+    return folder
+
+
+def fetch(lab, cluster, images):
+    """Returns the contents of these images, sorted."""
+    folder = lab.folder()
+    for image in images:
+        cluster.command("get", image, "--output", folder / image)
+    return sorted(path.read_bytes() for path in folder.iterdir())
+
+
+def slaves(cluster):
+    return [line for line in cluster.command("status", check=False) if line["type"] == "slave"]
+
+
+def wait_until_uploaded(cluster, **limit):
+    """Until each slave has only an empty segment on its disk."""
+    def is_uploaded():
+        try:
+            files = list(cluster.folder.glob("state/scs-*/segments/*.segment"))
+            return all(file.stat().st_size == 64 for file in files)
+        except FileNotFoundError:
+            return False
+
+    wait_for("the upload to the bucket", is_uploaded, **limit)
+
+
+def upload(cluster, *paths):
+    """Returns the ids of the images that are stored afterwards."""
+    cluster.command("upload", *paths, check=False)
+    return [line["image_id"] for line in cluster.command("ls", "--files") if "image_id" in line]
+
+
+def add_picture(lab, cluster):
+    path = noise_png(lab.folder() / f"{os.urandom(4).hex()}.png")
+    return cluster.command("upload", path)[0]["image_id"], path.read_bytes()
+
+
+def assert_all(lab, cluster, stored):
+    assert fetch(lab, cluster, stored) == sorted(stored.values()), "a file has changed"
+    for line in slaves(cluster):
+        assert not line["bad_shadows"] and "damaged" not in line["message"], f"damage: {line}"
+
+
+def assert_no_secret(cluster, server):
+    for log in cluster.folder.glob("logs/*"):
+        assert server.secret not in log.read_text(), f"{log.name} has the secret key"
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_slaves_without_disks_rebuild_themselves_from_the_bucket(lab, options, kind):
+    server = Server(lab, kind)
+    cluster = lab.cluster("--no-web", scs=server.settings(**AT_ONCE))
+    folder = pictures(lab, cluster, options)
+    originals = {path.read_bytes() for path in folder.rglob("*") if path.is_file()}
+    images = upload(cluster, folder)
+    before = fetch(lab, cluster, images)
+    assert len(before) == len(images) > 0 and originals.issuperset(before), "files differ"
+    wait_until_uploaded(cluster)
+    for line in slaves(cluster):
+        cluster.dev("kill", line["node"])
+        shutil.rmtree(cluster.folder / "state" / line["node"])
+    began = time.monotonic()
+    cluster.up()
+    cluster.command("status", "--wait", 60)
+    rebuilt = time.monotonic()
+    assert fetch(lab, cluster, images) == before, "a file has changed"
+    print(f"  {kind}: {len(images)} files, {sum(map(len, before)) / 1e6:.1f} MB; five slaves "
+          f"rebuilt in {rebuilt - began:.1f} s, "
+          f"all fetched in {time.monotonic() - rebuilt:.1f} s")
+    assert_no_secret(cluster, server)
+    cluster.dev("down")
+    shutil.rmtree(cluster.folder / "state/scs-1/segments")
+    cluster.up(refusal="is empty; mount it")
+
+
+def test_a_distant_bucket_adds_little_latency_to_a_query(lab, options):
+    server = Server(lab, "seaweedfs")
+    proxy = Proxy(lab, server)
+    remote = lab.cluster("--no-web", scs=server.settings(proxy.port, **AT_ONCE))
+    local = lab.cluster("--no-web")
+    folder = pictures(lab, local, options)
+    for cluster in (remote, local):
+        upload(cluster, folder)
+    wait_until_uploaded(remote)
+    proxy.delay_seconds, differences, counts = 0.05, [], []
+    files = sorted(path for path in folder.rglob("*") if path.is_file())
+    for query in files[:: max(1, len(files) // 30)]:
+        seconds, proxy.requests = [], []
+        for cluster in (remote, local):
+            began = time.monotonic()
+            lines = cluster.command(
+                "query", query, "-k", 10, "--any-kind", "--out", lab.folder(), check=False)
+            seconds.append(time.monotonic() - began)
+        if sum(line["type"] == "result" for line in lines) == 10:
+            differences.append(1000 * (seconds[0] - seconds[1]))
+            counts.append(len(proxy.requests))
+    median = statistics.median(differences)
+    print(f"  {len(counts)} queries with ten originals: {median:.0f} ms longer "
+          f"({min(differences):.0f} to {max(differences):.0f}), "
+          f"{statistics.median(counts):.0f} requests")
+    assert median <= 200, "the goal is 200 ms"
+
+
+@pytest.mark.timeout(3600)
+def test_a_gigabyte_reaches_the_bucket_and_its_requests_are_counted(lab):
+    """Stores a GB that cannot be compressed. Segments are full or two minutes old."""
+    server = Server(lab, "seaweedfs")
+    cluster = lab.cluster(
+        "--no-web", scs=server.settings(upload_after_seconds=120, keep_local_seconds=0))
+    folder = lab.folder()
+    size = sum(noise_png(folder / f"{n}.png", side=2000).stat().st_size for n in range(250))
+    before = sum(line["bucket"]["requests"] for line in slaves(cluster))
+    cluster.command("upload", folder, seconds=1800)
+    wait_until_uploaded(cluster, seconds=600)
+    count = sum(line["bucket"]["requests"] for line in slaves(cluster)) - before
+    print(f"  {count / size * 1e9:.0f} requests of five slaves for each stored GB")
+    assert count > 0
+
+
+@pytest.mark.timeout(3600)
+def test_faults_of_the_bucket_are_named_and_lose_nothing(lab):
+    server = Server(lab, "seaweedfs")
+    proxy = Proxy(lab, server)
+    cluster = lab.cluster(*NO_SPARE, scs=server.settings(proxy.port, **AT_ONCE))
+    stored = dict([add_picture(lab, cluster)])
+    texts = {
+        (503, "SlowDown"): "503 SlowDown", "short bodies": "remaining", "no ranges": "range",
+        (403, "RequestTimeTooSkewed"): "clock", (400, "ExpiredToken"): "renew",
+        (404, "NoSuchBucket"): "create the bucket", "silence": "too slow", "secret": "credentials",
+    }
+    for fault, text in texts.items():
+        wait_until_uploaded(cluster)
+        proxy.fault = fault
+        server.write_credentials("wrong" if fault == "secret" else server.secret)
+        if fault == "secret":
+            cluster.dev("down")
+            cluster.up(check=False)
+        lines = cluster.command("get", min(stored), "-o", lab.folder() / "file", check=False)
+        assert not any("path" in line for line in lines), f"{fault} has no effect"
+        stored.update([add_picture(lab, cluster)])
+        wait_for(f"'{text}' in the status", lambda: all(
+            text in line["bucket"]["problem"] for line in slaves(cluster)))
+        assert text in cluster.check_configuration("scs-1"), f"--check misses {fault}"
+        proxy.fault = None
+        server.write_credentials(server.secret)
+        cluster.command("status", "--wait", 120)
+        wait_until_uploaded(cluster)
+        assert_all(lab, cluster, stored)
+    assert_no_secret(cluster, server)
+
+
+def test_a_role_gives_credentials_and_wrong_settings_are_explained(lab, monkeypatch):
+    server = Server(lab, "minio")
+    monkeypatch.setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", metadata_service(lab, server))
+    cluster = lab.cluster(*NO_SPARE, scs=server.settings(has_file=False, **AT_ONCE))
+    stored = dict([add_picture(lab, cluster)])
+    wait_until_uploaded(cluster)
+    assert_all(lab, cluster, stored)
+    file = cluster.folder / "config/scs-1.toml"
+    start = file.read_text().split("[bucket]")[0]
+    for table, text in [
+        (server.settings(), ": ok"), (server.settings(bucket="other"), "NoSuchBucket"),
+        (server.settings(port=1), "connect"), (server.settings(prefix="scs-2"), "belongs to"),
+        (server.settings(prefix="other"), "check the url and the prefix"),
+        (server.settings().replace("authority_file", "#"), "certificate"),
+    ]:
+        file.write_text(start + table)
+        found = cluster.check_configuration("scs-1")
+        assert text in found, f"--check says '{found}' instead of '{text}'"
+
+
+def add_and_watch(lab, cluster, server):
+    """Stores a picture, and returns its id and a piece of each shadow."""
+    wait_until_uploaded(cluster)
+    before = server.contents()
+    image, _ = add_picture(lab, cluster)
+    wait_until_uploaded(cluster)
+    pieces = [body[2000:2032] for name, body in server.contents().items()
+              if name not in before and name[0].endswith(".segment") and len(body) > 4000]
+    assert pieces, "the bucket has no shadow"
+    return image, pieces
+
+
+def assert_erased(server, pieces):
+    for (key, _), body in server.contents().items():
+        assert not any(piece in body for piece in pieces), f"{key} has erased bytes"
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_an_erasure_leaves_no_byte_in_any_version(lab, kind):
+    server = Server(lab, kind)
+    cluster = lab.cluster(*NO_SPARE, scs=server.settings(**AT_ONCE))
+    stored = dict([add_picture(lab, cluster)])
+    image, pieces = add_and_watch(lab, cluster, server)
+    cluster.command("rm", "--erase", "--wait", image)
+    assert_erased(server, pieces)
+    assert_all(lab, cluster, stored)
+
+
+@pytest.mark.parametrize("kind", ["seaweedfs", "minio"])
+def test_a_receipt_names_the_end_of_an_object_lock(lab, kind):
+    server = Server(lab, kind, is_locked=True)
+    cluster = lab.cluster(*NO_SPARE, scs=server.settings(**AT_ONCE))
+    image, _ = add_and_watch(lab, cluster, server)
+    receipt = str(cluster.command("rm", "--erase", "--wait", image, check=False))
+    tomorrow = time.strftime("%Y-%m-%d", time.gmtime(time.time() + 86_400))
+    assert f"keeps deleted shadows until {tomorrow}" in receipt, f"{kind}: {receipt}"
+
+
+@pytest.mark.timeout(3600)
+def test_kills_between_requests_lose_nothing(lab):
+    """Kills a slave after each of its requests, before it has the answer."""
+    server = Server(lab, "minio")
+    proxy = Proxy(lab, server)
+    cluster = lab.cluster(*NO_SPARE, scs=server.settings(proxy.port, **AT_ONCE))
+    stored = {}
+
+    def interrupted(step, work):
+        counter, pid, killed = itertools.count(1), cluster.pid("scs-1"), []
+
+        def kill(path):
+            if "scs-1" in path and next(counter) == step:
+                os.kill(pid, signal.SIGKILL)
+                killed.append(cluster.dev("restart", "scs-1", check=False))
+
+        proxy.before_answer = kill
+        work()
+        wait_until_uploaded(cluster)
+        proxy.before_answer = lambda path: None
+        was_killed = next(counter) > step
+        wait_for("the restart of scs-1", lambda: killed or not was_killed)
+        cluster.command("status", "--wait", 120)
+        # Without scs-3, each image needs the shadow of scs-1.
+        cluster.dev("kill", "scs-3")
+        assert_all(lab, cluster, stored)
+        cluster.up()
+        cluster.command("status", "--wait", 120)
+        return was_killed
+
+    def store(step):
+        return interrupted(step, lambda: stored.update([add_picture(lab, cluster)]))
+
+    def erase(step):
+        # Both pictures share a segment, so its compaction must keep one.
+        wait_until_uploaded(cluster)
+        before, paths = server.contents(), [noise_png(lab.folder() / f"{n}.png") for n in (1, 2)]
+        lines = cluster.command("upload", *paths)
+        images = {Path(line["path"]): line["image_id"] for line in lines if "image_id" in line}
+        stored[images[paths[0]]] = paths[0].read_bytes()
+        wait_until_uploaded(cluster)
+        pieces = [body[start:start + 32] for name, body in server.contents().items()
+                  if name not in before and name[0].startswith("scs-1/")
+                  for start in range(2000, len(body) - 2000, 7000)]
+        was_killed = interrupted(
+            step, lambda: cluster.command("rm", "--erase", "--wait", images[paths[1]]))
+        left = b"".join(server.contents().values())
+        assert sum(piece in left for piece in pieces) < len(pieces), "nothing is erased"
+        return was_killed
+
+    for work in (store, erase):
+        count = next(step for step in itertools.count(1) if not work(step)) - 1
+        print(f"  {work.__name__}: {count} kills without harm")
+
+
+def test_backups_in_a_file_and_in_a_bucket_are_equal(lab):
+    server = Server(lab, "seaweedfs")
+    cluster = lab.cluster("--no-web", "--masters", 1)
+    folder = lab.folder()
+    add_picture(lab, cluster)
+    config, key = cluster.folder / "cli.toml", folder / "safe.key"
+    config.write_text(config.read_text() + server.settings())
+    cluster.command("admin", "backup", "--make-key", key)
+    [line] = cluster.command("admin", "backup", "--folder", folder, "--to", f"{key}.pub")
+    for name, words in {"file": [line["path"]], "bucket": ["latest", "--bucket", config]}.items():
+        cluster.sfmedir("admin", "restore", *words, "--key", key, "--out", folder / name)
+    restored = [{path.name: path.read_bytes() for path in (folder / name).iterdir()}
+                for name in ("file", "bucket")]
+    assert restored[0] == restored[1] != {}, "the bucket has another backup"

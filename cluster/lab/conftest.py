@@ -1,0 +1,119 @@
+"""The options and fixtures of all checks. docs/lab.md describes the suite."""
+
+import os
+import shutil
+import signal
+import socket
+import tempfile
+from pathlib import Path
+
+import pytest
+
+from cluster.chaos import isolation
+from cluster.lab.harness import COMMAND_SECONDS, ROOT, Lab
+
+
+def absolute(text):
+    return Path(text).resolve()
+
+
+def existing(text):
+    if not os.path.exists(text):
+        raise pytest.UsageError(f"there is no file or folder {text}")
+    return absolute(text)
+
+
+def pytest_addoption(parser):
+    add = parser.getgroup("SFMedIR").addoption
+    add("--data", type=existing, help="a folder with real files; docs/lab.md says which")
+    add("--series", type=existing, help="dicom, page: a folder with a CT of over 60 slices")
+    add("--out", type=absolute, default=ROOT / ".build-lab/out", help="for screenshots and results")
+    add("--blood", type=existing, help="page: a data set with manifest.csv")
+    add("--hostile", type=existing, action="append", default=[], help="reader: a hostile file")
+    add("--pictures", type=int, default=1_000_000, help="postgresql: the size of the recall test")
+    add("--shards", type=int, default=0, help="postgresql: the shards for the Swift tests")
+    add("--packages", type=existing, help="machines, ec2: the folder with the Debian packages")
+    add("--six-machines", action="store_true", help="machines: several nodes share a machine")
+    add("--keep", action="store_true", help="keep the folders of tests that pass, too")
+
+
+def pytest_configure():
+    # The deadline of libraries that set none.
+    socket.setdefaulttimeout(COMMAND_SECONDS)
+    # Stop the clusters after these signals too. nohup asks to ignore SIGHUP.
+    for number in (signal.SIGTERM, signal.SIGHUP):
+        if signal.getsignal(number) != signal.SIG_IGN:
+            signal.signal(number, signal.default_int_handler)
+
+
+def pytest_runtest_call():
+    # Begin the figures on a new line, below the test's name.
+    print(flush=True)
+
+
+def pytest_sessionfinish(session):
+    """pytest itself exits with 0 if it has skipped every test."""
+    reporter = session.config.pluginmanager.get_plugin("terminalreporter")
+    has_run = session.testscollected and not session.config.option.collectonly
+    if session.exitstatus == pytest.ExitCode.OK and has_run and not reporter.stats.get("passed"):
+        reporter.write_line("\nnothing was tested: every test was skipped", red=True)
+        session.exitstatus = pytest.ExitCode.NO_TESTS_COLLECTED
+
+
+def open_lab(request):
+    """The cluster fixture, a `Lab`. Its folder stays if a test fails."""
+    # The folders of pytest are too long for the paths of sockets. /tmp may be in memory.
+    root = Path(tempfile.mkdtemp(prefix="sfmedir-", dir=os.environ.get("TMPDIR", "/var/tmp")))
+    root.chmod(0o711)
+    failures = request.session.testsfailed
+    with Lab(root) as opened:
+        yield opened
+    if request.session.testsfailed > failures or request.config.option.keep:
+        print(f"\nthe logs and files are in {root}")
+    else:
+        shutil.rmtree(root)
+
+
+lab = pytest.fixture(open_lab, name="lab")
+# For a cluster that serves all tests of a folder.
+shared_lab = pytest.fixture(open_lab, name="shared_lab", scope="session")
+
+
+@pytest.fixture(scope="session")
+def options(pytestconfig):
+    """The options of `pytest_addoption`."""
+    pytestconfig.option.out.mkdir(parents=True, exist_ok=True)
+    return pytestconfig.option
+
+
+@pytest.fixture(scope="session")
+def data(options):
+    """The folder with real files, for a test that cannot do without."""
+    return options.data or pytest.skip("needs real files: set DATA")
+
+
+@pytest.fixture(scope="session")
+def packages(options):
+    """The files of the Debian packages."""
+    folder = options.packages or ROOT / ".build-deb"
+    return sorted(folder.glob("*.deb")) or pytest.skip(f"{folder} has no packages: run 'make deb'")
+
+
+@pytest.fixture(scope="session")
+def namespaces():
+    """Skips the test unless this machine lets it create namespaces."""
+    try:
+        isolation.shell("unshare", "--mount", "--net", "ip", "link", "add", "hub", "type", "bridge")
+    except isolation.Impossible as problem:
+        pytest.skip(f"needs root, namespaces and iproute2: {problem}")
+
+
+@pytest.fixture(scope="session")
+def chromium():
+    """A function that starts the browser with further arguments."""
+    # The environments of 'ec2' and 'paper' do not have this package.
+    from playwright.sync_api import sync_playwright
+
+    with sync_playwright() as playwright:
+        yield lambda *arguments: playwright.chromium.launch(
+            executable_path=shutil.which("chromium"), args=["--no-proxy-server", *arguments])

@@ -1,0 +1,50 @@
+"""Follows cluster/containers/README.md. `make check WHAT=containers` runs it inside podman.sh."""
+
+import os
+import re
+import shutil
+import sys
+from pathlib import Path
+
+import httpx
+import pytest
+
+from cluster.lab.harness import COMMAND_SECONDS, ROOT, run
+from cluster.lab.machines.guide import script
+
+OPERATOR = ["podman-compose", "--profile", "tools", "run", "--rm", "-T"]
+
+
+@pytest.fixture
+def folder(lab, monkeypatch):
+    """A copy, because the folder `nodes` may have the configuration of a real cluster."""
+    if os.environ.get("SFMEDIR_IMAGE") != "localhost/sfmedir-check":
+        pytest.skip("needs the image and the Podman of 'make check WHAT=containers'")
+    shutil.copytree(ROOT / "cluster/config", lab.root / "config")
+    copy = shutil.copytree(
+        ROOT / "cluster/containers", lab.root / "containers",
+        ignore=shutil.ignore_patterns("nodes", "pictures", ".*"))
+    monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
+    monkeypatch.chdir(copy)
+    run("./configure.sh")
+    return copy
+
+
+@pytest.mark.timeout(2400)
+def test_the_cluster_of_the_readme_finds_a_picture_and_accepts_a_link(folder):
+    run("install", "-d", "-o", 10001, "pictures")
+    volume = f"{folder}/pictures:/pictures"
+    run("podman", "run", "--rm", "--network", "none", "--volume", volume,
+        os.environ["SFMEDIR_IMAGE"], "sfmedir", "dev", "phantom", "--out", "/pictures",
+        "--count", 1)
+    run("bash", "-euo", "pipefail", "-c", script(folder / "README.md", "## On one host"),
+        seconds=900, stdout=None, stderr=None)
+    run(*OPERATOR, "--volume", f"{volume}:ro", "operator", "bash", "-euc",
+        "cd; sfmedir query /pictures/* -k 1 --out found; cmp found/* /pictures/*",
+        seconds=COMMAND_SECONDS)
+
+    login = run(*OPERATOR, "operator", "sfmedir", "login", "--browser").stdout
+    url, secret = re.search(r"(https://.*)/#login/([0-9a-f]+)", login).groups()
+    answer = httpx.post(f"{url}/api/session", headers={"Authorization": f"Bearer {secret}"},
+                        verify=False, trust_env=False, timeout=60)
+    assert answer.is_success, answer.text

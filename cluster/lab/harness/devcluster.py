@@ -1,0 +1,95 @@
+"""A cluster of `sfmedir dev up`."""
+
+import json
+import os
+import pathlib
+import re
+
+from .processes import run
+from .waiting import Failure
+
+ROOT = pathlib.Path(__file__).resolve().parents[3]
+PROGRAMS = pathlib.Path(os.environ.get("SFMEDIR_BIN") or ROOT / ".build/release").resolve()
+DEFAULT_MODEL = ROOT / "Models/default.safetensors"
+COMMAND_SECONDS = 600
+
+
+def json_lines(text):
+    return [json.loads(line) for line in text.splitlines()]
+
+
+class DevCluster:
+    """A cluster without an encoder. Tests get one from `Lab.cluster`; benchmarks use `with`.
+
+    `programs` is the folder with `sfmedir`, and `options` are those of `sfmedir dev up`.
+    """
+
+    def __init__(self, programs, folder, *options):
+        self.programs, self.folder = pathlib.Path(programs), pathlib.Path(folder)
+        self.config = self.folder / "cli.toml"
+        self._options = options
+
+    def __enter__(self):
+        try:
+            self.up()
+        except BaseException:
+            self.__exit__()
+            raise
+        return self
+
+    def __exit__(self, *_):
+        self.dev("down", "--wipe", check=False)
+
+    def up(self, **options):
+        return self.dev("up", *self._options, **options)
+
+    def dev(self, *words, **options):
+        """Runs `sfmedir dev WORDS`."""
+        return self.sfmedir("dev", *words, "--dir", self.folder, **options)
+
+    def command(self, *words, config=None, **options):
+        """Runs `sfmedir WORDS` as the cluster's person, or as the person of `config`."""
+        return self.sfmedir(*words, "--config", config or self.config, **options)
+
+    def attempt(self, *words, config=None):
+        """Like `command`, but returns the exit code, the JSON lines and the messages."""
+        done = self._run(*words, "--config", config or self.config, check=False)
+        return done.returncode, json_lines(done.stdout), done.stderr
+
+    def sfmedir(self, *words, check=True, refusal=None, **options):
+        """Returns the JSON lines. With `refusal`, the command must fail with that text."""
+        done = self._run(*words, check=check and not refusal, **options)
+        if refusal and not (done.returncode and refusal in done.stderr):
+            raise Failure(f"'{words[0]} {words[1]}' was not refused with '{refusal}'; it ended "
+                          f"with status {done.returncode}: {done.stderr[-1000:]}")
+        return json_lines(done.stdout)
+
+    def _run(self, *words, check, environment=None, program="sfmedir", seconds=COMMAND_SECONDS):
+        defaults = {"SFMEDIR_MODEL": str(DEFAULT_MODEL), "SFMEDIR_ENCODER": "none"}
+        return run(self.programs / program, *words, "--json", check=check, seconds=seconds,
+                   environment=defaults | (environment or {}))
+
+    def pid(self, node):
+        return json.loads((self.folder / f"run/{node}.json").read_text())["pid"]
+
+    def check_configuration(self, node):
+        """Returns what the daemon's --check prints."""
+        done = run(self.programs / f"sfmedir-{node.rsplit('-', 1)[0]}", "--check", "--config",
+                   self.folder / f"config/{node}.toml", check=False)
+        return done.stdout + done.stderr
+
+    def admit(self, member, roles, like="cli.toml", **settings):
+        """Admits a member. Returns the path of a copy of the file `like`, with its settings."""
+        state = self.folder / "members" / member.replace("/", "-")
+        state.parent.mkdir(exist_ok=True)
+        self.command("admin", "member", "add", member, "--role", roles, "--out", f"{state}.join")
+        text = (self.folder / like).read_text()
+        settings |= {"state_directory": state, "join_file": f"{state}.join"}
+        for key, value in settings.items():
+            line = f'{key} = "{value}"'
+            text, found = re.subn(f"(?m)^{key} = .*", line, text, count=1)
+            if not found:
+                text = f"{line}\n{text}"
+        config = state.with_suffix(".toml")
+        config.write_text(text)
+        return config

@@ -1,0 +1,75 @@
+"""A DICOM gateway on ports of its own. That of `sfmedir dev up --pacs` has fixed ports."""
+
+import re
+
+import pynetdicom
+
+from cluster.lab.harness import HOST, free_port, kill, run, wait_for
+
+ANY_SENDER = f'senders = [{{title = "*", from = ["{HOST}"]}}]'
+
+
+def dcmtk(program, port, *words, title="SFMEDIR", check=True):
+    """Runs a client of DCMTK by its path, because pynetdicom has programs of the same names."""
+    return run(f"/usr/bin/{program}", "-aec", title, HOST, port, *words, check=check)
+
+
+def application(title):
+    """A peer of pynetdicom, with timeouts for a busy machine."""
+    peer = pynetdicom.AE(title)
+    peer.connection_timeout = peer.acse_timeout = peer.dimse_timeout = peer.network_timeout = 120
+    return peer
+
+
+class Gateway:
+    """Listens on `port`, and knows one archive with the title PACS on `pacs_port`."""
+
+    def __init__(self, cluster):
+        self.cluster = cluster
+        self.port = free_port()
+        self.pacs_port = free_port()
+        self.process = None
+        self._config = cluster.folder / "gateway.toml"
+        address = f"{HOST}:{free_port()}"
+        token = cluster.folder / "gateway.join"
+        cluster.command("admin", "member", "add", "gateway-1", "--role", "gateway", "--out", token)
+        client = cluster.config.read_text()
+        cluster.config.write_text(f'gateway = "{address}"\ngateway_node = "gateway-1"\n{client}')
+        peers = re.findall(
+            r"(?m)^(?:cluster|key_control|image_owner|image_user)(?:_node)? = .*\n", client)
+        self._identity = "".join(peers) + f"""
+            node = "gateway-1"
+            listen = "{address}"
+            state_directory = "{cluster.folder}/gateway"
+            join_file = "{token}"
+            """
+
+    def start(self, lab, settings="", pacs_settings=""):
+        """Ends the former process with SIGKILL. The new one runs until `lab` closes."""
+        if self.process:
+            kill(self.process)
+        self._config.write_text(f"""{self._identity}
+            dicom_listen = "{HOST}:{self.port}"
+            purpose = "research"
+            reserve_free_mib = 0
+            {settings}
+            [[pacs]]
+            title = "PACS"
+            from = ["{HOST}"]
+            address = "{HOST}:{self.pacs_port}"
+            storage_commitment = true
+            {pacs_settings}""")
+        self.process = lab.daemon("sfmedir-pacs", self._config)
+
+    def status(self):
+        _, lines, messages = self.cluster.attempt("admin", "pacs", "status")
+        assert lines, f"the gateway has no status: {messages}"
+        return lines[-1]
+
+    def drain(self, received=0, **deadline):
+        """Returns the status when so many objects have arrived, and nothing is left to do."""
+        def is_idle(status):
+            waiting = status["waiting"] + status["waiting_queries"]
+            return not waiting and status["received"] >= received
+
+        return wait_for("an empty spool", self.status, until=is_idle, pause=0.5, **deadline)

@@ -1,0 +1,115 @@
+"""Large and broken uploads, slow clients, and daemons that restart."""
+
+import hashlib
+import re
+import socket
+import time
+
+import httpx
+import pytest
+from playwright.sync_api import expect
+
+from cluster.lab.harness import (
+    COMMAND_SECONDS,
+    in_background,
+    peak_mebibytes,
+)
+from cluster.lab.page.hospital import drop, press, search_with, write_ct
+
+
+@pytest.mark.timeout(1800)
+def test_a_dropped_folder_is_stored_although_the_owner_restarts(hospital):
+    """2,000 files are dropped. The owner's daemon is killed meanwhile."""
+    top = hospital.folder / "dropped"
+    for number in range(2000):
+        path = write_ct(top / f"{number // 200}/{number}.dcm", 100 + number // 200, number, side=32)
+        if number % 100 == 7:
+            path.write_bytes(b"no image" if number % 200 == 7 else b"\x89PNG\r\n\x1a\n" + bytes(99))
+    page, began = hospital.page(), time.monotonic()
+    drop(page, top)
+    press(page, "Store")
+    expect(page.locator(".summary")).to_contain_text(re.compile(r"^\d{3} stored"))
+    page.screenshot(path=hospital.options.out / "upload-1600.png")
+    hospital.cluster.dev("kill", "mo-1")
+    hospital.cluster.dev("restart", "mo-1")
+    expect(page.get_by_role("button", name="Done")).to_be_visible(timeout=900_000)
+    summary = page.locator(".summary").inner_text()
+    print(f"  {summary}, in {time.monotonic() - began:.0f} s")
+    assert summary.endswith("10 not an image · 10 failed")
+    assert page.locator(".outcomes p").count() == 2000
+    assert hospital.db.cases(patient=[f"CT-{100 + at}" for at in range(10)]).files.sum() == 1980
+
+
+@pytest.mark.short
+def test_broken_and_slow_clients_store_nothing_and_block_nobody(hospital):
+    token, address = hospital.token(), httpx.URL(hospital.url)
+
+    def connect(head):
+        client = socket.create_connection((address.host, address.port), timeout=120)
+        client.sendall(head)
+        return client
+
+    def upload(size):
+        return (f"POST /api/files?name=cut.dcm HTTP/1.1\r\nHost: a\r\nContent-Length: {size}\r\n"
+                f"Authorization: Bearer {token}\r\n\r\n").encode()
+
+    file = write_ct(hospital.folder / "cut.dcm", 92, 0).read_bytes()
+    connect(upload(len(file)) + file[:-1]).close()
+    assert hospital.db.cases(patient="CT-92").empty
+    with connect(upload(1 << 41) + file) as client:
+        assert client.recv(12) == b"HTTP/1.1 413"
+    slow = [connect(b"GET /api/cases HTTP/1.1\r\nHost:") for _ in range(800)]
+    slow += [connect(upload(len(file)) + file[:99]) for _ in range(8)]
+    began = time.monotonic()
+    assert hospital.db.upload(hospital.folder / "cut.dcm").outcome[0] == "stored"
+    print(f"  an upload beside {len(slow)} slow clients: {time.monotonic() - began:.2f} s")
+    for client in slow:
+        client.close()
+
+
+def test_searches_outlast_restarts_and_an_absent_daemon_is_reported(hospital):
+    query, cluster = hospital.query, hospital.cluster
+    page = hospital.page()
+    search_with(page, query)
+    leader = cluster.command("node", "masters")[-1]["leader"]
+    for node in [leader, "mu-1", "web-1"]:
+        searches = in_background(hospital.db.search, [query] * 40, k=3)
+        with page.expect_request("**/api/search?*"):
+            page.locator("#chip-any_kind-true").click()
+        cluster.dev("kill", node)
+        cluster.dev("restart", node)
+        expect(page.locator(".strip .card").first).to_be_visible()
+        assert len(searches.result(COMMAND_SECONDS)) == 120
+    cluster.dev("kill", "mu-1")
+    page.get_by_role("link", name="Library").click()
+    expect(page.locator("[role=alert]")).to_contain_text("does not answer")
+    page.screenshot(path=hospital.options.out / "library-without-daemon-1600.png")
+    cluster.dev("restart", "mu-1")
+    press(page, "Try again")
+    expect(page.locator(".card").first).to_be_visible()
+
+
+def test_a_large_file_needs_little_memory_in_the_web_server(hospital):
+    """A file of 400 MB goes in, out, and out again in a ZIP file."""
+    cluster, db = hospital.cluster, hospital.db
+    frames = 400_000_000 // (2 * 512 * 512) + 1
+    one = write_ct(hospital.folder / "large.dcm", 93, 0, side=512).read_bytes()[-2 * 512 * 512:]
+    path = write_ct(
+        hospital.folder / "large.dcm", 93, 0, side=512, NumberOfFrames=frames,
+        PixelData=one * frames)
+    cluster.dev("restart", "web-1")
+
+    def peak():
+        return peak_mebibytes(cluster.pid("web-1"))
+
+    before, stored, digest = peak(), db.upload(path), hashlib.sha256()
+    assert stored.outcome[0] == "stored", stored.detail[0]
+    with hospital.session().stream("GET", f"files/{stored.id[0]}") as response:
+        for piece in response.iter_bytes():
+            digest.update(piece)
+    assert db.export(stored, hospital.folder / "large").sha256[0] == digest.hexdigest()
+    assert digest.digest() == hashlib.sha256(path.read_bytes()).digest()
+    print(f"  {path.stat().st_size / 1e6:.0f} MB, three times: the peak of resident memory rose "
+          f"from {before:.1f} to {peak():.1f} MiB")
+    assert peak() <= 64
+    cluster.command("rm", stored.id[0])
